@@ -1,4 +1,4 @@
-/** Goal: a swarm whose only manager is lost goes on from a backup on another machine. How: three real daemons, and the commands of docs/swarm.md. */
+/** Goal: a swarm whose only manager is lost goes on from a backup on another machine. How: three real daemons, and the commands of docs/guides/back-up-and-restore.md. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { must, programs, until } from "./lib/command.ts";

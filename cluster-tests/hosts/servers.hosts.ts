@@ -189,7 +189,8 @@ test("doctor: its findings agree with the host, and its remedy opens a blocked p
       ({ Check, Status }) => Check.startsWith("firewall") && Status !== "ok",
     );
     expect(findings.map(({ Message }) => Message).join()).toContain("2377");
-    await guest.sh(findings.flatMap(({ Commands }) => Commands).join("\n"));
+    const remedy = findings.flatMap(({ Commands }) => Commands).join("\n");
+    await guest.sh(remedy.replaceAll("NODE_SUBNET", `${testerAddress}/32`));
     expect(await accepts(guest.address, 2377)).toBe(true);
     const statuses = (checks: readonly Check[]) => checks.map((one) => [one.Check, one.Status]);
     expect(statuses(await doctor(guest))).toEqual(statuses(healthy));

@@ -20,7 +20,7 @@ export function recoveryText(preview: RecoveryJson, nowMs: number): string {
     2,
   );
   const leader = preview.HasLeader
-    ? "\nThe swarm has a leader: nothing has to be recovered.\n"
+    ? "\nThe swarm has a leader, so it needs no recovery. Recovering it anyway demotes the other managers.\n"
     : "";
   if (others.length === 0) return `${kept}${leader}`;
   const table = renderTable(

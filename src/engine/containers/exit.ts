@@ -1,7 +1,7 @@
 /** The end of a container as its record and its events tell it. */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container } from "../../model/container.ts";
-import type { NativeExit } from "../../wire/native.ts";
+import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { ContainerExit } from "./table.ts";
 
 /** Fields of a container's record that change with the end that the core tells. */
@@ -49,4 +49,13 @@ export function lostExit(now: InstantMs): NativeExit {
     oomKilled: false,
     finishedAtMs: now,
   };
+}
+
+/**
+ * Returns the start time of a container that the core reports as running. The recorded time is
+ * kept if it belongs to this run, because clients take a changed `StartedAt` for a restart.
+ */
+export function getStartTime({ startedAt }: Container, running: NativeContainer): InstantMs {
+  if (startedAt !== null && startedAt >= running.createdAtMs) return startedAt;
+  return (running.startedAtMs ?? running.createdAtMs) as InstantMs;
 }

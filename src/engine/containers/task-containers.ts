@@ -1,5 +1,5 @@
 /** Containers of services' tasks: each is made in the core at once, runs once, and is removed. */
-import type { Clock, InstantMs } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
@@ -9,7 +9,7 @@ import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNative, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
-import { dieAttributes, endOf, exitOf, lostExit } from "./exit.ts";
+import { dieAttributes, endOf, exitOf, getStartTime, lostExit } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import type { ContainerRecords } from "./records.ts";
@@ -168,7 +168,7 @@ export class TaskContainers {
         health: item.health,
         state: "running",
         pid: item.pid,
-        startedAt: (item.startedAtMs ?? item.createdAtMs) as InstantMs,
+        startedAt: getStartTime(entry.container, item),
       });
     }
   }

@@ -473,3 +473,15 @@ describe("a new daemon", () => {
     ]);
   });
 });
+
+test("a restart of the daemon does not change the start time of a container", async () => {
+  const world = await EngineWorld.open();
+  const id = await world.create({});
+  // The core records the start a moment after the daemon has requested it.
+  world.core.startDelayMs = 30;
+  await world.engine.control.start(id);
+  const { startedAt } = await world.engine.get(id);
+  world.engine.close();
+  await world.begin();
+  expect(await world.engine.get(id)).toMatchObject({ state: "running", startedAt });
+});

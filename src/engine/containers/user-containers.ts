@@ -7,7 +7,7 @@ import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { isNative, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
-import { dieAttributes, endOf, exitOf, lostExit, ranMs } from "./exit.ts";
+import { dieAttributes, endOf, exitOf, getStartTime, lostExit, ranMs } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
@@ -329,7 +329,7 @@ export class UserContainers {
     entry.exit = null;
     this.#options.table.change(entry, {
       paused: there.status === "paused",
-      startedAt: (there.startedAtMs ?? there.createdAtMs) as InstantMs,
+      startedAt: getStartTime(entry.container, there),
       pid: there.pid,
       health: there.health,
     });

@@ -25,6 +25,8 @@ export class FakeCore {
   readonly refused: Map<string, Pick<NativeFailure, "code" | "message">> = new Map();
   /** Calls under which the core dies once: done, but not answered. It is back at once. */
   readonly deaths: Set<string> = new Set();
+  /** The time between a start request and the start time that the core records. */
+  startDelayMs = 0;
   #connected = true;
   #connections = 1;
   #nextPid = 100;
@@ -114,7 +116,11 @@ export class FakeCore {
     this.calls.push(call);
     switch (call) {
       case "start":
-        container.state = { ...container.state, status: "running", startedAtMs: this.#now() };
+        container.state = {
+          ...container.state,
+          status: "running",
+          startedAtMs: this.#now() + this.startDelayMs,
+        };
         return {};
       case "kill":
         queueMicrotask(() => this.end(id, fields["signal"] === "SIGKILL" ? 137 : 143));
