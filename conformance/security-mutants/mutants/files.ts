@@ -88,7 +88,7 @@ const root: readonly SecurityMutant[] = [
           'if crate::rootfs_path::components(&format!("reading {field}"), path)?.is_empty() && false {',
       },
     ],
-    test: runtime("plan::tests::new_refuses_bad_fields_by_name"),
+    test: runtime("plan::tests::new_errors_name_the_invalid_field"),
   },
   {
     name: "group-climbs",
@@ -101,7 +101,7 @@ const root: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: runtime("plan::tests::new_refuses_bad_fields_by_name"),
+    test: runtime("plan::tests::new_errors_name_the_invalid_field"),
   },
   {
     name: "mounts-without-limit",
@@ -114,7 +114,7 @@ const root: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: runtime("mounts::planned::tests::plan_refuses_by_name"),
+    test: runtime("mounts::planned::tests::plan_errors_name_the_invalid_mount"),
   },
 ];
 
@@ -443,7 +443,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: runtime("mounts::planned::tests::plan_refuses_by_name"),
+    test: runtime("mounts::planned::tests::plan_errors_name_the_invalid_mount"),
   },
   {
     name: "mounts-inside-proc-by-a-link",
@@ -498,7 +498,7 @@ const links: readonly SecurityMutant[] = [
         replace: "(self.fd, &path, libc::O_PATH, 0)",
       },
     ],
-    test: runtime("rootfs_path::tests::make_stays_inside_the_root_through_links"),
+    test: runtime("rootfs_path::tests::make_resolves_symlinks_inside_the_root"),
   },
   {
     name: "target-looked-up-again",
@@ -525,7 +525,7 @@ const links: readonly SecurityMutant[] = [
         replace: "            let flags = libc::O_CREAT | libc::O_WRONLY;",
       },
     ],
-    test: runtime("rootfs_path::tests::make_stays_inside_the_root_through_links"),
+    test: runtime("rootfs_path::tests::make_resolves_symlinks_inside_the_root"),
   },
   {
     name: "destination-climbs",
@@ -538,7 +538,7 @@ const links: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: runtime("rootfs_path::tests::components_refuses_what_leaves"),
+    test: runtime("rootfs_path::tests::components_rejects_escaping_paths"),
   },
 ];
 

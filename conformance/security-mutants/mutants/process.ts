@@ -86,7 +86,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "if false {",
       },
     ],
-    test: runtime("plan::tests::new_refuses_bad_fields_by_name"),
+    test: runtime("plan::tests::new_errors_name_the_invalid_field"),
   },
   {
     name: "exec-user-minus-one",
@@ -374,7 +374,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "        if false {",
       },
     ],
-    test: runtime("rlimits::tests::validate_names_what_is_wrong"),
+    test: runtime("rlimits::tests::validate_errors_name_the_invalid_limit"),
   },
   {
     name: "sysctl-of-the-host",

@@ -82,7 +82,7 @@ fn supervise(options: &Options) -> std::io::Result<i32> {
         }
         while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if matches!(child_state, ChildState::Running(running) if running == pid) {
-                child_state = ChildState::Exited(signals::exit_of(status).0);
+                child_state = ChildState::Exited(signals::decode_wait_status(status).0);
             }
         }
         if matches!(child_state, ChildState::Exited(_)) && options.restart && !stopping {

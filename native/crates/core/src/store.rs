@@ -115,7 +115,7 @@ impl Store {
         // The journal is written first, so without a readable one there is nothing else to remove.
         if let Some(create) = read::<Create>(path, records::CREATE_FILE) {
             driver.remove(&create.spec.linux.cgroups_path)?;
-            cleanup::remove(&root::disposable(&create.rootfs)).doing(&operation)?;
+            cleanup::remove(&root::disposable_dir(&create.rootfs)).doing(&operation)?;
         }
         cleanup::remove(path).doing(operation)
     }
@@ -180,7 +180,7 @@ pub fn remains(journal: &Path) -> Vec<PathBuf> {
     let retired_record = read::<Create>(journal, records::RETIRED_FILE);
     let moved = create_record.is_none();
     if let (Some(number), Some(create)) = (number, create_record.or(retired_record)) {
-        let directory = root::disposable(&create.rootfs);
+        let directory = root::disposable_dir(&create.rootfs);
         let trash = trash(&directory, number);
         if !moved && !trash.exists() {
             paths.push(directory);

@@ -73,7 +73,7 @@ pub fn plan(create: &mut Create) -> Result<Plan, Failure> {
         root: RootSource::Overlay(create.rootfs.clone()),
         cgroup,
     })?;
-    if !plan.makes(libc::CLONE_NEWNS) {
+    if !plan.creates(libc::CLONE_NEWNS) {
         return Err(Failure::invalid(
             "reading linux.namespaces",
             "a container needs its own mount namespace; add {\"type\":\"mount\"}",

@@ -176,7 +176,7 @@ impl Creation<'_> {
             scope: self.scope.is_some(),
             groups: layout.clone(),
             filtered: seccomp.is_some(),
-            own_pid_namespace: self.plan.makes(libc::CLONE_NEWPID),
+            own_pid_namespace: self.plan.creates(libc::CLONE_NEWPID),
             resctrl: self.resctrl.clone(),
             poststart: spec.hooks.poststart.clone(),
             poststop: spec.hooks.poststop.clone(),

@@ -75,7 +75,7 @@ impl ForegroundWait {
 fn reap(pid: i32) -> io::Result<Option<i32>> {
     while let (exited @ 1.., status) = process::wait(-1, libc::WNOHANG)? {
         if exited == pid {
-            return Ok(Some(signals::exit_of(status).0));
+            return Ok(Some(signals::decode_wait_status(status).0));
         }
     }
     Ok(None)

@@ -7,7 +7,7 @@ use crate::init::{self, InitArgs, NamespaceFd};
 use crate::labels::{Labels, Modules};
 use crate::lookup::StartError;
 use crate::mounts::MountContext;
-use crate::net_devices::{self, Moved};
+use crate::net_devices::{self, MovedDevices};
 use crate::plan::Plan;
 use crate::streams::Stdio;
 use crate::sys::{Kernel, affinity, file, process, socket};
@@ -141,7 +141,7 @@ struct Rollback {
     has_empty_cgroup: bool,
     has_socket: bool,
     /// The host network devices that were moved into the container.
-    moved: Option<Moved>,
+    moved: Option<MovedDevices>,
 }
 
 /// Creates a container whose init then waits to be started. Everything is rolled back on failure.
@@ -152,7 +152,7 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
     if init.is_err() {
         rollback.children.into_iter().for_each(process::end_child);
         if let Some(moved) = rollback.moved {
-            moved.back();
+            moved.move_back();
         }
         if rollback.has_cgroup {
             // Ignore cleanup errors, so that the original failure is reported.
@@ -192,7 +192,7 @@ fn try_create(
     let network = options
         .network
         .as_ref()
-        .filter(|_| kinds.makes(libc::CLONE_NEWNET) && !kinds.has(libc::CLONE_NEWUSER));
+        .filter(|_| kinds.creates(libc::CLONE_NEWNET) && !kinds.has(libc::CLONE_NEWUSER));
     let has_hooks = plan.spec.hooks != Hooks::default() || !plan.spec.linux.net_devices.is_empty();
     let can_leave_host_mounts =
         options.root.is_some() && !options.no_pivot && !has_hooks && joins.is_empty();
@@ -314,7 +314,7 @@ fn clone_init(
     children: &mut Vec<i32>,
 ) -> Result<i32, Failure> {
     let kinds = &args.plan.namespaces;
-    let needs_intermediate = kinds.need_two_steps();
+    let needs_intermediate = kinds.needs_intermediate_process();
     let side = process::clone(&process::Clone {
         namespaces: if needs_intermediate { 0 } else { args.cloned },
         cgroup: args
@@ -357,7 +357,7 @@ fn configure_init(
     if let Some(score) = plan.spec.process.oom_score_adj {
         set_oom_score(pid, score)?;
     }
-    if plan.makes(libc::CLONE_NEWUSER) {
+    if plan.creates(libc::CLONE_NEWUSER) {
         let linux = &plan.spec.linux;
         userns::write_maps(pid, &linux.uid_mappings, &linux.gid_mappings)?;
         ParentMessage::Mapped
@@ -430,7 +430,7 @@ fn await_ready(
     options: &Options<'_>,
     pid: i32,
     channel: &OwnedFd,
-    moved: &mut Option<Moved>,
+    moved: &mut Option<MovedDevices>,
 ) -> Result<(), Failure> {
     let operation = "building the container";
     loop {

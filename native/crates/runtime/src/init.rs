@@ -67,11 +67,11 @@ pub(crate) struct InitArgs<'a> {
 /// children, clones init as its sibling, and exits.
 pub(crate) fn run_intermediate(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
-    let first = channel::open_intermediate_pidfd(channel);
+    let intermediate = channel::open_intermediate_pidfd(channel);
     match enter_and_clone(args) {
         Ok(process::Side::Child) => {
-            channel::await_intermediate_exit(first.as_fd());
-            drop(first);
+            channel::await_intermediate_exit(intermediate.as_fd());
+            drop(intermediate);
             run(args)
         }
         Ok(process::Side::Parent(pid)) => {
@@ -89,7 +89,7 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
     })?;
     let mut new = args.cloned;
-    if kinds.makes(NEWTIME) {
+    if kinds.creates(NEWTIME) {
         new &= !NEWTIME;
         process::unshare(NEWTIME).doing("creating a time namespace")?;
         userns::set_time_offsets(&args.plan.spec.linux.time_offsets)?;
@@ -197,7 +197,7 @@ fn await_start(args: &InitArgs<'_>) -> Option<OwnedFd> {
 fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let plan = args.plan;
     let spec = &plan.spec;
-    if plan.makes(libc::CLONE_NEWUSER) {
+    if plan.creates(libc::CLONE_NEWUSER) {
         channel::expect(args.channel.as_fd(), ParentMessage::Mapped);
     }
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
@@ -207,7 +207,7 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     process::set_undumpable().doing("making init non-dumpable")?;
     rustix::process::setsid().doing("creating a session")?;
     process::set_umask(0);
-    let has_intermediate = plan.namespaces.need_two_steps();
+    let has_intermediate = plan.namespaces.needs_intermediate_process();
     join(args, |kind| match kind {
         libc::CLONE_NEWCGROUP => false,
         libc::CLONE_NEWNS => true,
@@ -265,7 +265,7 @@ fn set_names(plan: &Plan) -> Result<(), Failure> {
 /// Enters the network namespace that was prepared in advance, or creates one. In both cases, the
 /// loopback interface is up afterwards.
 fn enter_network(args: &InitArgs<'_>) -> Result<(), Failure> {
-    if !args.plan.makes(libc::CLONE_NEWNET) {
+    if !args.plan.creates(libc::CLONE_NEWNET) {
         return Ok(());
     }
     if let Some(provider) = args.network.take() {
@@ -282,7 +282,7 @@ fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let view = channel::join_cgroups(args.channel.as_fd())?;
     // The parent has finished configuring this process, so the CPU affinity can be reset.
     affinity::reset();
-    if args.plan.makes(libc::CLONE_NEWCGROUP) {
+    if args.plan.creates(libc::CLONE_NEWCGROUP) {
         process::unshare(libc::CLONE_NEWCGROUP).doing("creating a cgroup namespace")?;
     }
     join(args, |kind| kind == libc::CLONE_NEWCGROUP)?;

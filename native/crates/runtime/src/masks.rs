@@ -84,14 +84,14 @@ const READ_ONLY: MountAttr<'static> = MountAttr::READ_ONLY;
 fn for_each_existing(
     root: Dir<'_>,
     paths: &[Vec<String>],
-    what: &str,
+    verb: &str,
     mut action: impl FnMut(BorrowedFd<'_>) -> io::Result<()>,
 ) -> Result<(), Failure> {
     for parts in paths {
         let result = root
             .find(parts)
             .and_then(|found| found.map_or(Ok(()), |target| action(target.as_fd())));
-        result.doing(format_args!("{what} /{}", parts.join("/")))?;
+        result.doing(format_args!("{verb} /{}", parts.join("/")))?;
     }
     Ok(())
 }

@@ -159,7 +159,7 @@ const TABLE: [(&str, Effect); 67] = [
 ];
 
 /// Options that fstab(5) tools and Docker use. They are not passed to the kernel.
-const FOR_TOOLS: [&str; 5] = ["auto", "noauto", "nofail", "_netdev", "nouser"];
+const USERSPACE_OPTIONS: [&str; 5] = ["auto", "noauto", "nofail", "_netdev", "nouser"];
 
 /// Returns the names of all recognized options, for `features`.
 pub fn names() -> Vec<&'static str> {
@@ -178,7 +178,7 @@ pub fn propagation(name: &str) -> Option<(u64, bool)> {
 fn find_effect(option: &str) -> Option<Effect> {
     match TABLE.binary_search_by(|(name, _)| (*name).cmp(option)) {
         Ok(index) => Some(TABLE[index].1),
-        Err(_) => FOR_TOOLS.contains(&option).then_some(M::Ignored),
+        Err(_) => USERSPACE_OPTIONS.contains(&option).then_some(M::Ignored),
     }
 }
 

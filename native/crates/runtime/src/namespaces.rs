@@ -1,11 +1,12 @@
-//! Which namespaces a container makes, which it joins, and which it shares with its parent (config-linux.md "Namespaces").
+//! Determines which namespaces a container creates, joins, or shares with its parent
+//! (config-linux.md "Namespaces").
 
 use shoal_protocol::{Failure, oci};
 
-/// `CLONE_NEWTIME` of <linux/sched.h>; unshare(2), setns(2) and clone3(2) take it.
+/// `CLONE_NEWTIME` from <linux/sched.h>, which unshare(2), setns(2) and clone3(2) accept.
 pub const NEWTIME: i32 = 0x80;
 
-/// Every kind that the specification has: its name there and its flag.
+/// The namespace types of the OCI specification, with their clone flags.
 pub const KINDS: [(&str, i32); 8] = [
     ("mount", libc::CLONE_NEWNS),
     ("pid", libc::CLONE_NEWPID),
@@ -17,96 +18,98 @@ pub const KINDS: [(&str, i32); 8] = [
     ("time", NEWTIME),
 ];
 
-/// A namespace that is there already.
+/// An existing namespace to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamespacePath {
     pub kind: i32,
     pub path: String,
 }
 
-/// The namespaces of one container. A kind that is neither new nor joined is the parent's.
+/// The namespaces of a container. A type that is neither created nor joined is shared with the
+/// parent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Namespaces {
-    /// `CLONE_NEW*` flags of the new ones.
+    /// The `CLONE_NEW*` flags of the namespaces to create.
     pub new: i32,
     pub joins: Vec<NamespacePath>,
 }
 
 impl Namespaces {
-    /// Reads the list; a kind that is unknown or named twice, and a path that is not absolute, is refused by name.
+    /// Parses the namespace list. Rejects unknown or duplicate types and relative paths.
     pub fn read(list: &[oci::Namespace]) -> Result<Self, Failure> {
-        let mut read = Self::default();
+        let mut parsed = Self::default();
         for namespace in list {
-            let doing = || format!("reading linux.namespaces {:?}", namespace.kind);
+            let operation = || format!("reading linux.namespaces {:?}", namespace.kind);
             let kind = flag(&namespace.kind).ok_or_else(|| {
                 Failure::invalid(
-                    doing(),
+                    operation(),
                     format!("namespace type {:?} does not exist", namespace.kind),
                 )
             })?;
-            if read.has(kind) {
-                return Err(Failure::invalid(doing(), "it is named twice"));
+            if parsed.has(kind) {
+                return Err(Failure::invalid(operation(), "the type is listed twice"));
             }
             match namespace.path.as_deref().filter(|path| !path.is_empty()) {
-                None => read.new |= kind,
+                None => parsed.new |= kind,
                 Some(path) if path.starts_with('/') && !path.contains('\0') => {
-                    read.joins.push(NamespacePath {
+                    parsed.joins.push(NamespacePath {
                         kind,
                         path: path.to_owned(),
                     });
                 }
                 Some(path) => {
                     return Err(Failure::invalid(
-                        doing(),
-                        format!("path {path:?} is not absolute or holds a NUL byte"),
+                        operation(),
+                        format!("path {path:?} is not absolute or contains a NUL byte"),
                     ));
                 }
             }
         }
-        Ok(read)
+        Ok(parsed)
     }
 
-    /// Whether one of this kind is made.
-    pub fn makes(&self, kind: i32) -> bool {
+    /// Returns whether a namespace of this type is created.
+    pub fn creates(&self, kind: i32) -> bool {
         self.new & kind != 0
     }
 
-    /// Whether one of this kind is joined.
+    /// Returns whether an existing namespace of this type is joined.
     pub fn joins(&self, kind: i32) -> bool {
         self.joins.iter().any(|join| join.kind == kind)
     }
 
-    /// Whether the container is in another one of this kind than its parent (as far as its configuration tells).
+    /// Returns whether the configuration creates or joins a namespace of this type.
     pub fn has(&self, kind: i32) -> bool {
-        self.makes(kind) || self.joins(kind)
+        self.creates(kind) || self.joins(kind)
     }
 
-    /// All kinds that the container has for itself, as flags for setns(2).
+    /// Returns the flags of all created and joined namespaces, for setns(2).
     pub fn flags(&self) -> i32 {
         self.joins
             .iter()
             .fold(self.new, |all, join| all | join.kind)
     }
 
-    /// Whether a process between parent and init is needed: pid and time namespaces hold only for children of who enters them, and
-    /// a user namespace that was joined must own what is made next.
-    pub fn need_two_steps(&self) -> bool {
-        self.makes(NEWTIME)
+    /// Returns whether an intermediate process is needed between the parent and init. Entering a
+    /// PID or time namespace affects only children, and a joined user namespace must own the
+    /// namespaces that are created afterwards.
+    pub fn needs_intermediate_process(&self) -> bool {
+        self.creates(NEWTIME)
             || self.joins(libc::CLONE_NEWPID)
             || self.joins(libc::CLONE_NEWUSER)
-            || (self.makes(libc::CLONE_NEWUSER) && !self.joins.is_empty())
+            || (self.creates(libc::CLONE_NEWUSER) && !self.joins.is_empty())
     }
 }
 
-/// The flag of a kind by the specification's name.
+/// Returns the clone flag for an OCI namespace type.
 pub fn flag(name: &str) -> Option<i32> {
     KINDS
         .iter()
-        .find(|(known, _)| *known == name)
+        .find(|(candidate, _)| *candidate == name)
         .map(|(_, flag)| *flag)
 }
 
-/// The specification's name of a kind.
+/// Returns the OCI namespace type for a clone flag.
 pub fn name(kind: i32) -> &'static str {
     KINDS
         .iter()

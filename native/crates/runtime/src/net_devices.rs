@@ -1,8 +1,10 @@
-//! Network interfaces of the host that move into a container (runtime-spec 1.3, config-linux.md "Network Devices").
+//! Moves host network interfaces into a container (runtime-spec 1.3, config-linux.md "Network
+//! Devices").
 //!
-//! The parent moves them before the host's hooks run, when init is in its network namespace, and sets them up there. What they are called
-//! inside, their MTU and hardware address, and their permanent addresses of global scope are kept; the kernel forgets the addresses of an
-//! interface that moves. A creation that fails later gives them back.
+//! The parent moves the interfaces and brings them up once init is in its network namespace, before
+//! the host-side hooks run. They keep their MTU and hardware address. The kernel drops the IP
+//! addresses of a moved interface, so permanent addresses with global scope are added again. If the
+//! creation fails later, the interfaces are moved back.
 
 use crate::sys::{file, process};
 use shoal_net::link::{self, Link};
@@ -18,70 +20,71 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 
-/// Longest name of an interface, without its NUL (IFNAMSIZ of <linux/if.h>).
+/// The maximum length of an interface name, excluding the NUL (IFNAMSIZ in <linux/if.h>).
 pub const NAME_BYTES_MAX: usize = 15;
-/// Stands in a name for the lowest number that is free, as the kernel has it.
+/// The placeholder in a name that is replaced with the lowest free number, as in the kernel.
 const TEMPLATE: &str = "%d";
-/// Flags of an address that the one inside has too; the others say what became of it (<linux/if_addr.h>): NODAD, HOMEADDRESS,
-/// MANAGETEMPADDR, NOPREFIXROUTE, MCAUTOJOIN.
+/// The address flags that are preserved (<linux/if_addr.h>): NODAD, HOMEADDRESS, MANAGETEMPADDR,
+/// NOPREFIXROUTE and MCAUTOJOIN. The other flags only report state.
 const ADDRESS_FLAGS_KEPT: u32 = 0x02 | 0x10 | 0x100 | 0x200 | 0x400;
 
-/// Refuses names that the kernel would not take, and two interfaces of one name.
+/// Rejects interface names that are invalid for the kernel, and duplicate names in the container.
 pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
     let mut taken = BTreeSet::new();
     for (name, device) in devices {
         let doing = format!("reading linux.netDevices {name:?}");
-        let refuse = |value: &str| {
+        let invalid_name = |value: &str| {
             format!(
                 "invalid network device name {value:?}: it has 1 to {NAME_BYTES_MAX} bytes, no space, '/' or ':', and a '%' only as one {TEMPLATE:?}"
             )
         };
         if !is_name(name) || name.contains('%') {
-            return Err(Failure::invalid(doing, refuse(name)));
+            return Err(Failure::invalid(doing, invalid_name(name)));
         }
-        let inside = inside(name, device);
-        let without = inside.replacen(TEMPLATE, "", 1);
-        if !is_name(inside) || without.contains('%') {
-            return Err(Failure::invalid(doing, refuse(inside)));
+        let target_name = name_in_container(name, device);
+        let plain_name = target_name.replacen(TEMPLATE, "", 1);
+        if !is_name(target_name) || plain_name.contains('%') {
+            return Err(Failure::invalid(doing, invalid_name(target_name)));
         }
-        if !inside.contains('%') && !taken.insert(inside) {
+        if !target_name.contains('%') && !taken.insert(target_name) {
             return Err(Failure::invalid(
                 doing,
-                format!("another of them is called {inside:?} in the container too"),
+                format!("another device is also named {target_name:?} in the container"),
             ));
         }
     }
     Ok(())
 }
 
-/// Whether the kernel takes this as a name (dev_valid_name of net/core/dev.c).
+/// Returns whether the kernel accepts this interface name (dev_valid_name in net/core/dev.c).
 fn is_name(name: &str) -> bool {
-    let odd = |byte: u8| matches!(byte, b'/' | b':' | 0 | 0x0b) || byte.is_ascii_whitespace();
+    let is_forbidden =
+        |byte: u8| matches!(byte, b'/' | b':' | 0 | 0x0b) || byte.is_ascii_whitespace();
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && !matches!(name, "." | "..")
-        && !name.bytes().any(odd)
+        && !name.bytes().any(is_forbidden)
 }
 
-/// Name of the interface in the container.
-fn inside<'a>(name: &'a str, device: &'a NetDevice) -> &'a str {
+/// Returns the name of the interface in the container.
+fn name_in_container<'a>(name: &'a str, device: &'a NetDevice) -> &'a str {
     match device.name.as_str() {
         "" => name,
         other => other,
     }
 }
 
-/// The name itself, or what its template becomes among these; None when it is taken.
-fn free_name(wanted: &str, there: &BTreeSet<String>) -> Option<String> {
-    if !wanted.contains(TEMPLATE) {
-        return (!there.contains(wanted)).then(|| wanted.to_owned());
+/// Expands a name template to the first unused name. Returns `None` if no such name is available.
+fn free_name(requested: &str, existing_names: &BTreeSet<String>) -> Option<String> {
+    if !requested.contains(TEMPLATE) {
+        return (!existing_names.contains(requested)).then(|| requested.to_owned());
     }
     (0..=u32::from(u16::MAX))
-        .map(|number| wanted.replacen(TEMPLATE, &number.to_string(), 1))
+        .map(|number| requested.replacen(TEMPLATE, &number.to_string(), 1))
         .take_while(|name| name.len() <= NAME_BYTES_MAX)
-        .find(|name| !there.contains(name))
+        .find(|name| !existing_names.contains(name))
 }
 
-/// An address of an interface, as a request to have it: attributes and what comes before the index.
+/// An interface address, with the header fields and attributes that are needed to add it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Address {
     family: u8,
@@ -91,8 +94,9 @@ struct Address {
 }
 
 impl Address {
-    /// The address in an answer of the kernel, if it is the interface's, permanent and of global scope: others may only hold where they
-    /// are, or for a time.
+    /// Parses an address from a netlink response. Returns it only if it belongs to the interface,
+    /// is permanent and has global scope. Other addresses are valid only in their namespace or for
+    /// a limited time.
     fn read(body: &[u8], index: u32) -> Option<Self> {
         let (fixed, rest) = body.split_at_checked(8)?;
         let attributes = Attributes::new(rest);
@@ -100,8 +104,8 @@ impl Address {
         let flags = attributes
             .u32(nl::IFA_FLAGS)
             .unwrap_or_else(|| fixed[2].into());
-        let known = matches!(fixed[0], nl::AF_INET | nl::AF_INET6);
-        if !known
+        let is_ip = matches!(fixed[0], nl::AF_INET | nl::AF_INET6);
+        if !is_ip
             || owner != index
             || fixed[3] != nl::RT_SCOPE_UNIVERSE
             || flags & nl::IFA_F_PERMANENT == 0
@@ -123,103 +127,108 @@ impl Address {
     fn request(&self, index: u32) -> Message {
         let fixed = address_fixed(self.family, self.prefix_length, index);
         let flags = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
-        let whole = Message::new(nl::RTM_NEWADDR, flags, &fixed).u32(nl::IFA_FLAGS, self.flags);
+        let header = Message::new(nl::RTM_NEWADDR, flags, &fixed).u32(nl::IFA_FLAGS, self.flags);
         self.attributes
             .iter()
-            .fold(whole, |message, (kind, bytes)| {
+            .fold(header, |message, (kind, bytes)| {
                 message.attribute(*kind, bytes)
             })
     }
 }
 
-/// One interface that has moved.
+/// An interface that has been moved.
 struct Device {
-    /// As it was on the host.
-    was: Link,
+    /// The interface as it was on the host.
+    host_link: Link,
     addresses: Vec<Address>,
-    /// Its name inside.
+    /// The interface's name in the container.
     name: String,
 }
 
-/// The interfaces that have moved into a container, for as long as they may have to go back.
-pub(crate) struct Moved {
+/// The interfaces that were moved into a container, tracked so that they can be moved back on
+/// failure.
+pub(crate) struct MovedDevices {
     host: NetlinkSocket,
-    home: OwnedFd,
+    host_namespace: OwnedFd,
     inside: NetlinkSocket,
     namespace: OwnedFd,
     devices: Vec<Device>,
 }
 
-/// Moves the devices into the network namespace of `pid` and sets them up there. On failure none of them is moved. The caller has one
-/// thread, and is in the namespace that they are in.
-pub(crate) fn move_in(pid: i32, devices: &BTreeMap<String, NetDevice>) -> Result<Moved, Failure> {
-    let mut moved = Moved::open(pid)?;
+/// Moves the devices into the network namespace of `pid` and brings them up. On failure, all of
+/// them are moved back. The caller must be single-threaded and in the devices' current namespace.
+pub(crate) fn move_in(
+    pid: i32,
+    devices: &BTreeMap<String, NetDevice>,
+) -> Result<MovedDevices, Failure> {
+    let mut moved = MovedDevices::open(pid)?;
     for (name, device) in devices {
-        if let Err(failure) = moved.one(name, inside(name, device)) {
-            moved.back();
+        if let Err(failure) = moved.move_device(name, name_in_container(name, device)) {
+            moved.move_back();
             return Err(failure);
         }
     }
     Ok(moved)
 }
 
-impl Moved {
+impl MovedDevices {
     fn open(pid: i32) -> Result<Self, Failure> {
-        let task = "moving linux.netDevices into the container";
-        let (own, theirs) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
-        let identity = |path: &str| fs::metadata(path).map(|at| (at.dev(), at.ino()));
-        let same = || io::Result::Ok(identity(own)? == identity(&theirs)?);
-        if same().doing(task)? {
+        let operation = "moving linux.netDevices into the container";
+        let (own_path, container_path) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
+        let identity = |path: &str| fs::metadata(path).map(|meta| (meta.dev(), meta.ino()));
+        let same = || io::Result::Ok(identity(own_path)? == identity(&container_path)?);
+        if same().doing(operation)? {
             return Err(Failure::invalid(
                 "reading linux.netDevices",
-                "unable to move network devices without a NET namespace of the container's own: it joins the host's; give linux.namespaces another",
+                "unable to move network devices without a NET namespace: the container joins the host's network namespace; specify a different one in linux.namespaces",
             ));
         }
         let open = || -> io::Result<Self> {
-            let home = file::open(own, libc::O_RDONLY)?;
-            let namespace = file::open(&theirs, libc::O_RDONLY)?;
+            let host_namespace = file::open(own_path, libc::O_RDONLY)?;
+            let namespace = file::open(&container_path, libc::O_RDONLY)?;
             let host = NetlinkSocket::open()?;
-            // A socket stays of the namespace that it was opened in.
+            // A socket stays bound to the namespace in which it was opened.
             process::join_namespace(namespace.as_fd(), libc::CLONE_NEWNET)?;
             let inside = NetlinkSocket::open();
-            process::join_namespace(home.as_fd(), libc::CLONE_NEWNET)?;
+            process::join_namespace(host_namespace.as_fd(), libc::CLONE_NEWNET)?;
             Ok(Self {
                 host,
-                home,
+                host_namespace,
                 inside: inside?,
                 namespace,
                 devices: Vec::new(),
             })
         };
-        open().doing(task)
+        open().doing(operation)
     }
 
-    fn one(&mut self, name: &str, wanted: &str) -> Result<(), Failure> {
+    fn move_device(&mut self, name: &str, requested: &str) -> Result<(), Failure> {
         let doing = || format!("moving linux.netDevices {name:?} into the container");
-        let refused = |error: NetlinkError| Failure::system(doing(), error.to_string());
-        let was = find(&mut self.host, name)
-            .map_err(refused)?
+        let to_failure = |error: NetlinkError| Failure::system(doing(), error.to_string());
+        let host_link = find(&mut self.host, name)
+            .map_err(to_failure)?
             .ok_or_else(|| {
                 Failure::not_found(
                     doing(),
                     format!("link not found for interface {name} on the host"),
                 )
             })?;
-        let addresses = addresses(&mut self.host, was.index).map_err(refused)?;
-        let there = link::all(&mut self.inside).map_err(refused)?;
-        let there = there.into_iter().map(|link| link.name).collect();
-        // Asked before, as the kernel would first move it, and then refuse the name.
-        let free = free_name(wanted, &there).ok_or_else(|| {
+        let addresses = addresses(&mut self.host, host_link.index).map_err(to_failure)?;
+        let existing_names = link::all(&mut self.inside).map_err(to_failure)?;
+        let existing_names = existing_names.into_iter().map(|link| link.name).collect();
+        // Check the name first, because the kernel would move the interface before it rejects the
+        // name.
+        let free = free_name(requested, &existing_names).ok_or_else(|| {
             Failure::new(
                 FailureCode::AlreadyExists,
                 doing(),
-                format!("the name {wanted:?} is taken in the container's network namespace"),
+                format!("the name {requested:?} is taken in the container's network namespace"),
             )
         })?;
-        let move_it = change_namespace(was.index, &free, &self.namespace);
-        let outcome = self.host.request(&move_it);
+        let request_message = change_namespace(host_link.index, &free, &self.namespace);
+        let outcome = self.host.request(&request_message);
         let mut device = Device {
-            was,
+            host_link,
             addresses,
             name: free,
         };
@@ -228,53 +237,55 @@ impl Moved {
                 name.clone_into(&mut device.name);
                 self.devices.push(device);
             }
-            return Err(refused(error));
+            return Err(to_failure(error));
         }
-        let settled = settle(&mut self.inside, &device.name, &device.addresses, true);
+        let configured = configure_link(&mut self.inside, &device.name, &device.addresses, true);
         self.devices.push(device);
-        settled.map_err(refused)
+        configured.map_err(to_failure)
     }
 
-    /// Gives the devices back to the host, as they were. One that will not go stays where it is: its namespace gives it back or ends it
+    /// Moves the devices back to the host and restores their state. A device that cannot be moved
+    /// is left in place. The kernel returns or destroys it along with the namespace
     /// (config-linux.md "Namespace Lifecycle and Container Termination").
-    pub(crate) fn back(mut self) {
+    pub(crate) fn move_back(mut self) {
         for device in self.devices.iter().rev() {
             let Ok(Some(link)) = find(&mut self.inside, &device.name) else {
                 continue;
             };
-            let request = change_namespace(link.index, &device.was.name, &self.home);
+            let request =
+                change_namespace(link.index, &device.host_link.name, &self.host_namespace);
             if self.inside.request(&request).is_ok() {
-                // Best effort: the failure that led here is the one to tell.
-                drop(settle(
+                // Ignore errors, so that the original failure is reported.
+                drop(configure_link(
                     &mut self.host,
-                    &device.was.name,
+                    &device.host_link.name,
                     &device.addresses,
-                    device.was.up,
+                    device.host_link.up,
                 ));
             }
         }
     }
 }
 
-/// The link of this very name; the kernel also finds alternative ones.
+/// Finds a link by its primary name. The kernel's lookup would also match alternative names.
 fn find(socket: &mut NetlinkSocket, name: &str) -> Result<Option<Link>, NetlinkError> {
     Ok(link::find(socket, name)?.filter(|link| link.name == name))
 }
 
 fn addresses(socket: &mut NetlinkSocket, index: u32) -> Result<Vec<Address>, NetlinkError> {
-    let all = Message::new(nl::RTM_GETADDR, 0, &[0; 8]);
-    socket.dump(&all, |body| Address::read(body, index))
+    let dump_request = Message::new(nl::RTM_GETADDR, 0, &[0; 8]);
+    socket.dump(&dump_request, |body| Address::read(body, index))
 }
 
-/// Moves a link into a namespace and renames it, in one request.
+/// Builds a request that moves a link into a namespace and renames it.
 fn change_namespace(index: u32, name: &str, namespace: &OwnedFd) -> Message {
     link::message(nl::RTM_NEWLINK, index)
         .string(nl::IFLA_IFNAME, name)
         .namespace(namespace)
 }
 
-/// Gives a link that has moved its addresses again, and sets it up.
-fn settle(
+/// Adds the addresses to a moved link again, and brings it up if `up` is set.
+fn configure_link(
     socket: &mut NetlinkSocket,
     name: &str,
     addresses: &[Address],

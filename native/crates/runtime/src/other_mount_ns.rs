@@ -1,5 +1,8 @@
-//! Sources of binds that only another mount namespace has, to which a process with the parent's rights goes for them: the container's own, where
-//! earlier mounts of it brought what has mapped owners, and that of a running process, whose files are called `/proc/PID/root/PATH`.
+//! Opens bind mount sources that exist only in another mount namespace, using a helper process with
+//! the parent's privileges.
+//!
+//! There are two cases: an ID-mapped source that an earlier mount provides in the container's
+//! namespace, and a source of the form `/proc/PID/root/PATH` in the namespace of a running process.
 
 use crate::channel::{CREATE_TIMEOUT_MS, ParentMessage};
 use crate::mounts::{self, PlannedMount};
@@ -8,84 +11,101 @@ use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Longest failure that the process can tell, in bytes.
+/// The maximum size of a failure message from the helper process.
 const FAILURE_BYTES_MAX: usize = 16 * 1024;
-const DOING: &str = "opening a bind's source in another mount namespace";
+const OPERATION: &str = "opening a bind's source in another mount namespace";
 
-/// The detached tree of the mount `index`, as the mount namespace of `init` has its source. The caller has one thread.
-pub(crate) fn idmapped(all: &[PlannedMount], index: usize, init: i32) -> Result<OwnedFd, Failure> {
-    let planned = all
+/// Creates the detached, ID-mapped tree for the mount at `index`, resolving its source in the mount
+/// namespace of `init`. The caller must be single-threaded.
+pub(crate) fn idmapped(
+    planned_mounts: &[PlannedMount],
+    index: usize,
+    init: i32,
+) -> Result<OwnedFd, Failure> {
+    let planned = planned_mounts
         .get(index)
-        .ok_or_else(|| Failure::system(DOING, "there is no such mount"))?;
+        .ok_or_else(|| Failure::system(OPERATION, "there is no such mount"))?;
     let owners = planned
         .owners
         .as_ref()
-        .ok_or_else(|| Failure::system(DOING, "its owners are not mapped"))?
+        .ok_or_else(|| Failure::system(OPERATION, "the mount is not ID-mapped"))?
         .namespace()?;
-    taken(&init.to_string(), || {
+    open_in_namespace(&init.to_string(), || {
         mounts::source_tree(&Kernel, planned, Some(owners.as_fd()))?
-            .ok_or_else(|| io(io::ErrorKind::PermissionDenied.into()))
+            .ok_or_else(|| to_failure(io::ErrorKind::PermissionDenied.into()))
     })
 }
 
-/// The detached tree of a source that is called by the process that has it; None for any other source. The caller has one thread.
-pub(crate) fn of_process(planned: &PlannedMount) -> Result<Option<OwnedFd>, Failure> {
-    let Some((pid, path)) = by_process(&planned.mount.source) else {
+/// Creates the detached tree for a source of the form `/proc/PID/root/PATH`. Returns `None` for any
+/// other source. The caller must be single-threaded.
+pub(crate) fn process_source_tree(planned: &PlannedMount) -> Result<Option<OwnedFd>, Failure> {
+    let Some((pid, path)) = split_process_path(&planned.mount.source) else {
         return Ok(None);
     };
     let recursive = planned.options.recursive;
-    taken(pid, || Kernel.open_tree_path(path, recursive).map_err(io)).map(Some)
+    open_in_namespace(pid, || {
+        Kernel.open_tree_path(path, recursive).map_err(to_failure)
+    })
+    .map(Some)
 }
 
-/// `/proc/PID/root/PATH` as process and absolute path.
-fn by_process(source: &str) -> Option<(&str, &str)> {
+/// Splits `/proc/PID/root/PATH` into the PID and the absolute path.
+fn split_process_path(source: &str) -> Option<(&str, &str)> {
     let (pid, path) = source.strip_prefix("/proc/")?.split_once("/root")?;
-    let number = !pid.is_empty() && pid.bytes().all(|letter| letter.is_ascii_digit());
-    (number && path.starts_with('/')).then_some((pid, path))
+    let is_numeric = !pid.is_empty() && pid.bytes().all(|letter| letter.is_ascii_digit());
+    (is_numeric && path.starts_with('/')).then_some((pid, path))
 }
 
-fn io(error: io::Error) -> Failure {
-    Failure::io(DOING, &error)
+fn to_failure(error: io::Error) -> Failure {
+    Failure::io(OPERATION, &error)
 }
 
-/// The tree that `make` gives in the mount namespace of `pid`.
-fn taken(pid: &str, make: impl FnOnce() -> Result<OwnedFd, Failure>) -> Result<OwnedFd, Failure> {
-    let place = file::open(format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(io)?;
-    let (ours, theirs) = socket::pair().map_err(io)?;
-    let pid = match process::clone(&process::Clone::default()).map_err(io)? {
+/// Runs `open_tree` in a helper process in the mount namespace of `pid`, and returns the resulting
+/// tree.
+fn open_in_namespace(
+    pid: &str,
+    open_tree: impl FnOnce() -> Result<OwnedFd, Failure>,
+) -> Result<OwnedFd, Failure> {
+    let namespace_fd =
+        file::open(format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(to_failure)?;
+    let (parent_end, child_end) = socket::pair().map_err(to_failure)?;
+    let pid = match process::clone(&process::Clone::default()).map_err(to_failure)? {
         process::Side::Parent(pid) => pid,
         process::Side::Child => {
-            drop(ours);
-            let made = process::join_namespace(place.as_fd(), libc::CLONE_NEWNS)
-                .map_err(io)
-                .and_then(|()| make());
-            let told = match made {
-                Ok(tree) => ParentMessage::Source.send_with(theirs.as_fd(), &[tree.as_fd()]),
+            drop(parent_end);
+            let opened = process::join_namespace(namespace_fd.as_fd(), libc::CLONE_NEWNS)
+                .map_err(to_failure)
+                .and_then(|()| open_tree());
+            let result = match opened {
+                Ok(tree) => ParentMessage::Source.send_with(child_end.as_fd(), &[tree.as_fd()]),
                 Err(failure) => {
                     let text = serde_json::to_vec(&failure).unwrap_or_default();
-                    socket::send(theirs.as_fd(), &text)
+                    socket::send(child_end.as_fd(), &text)
                 }
             };
-            process::exit_now(i32::from(told.is_err()))
+            process::exit_now(i32::from(result.is_err()))
         }
     };
-    drop(theirs);
-    let told = receive(ours.as_fd());
-    // It has ended, or is waiting for a file system that does not answer.
+    drop(child_end);
+    let result = receive(parent_end.as_fd());
+    // The helper has exited, or is blocked on an unresponsive filesystem.
     process::end_child(pid);
-    told
+    result
 }
 
 fn receive(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
-    if !process::readable(&socket, CREATE_TIMEOUT_MS).map_err(io)? {
-        return Err(io(io::ErrorKind::TimedOut.into()));
+    if !process::readable(&socket, CREATE_TIMEOUT_MS).map_err(to_failure)? {
+        return Err(to_failure(io::ErrorKind::TimedOut.into()));
     }
     let mut buffer = vec![0u8; FAILURE_BYTES_MAX];
-    let (length, mut trees) = socket::receive_with_fds(socket, &mut buffer).map_err(io)?;
+    let (length, mut trees) = socket::receive_with_fds(socket, &mut buffer).map_err(to_failure)?;
     match trees.pop() {
         Some(tree) => Ok(tree),
-        None => Err(serde_json::from_slice(&buffer[..length])
-            .unwrap_or_else(|_| Failure::system(DOING, "the process ended without a word"))),
+        None => Err(
+            serde_json::from_slice(&buffer[..length]).unwrap_or_else(|_| {
+                Failure::system(OPERATION, "the helper process exited without a reply")
+            }),
+        ),
     }
 }
 

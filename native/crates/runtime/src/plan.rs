@@ -1,4 +1,5 @@
-//! A configuration checked as a whole before anything is made: what passes here fails later only for the world's reasons.
+//! Validates a whole container configuration before anything is created. A configuration that
+//! passes can fail later only because of the state of the host.
 
 use crate::caps::{self, Masks};
 use crate::namespaces::{self, Namespaces};
@@ -9,46 +10,47 @@ pub use crate::root::RootSource;
 use shoal_protocol::Failure;
 use shoal_protocol::oci::{self, Spec};
 
-/// Longest host name and domain name the kernel takes.
+/// The maximum length of a hostname or domain name that the kernel accepts.
 pub const HOSTNAME_BYTES_MAX: usize = 64;
 
-/// crun's annotation by which the program keeps its caller's further groups: `1`.
+/// crun's annotation for keeping the caller's supplementary groups. The value `1` enables it.
 pub const KEEP_GROUPS: &str = "run.oci.keep_original_groups";
 
-/// Whether a configuration asks for its caller's groups.
+/// Returns whether the configuration requests the caller's supplementary groups.
 pub fn keeps_groups(spec: &Spec) -> bool {
     spec.annotations
         .get(KEEP_GROUPS)
         .is_some_and(|value| value == "1")
 }
 
-/// Arguments of `Plan::new`.
+/// The arguments for `Plan::new`.
 #[derive(Debug, Clone)]
 pub struct Input {
-    /// Checked by the caller: callers differ in what an id may be.
+    /// The caller validates the ID, because callers have different rules for it.
     pub container_id: String,
     pub spec: Spec,
     pub root: RootSource,
-    /// The group, as an absolute path in every hierarchy.
+    /// The cgroup path, which is absolute within each hierarchy.
     pub cgroup: String,
 }
 
-/// Everything needed to make one container.
+/// Everything that is needed to create a container.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub container_id: String,
     pub spec: Spec,
-    /// The root, mounts, devices and what is hidden of them.
+    /// The root filesystem, mounts, devices and masked paths.
     pub files: filesystem::FilesystemPlan,
     pub cgroup: String,
     pub caps: Masks,
     pub namespaces: Namespaces,
-    /// Further groups are the caller's (`KEEP_GROUPS`). Only for a caller whose groups the container's owner has anyway: never set here.
+    /// Whether to keep the caller's supplementary groups (`KEEP_GROUPS`). `new` never sets this. It
+    /// is safe only if the container's owner already has the caller's groups.
     pub keep_groups: bool,
 }
 
 impl Plan {
-    /// Checks and reads a configuration. Every refusal names field and value.
+    /// Validates a configuration and builds the plan. Errors name the field and its value.
     pub fn new(input: Input) -> Result<Self, Failure> {
         let spec = input.spec;
         cgroup::check_path(&input.cgroup)?;
@@ -79,7 +81,8 @@ impl Plan {
         })
     }
 
-    /// Parts of the configuration that do not take effect, one line each, for the log. In runc's words where it has them.
+    /// Returns a warning for each setting that has no effect, using runc's wording where there is
+    /// one.
     pub fn warnings(&self) -> Vec<String> {
         let mut lines = cgroup::warnings(&self.spec.linux.resources);
         lines.extend(caps::warnings(&self.spec.process.capabilities));
@@ -87,22 +90,23 @@ impl Plan {
         lines
     }
 
-    /// Whether the container has a namespace of its own of this kind (`CLONE_NEW*`) that is new.
-    pub fn makes(&self, kind: i32) -> bool {
-        self.namespaces.makes(kind)
+    /// Returns whether the container creates a new namespace of this type (`CLONE_NEW*`).
+    pub fn creates(&self, kind: i32) -> bool {
+        self.namespaces.creates(kind)
     }
 }
 
-/// Checks a process that is started in a container, its first or a later one. None at all (no args) is refused only where one is needed.
+/// Validates the configuration of an init or exec process. Empty args are accepted here, and are
+/// rejected later if a command is needed.
 pub fn check_process(process: &oci::Process) -> Result<(), Failure> {
-    let doing = "reading process";
+    let operation = "reading process";
     let texts = process.args.iter().chain(&process.env);
-    check_no_nul(texts).map_err(|why| Failure::invalid(doing, why))?;
+    check_no_nul(texts).map_err(|reason| Failure::invalid(operation, reason))?;
     let cwd = &process.cwd;
     if !cwd.is_empty() && (!cwd.starts_with('/') || cwd.contains('\0')) {
         return Err(Failure::invalid(
             "reading process.cwd",
-            format!("{cwd:?} is not an absolute path; begin it with /"),
+            format!("{cwd:?} is not an absolute path; it must start with /"),
         ));
     }
     rlimits::validate(&process.rlimits)?;
@@ -111,7 +115,7 @@ pub fn check_process(process: &oci::Process) -> Result<(), Failure> {
         .filter(|score| !(-1000..=1000).contains(score))
     {
         return Err(Failure::invalid(
-            doing,
+            operation,
             format!("oomScoreAdj {score} is not in -1000..1000"),
         ));
     }
@@ -121,18 +125,18 @@ pub fn check_process(process: &oci::Process) -> Result<(), Failure> {
             .iter()
             .map(|gid| ("additionalGids", *gid)),
     ) {
-        // -1 means "as it is" to setresuid(2): the program would stay root.
+        // setresuid(2) treats -1 as "unchanged", which would leave the process running as root.
         if id > user::ID_MAX {
             return Err(Failure::invalid(
                 format!("reading process.user.{field}"),
-                format!("{id} is over {}; it is nobody's", user::ID_MAX),
+                format!("{id} exceeds the maximum ID {}", user::ID_MAX),
             ));
         }
     }
     if let Some(umask) = user.umask.filter(|umask| *umask > 0o777) {
         return Err(Failure::invalid(
-            doing,
-            format!("user.umask {umask} is over 511 (0777)"),
+            operation,
+            format!("user.umask {umask} exceeds 511 (0777)"),
         ));
     }
     Ok(())
@@ -146,37 +150,43 @@ fn check_names(spec: &Spec) -> Result<(), Failure> {
         if value.len() > HOSTNAME_BYTES_MAX || value.contains('\0') {
             return Err(Failure::invalid(
                 format!("reading {field}"),
-                format!("{value:?} is over {HOSTNAME_BYTES_MAX} bytes or holds a NUL byte"),
+                format!(
+                    "{value:?} is longer than {HOSTNAME_BYTES_MAX} bytes or contains a NUL byte"
+                ),
             ));
         }
     }
     Ok(())
 }
 
-/// Refuses settings of namespaces that the container does not have for itself.
+/// Rejects settings that require a namespace that the container does not have.
 fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure> {
     let linux = &spec.linux;
     let is_mapped = !linux.uid_mappings.is_empty() || !linux.gid_mappings.is_empty();
-    let is_masked = !linux.masked_paths.is_empty();
-    let is_protected = !linux.readonly_paths.is_empty();
-    let is_spread = !linux.rootfs_propagation.is_empty();
-    let has_clocks = !linux.time_offsets.is_empty();
+    let has_masked_paths = !linux.masked_paths.is_empty();
+    let has_readonly_paths = !linux.readonly_paths.is_empty();
+    let has_propagation = !linux.rootfs_propagation.is_empty();
+    let has_time_offsets = !linux.time_offsets.is_empty();
     let has_domain = !spec.domainname.is_empty();
     for (kind, field, is_used) in [
         (libc::CLONE_NEWUTS, "hostname", !spec.hostname.is_empty()),
         (libc::CLONE_NEWUTS, "domainname", has_domain),
-        (libc::CLONE_NEWNS, "linux.maskedPaths", is_masked),
-        (libc::CLONE_NEWNS, "linux.readonlyPaths", is_protected),
-        (libc::CLONE_NEWNS, "linux.rootfsPropagation", is_spread),
+        (libc::CLONE_NEWNS, "linux.maskedPaths", has_masked_paths),
+        (libc::CLONE_NEWNS, "linux.readonlyPaths", has_readonly_paths),
+        (
+            libc::CLONE_NEWNS,
+            "linux.rootfsPropagation",
+            has_propagation,
+        ),
         (libc::CLONE_NEWUSER, "linux.uidMappings", is_mapped),
-        (namespaces::NEWTIME, "linux.timeOffsets", has_clocks),
+        (namespaces::NEWTIME, "linux.timeOffsets", has_time_offsets),
     ] {
         if is_used && !namespaces.has(kind) {
             let name = namespaces::name(kind);
             return Err(Failure::invalid(
                 format!("reading {field}"),
                 format!(
-                    "it needs a {name} namespace of the container's own; add {{\"type\":\"{name}\"}} to linux.namespaces"
+                    "this setting requires a separate {name} namespace; add {{\"type\":\"{name}\"}} to linux.namespaces"
                 ),
             ));
         }
@@ -187,7 +197,7 @@ fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure>
             "unable to move network devices without a NET namespace; add {\"type\":\"network\"} to linux.namespaces",
         ));
     }
-    if namespaces.makes(libc::CLONE_NEWUSER)
+    if namespaces.creates(libc::CLONE_NEWUSER)
         && (linux.uid_mappings.is_empty() || linux.gid_mappings.is_empty())
     {
         return Err(Failure::invalid(
@@ -195,10 +205,10 @@ fn check_namespaces(spec: &Spec, namespaces: &Namespaces) -> Result<(), Failure>
             "a new user namespace needs linux.uidMappings and linux.gidMappings",
         ));
     }
-    if namespaces.joins(namespaces::NEWTIME) && has_clocks {
+    if namespaces.joins(namespaces::NEWTIME) && has_time_offsets {
         return Err(Failure::invalid(
             "reading linux.timeOffsets",
-            "offsets of a time namespace that is joined by path cannot be changed; leave them out",
+            "offsets of a time namespace that is joined by path cannot be changed; remove linux.timeOffsets",
         ));
     }
     Ok(())

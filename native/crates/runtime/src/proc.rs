@@ -1,32 +1,35 @@
-//! Files of /proc: the table of mounts, and start time and boot id, which tell one process from another over time.
+//! Reads files in /proc: the mount table, and the start time and boot ID that identify a process
+//! despite PID reuse.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// A whole file of /proc. Processes and mounts can be named by bytes that are no UTF-8: those are replaced.
+/// Reads a file in /proc. Invalid UTF-8, which can occur in process and mount names, is replaced.
 pub fn read(path: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
 }
 
-/// Field 22 of /proc/PID/stat: when the process started, in clock ticks since boot. NotFound when there is no such process.
+/// Returns the start time of a process in clock ticks since boot (field 22 of /proc/PID/stat).
+/// Fails with NotFound if the process does not exist.
 pub fn start_time(pid: i32) -> io::Result<u64> {
     let text = read(&format!("/proc/{pid}/stat"))?;
-    start_time_of(&text).ok_or_else(|| {
+    parse_start_time(&text).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("/proc/{pid}/stat is not as expected"),
+            format!("/proc/{pid}/stat has an unexpected format"),
         )
     })
 }
 
-/// The name may hold spaces and parentheses, so that fields count from the last `)`.
-fn start_time_of(stat: &str) -> Option<u64> {
+/// Extracts the start time. Fields are counted from the last `)`, because the process name may
+/// contain spaces and parentheses.
+fn parse_start_time(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     rest.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
-/// Whether `pid` is still the process that started at `start_time` (a zombie counts as gone).
+/// Returns whether `pid` is still the process that started at `start_time`. A zombie is not alive.
 pub fn is_alive(pid: i32, start_time: u64) -> bool {
     let Ok(text) = read(&format!("/proc/{pid}/stat")) else {
         return false;
@@ -34,32 +37,33 @@ pub fn is_alive(pid: i32, start_time: u64) -> bool {
     let zombie = text
         .rsplit_once(')')
         .is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
-    !zombie && start_time_of(&text) == Some(start_time)
+    !zombie && parse_start_time(&text) == Some(start_time)
 }
 
-/// Tells this boot of the machine from every other. Read once a process, and by none that is forked afterwards.
+/// Returns the unique ID of the current boot. The value is cached, and forked children inherit the
+/// cache.
 pub fn boot_id() -> io::Result<&'static str> {
-    static KNOWN: OnceLock<String> = OnceLock::new();
-    if let Some(known) = KNOWN.get() {
-        return Ok(known);
+    static CACHED: OnceLock<String> = OnceLock::new();
+    if let Some(cached) = CACHED.get() {
+        return Ok(cached);
     }
-    let told = read("/proc/sys/kernel/random/boot_id")?;
-    Ok(KNOWN.get_or_init(|| told.trim().to_owned()))
+    let text = read("/proc/sys/kernel/random/boot_id")?;
+    Ok(CACHED.get_or_init(|| text.trim().to_owned()))
 }
 
-/// One line of mountinfo.
+/// An entry in mountinfo.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mount {
     pub id: u64,
     pub point: PathBuf,
     pub kind: String,
-    /// Options of the file system, with commas.
+    /// The comma-separated filesystem options.
     pub options: String,
 }
 
-/// The mounts in the text of a mountinfo.
+/// Parses the contents of a mountinfo file.
 pub fn mounts(mountinfo: &str) -> Vec<Mount> {
-    let read = |line: &str| {
+    let parse_line = |line: &str| {
         let (mount, file_system) = line.split_once(" - ")?;
         let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
         Some(Mount {
@@ -69,10 +73,10 @@ pub fn mounts(mountinfo: &str) -> Vec<Mount> {
             options: file_system.nth(1).unwrap_or_default().to_owned(),
         })
     };
-    mountinfo.lines().filter_map(read).collect()
+    mountinfo.lines().filter_map(parse_line).collect()
 }
 
-/// mountinfo writes space, tab, newline and backslash in octal.
+/// Decodes the octal escapes that mountinfo uses for space, tab, newline and backslash.
 fn unescape(field: &str) -> String {
     field
         .replace("\\040", " ")

@@ -1,4 +1,5 @@
-//! The last steps of every process in a container, its first or a later one: from a finished surrounding to the program itself.
+//! The final steps for both init and exec processes: switching user, dropping privileges and
+//! executing the command.
 
 use crate::caps::{self, Masks};
 use crate::channel::{self, InitMessage};
@@ -14,32 +15,33 @@ use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
-/// The file mode creation mask of a program whose configuration names none.
+/// The umask that is used if the configuration sets none.
 const UMASK_DEFAULT: u32 = 0o022;
 
-/// The program that a process is to become.
+/// The command that a process will execute, and its settings.
 pub(crate) struct Program<'a> {
     pub process: &'a oci::Process,
     pub caps: Masks,
     pub personality: Option<&'a oci::Personality>,
     pub stdio: &'a Stdio,
-    /// A stdin for streams that have none.
+    /// /dev/null, for a process that has no stdin.
     pub null: Option<&'a OwnedFd>,
     pub preserve_fds: u32,
-    /// Limits are the parent's to set: in a user namespace nobody may raise them.
+    /// Whether the parent sets the rlimits, because a process in a user namespace cannot raise
+    /// them.
     pub limits_are_set: bool,
     pub seccomp: Option<&'a Filter>,
-    /// The parent, which forwards the filter's listener.
+    /// The channel to the parent, which forwards the seccomp listener.
     pub channel: BorrowedFd<'a>,
     pub labels: &'a Labels,
-    /// The name of the session keyring; None to keep the parent's.
+    /// The name of the session keyring, or `None` to keep the parent's keyring.
     pub keyring: Option<&'a str>,
     pub memory_policy: Option<&'a oci::MemoryPolicy>,
-    /// Further groups are those of its parent, and not the configuration's.
+    /// Whether to keep the parent's supplementary groups instead of using the configured ones.
     pub keep_groups: bool,
 }
 
-/// A program that is only to be executed: all that privilege is needed for has been done.
+/// A command that is ready to execute. All privileged setup is complete.
 pub(crate) struct PreparedProgram<'a> {
     name: &'a str,
     path: CString,
@@ -47,47 +49,54 @@ pub(crate) struct PreparedProgram<'a> {
     env: Vec<CString>,
 }
 
-/// The result of steps that end in exec: they return only with the reason why there is no program.
+/// The result of a function that ends in exec, and therefore returns only on failure.
 pub(crate) type NoReturn = Result<std::convert::Infallible, StartError>;
 
-/// Becomes the program's user, in its directory and with its streams, and looks the program up.
+/// Switches to the configured user, working directory and standard streams, and resolves the
+/// executable.
 pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<PreparedProgram<'a>, StartError> {
     let process = program.process;
     let Some(name) = process.args.first() else {
         return Err(Failure::invalid(
             "reading process.args",
-            "it is empty; give the command to run",
+            "the list is empty; specify the command to run",
         )
         .into());
     };
-    assume(program)?;
+    switch_user(program)?;
     let path = lookup::find(name, &process.env)?;
     let env = environment::complete(&process.env, process.user.uid);
-    let text = |text| sys::c_string(text).map_err(|error| lookup::start_error(name, &error));
+    let to_c_string =
+        |to_c_string| sys::c_string(to_c_string).map_err(|error| lookup::start_error(name, &error));
     Ok(PreparedProgram {
         name,
-        path: text(&path)?,
-        args: process.args.iter().map(text).collect::<Result<_, _>>()?,
-        env: env.iter().map(text).collect::<Result<_, _>>()?,
+        path: to_c_string(&path)?,
+        args: process
+            .args
+            .iter()
+            .map(to_c_string)
+            .collect::<Result<_, _>>()?,
+        env: env.iter().map(to_c_string).collect::<Result<_, _>>()?,
     })
 }
 
-/// Gives up what the program is not to have, and becomes it. `hooks` run last, with the program's own user, privilege and filter: they
-/// are of the container's files.
+/// Drops the remaining privileges and executes the command. `hooks` run just before exec, with the
+/// container's user, capabilities and seccomp filter, because their executables come from the
+/// container.
 pub(crate) fn execute(
     program: &Program<'_>,
     ready: &PreparedProgram<'_>,
     hooks: Option<Prepared<'_>>,
 ) -> NoReturn {
-    release(program)?;
+    clean_up(program)?;
     confine(program)?;
     hooks.map_or(Ok(()), Prepared::run)?;
     let error = process::exec(&ready.path, &ready.args, &ready.env);
     Err(lookup::refused(ready.name, &error))
 }
 
-/// Becomes the user, with all that needs privilege done before.
-fn assume(program: &Program<'_>) -> Result<(), Failure> {
+/// Performs the setup that needs privileges, and then switches to the configured user.
+fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
     let process = program.process;
     let user = &process.user;
     scheduling::apply(process, program.personality)?;
@@ -96,7 +105,8 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
     }
     program.labels.apply(&Kernel)?;
     if let Some(name) = program.keyring {
-        // Not having keys in the kernel, or the quota used up, leaves nothing of ours to inherit.
+        // Ignore errors. If the kernel has no keyring support or the quota is exhausted, there are
+        // no keys of ours to inherit.
         drop(process::join_session_keyring(name));
     }
     if !program.limits_are_set {
@@ -112,12 +122,13 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
     } else {
         &process.cwd
     };
-    let entering = format!("entering working directory {cwd:?}");
-    // Root may enter what the user may not, and the other way round (a user's own directory on a network file system).
+    let operation = format!("entering working directory {cwd:?}");
+    // Try as root first and as the user afterwards. Either may be the only one with access, for
+    // example to a user's directory on a network filesystem.
     let entered = match rustix::process::chdir(cwd) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => false,
         other => {
-            other.doing(&entering)?;
+            other.doing(&operation)?;
             true
         }
     };
@@ -126,35 +137,36 @@ fn assume(program: &Program<'_>) -> Result<(), Failure> {
     process::set_identity(user.uid, user.gid, groups)
         .doing(format_args!("becoming user {}:{}", user.uid, user.gid))?;
     if !entered {
-        rustix::process::chdir(cwd).doing(&entering)?;
+        rustix::process::chdir(cwd).doing(&operation)?;
     }
     let dir = process::working_dir().doing("reading the working directory")?;
     if !dir.starts_with(b"/") {
         return Err(Failure::invalid(
-            entering,
-            "it is outside the container's root; choose another",
+            operation,
+            "it is outside the container's root; choose another directory",
         ));
     }
     process::set_umask(user.umask.unwrap_or(UMASK_DEFAULT));
     Ok(())
 }
 
-/// Lets go of everything that was only for the way here.
-fn release(program: &Program<'_>) -> Result<(), Failure> {
+/// Closes the descriptors and resets the signal settings that were needed only for setup.
+fn clean_up(program: &Program<'_>) -> Result<(), Failure> {
     streams::close_rest(program.preserve_fds)?;
-    process::die_with_parent(0).doing("unbinding the process from its parent")?;
+    process::die_with_parent(0).doing("clearing the parent-death signal")?;
     process::reset_signals().doing("resetting signals")
 }
 
-/// Gives up privilege. A filter comes as late as it can, so that it need allow little of ours: after everything with no_new_privs, else while
-/// CAP_SYS_ADMIN is still there, with only capset(2) and prctl(2) left to do.
+/// Drops privileges and loads the seccomp filter as late as possible, so that the filter has to
+/// allow few of the runtime's system calls. With no_new_privs, the filter is loaded last. Otherwise
+/// it is loaded while CAP_SYS_ADMIN is still held, and only capset(2) and prctl(2) follow.
 fn confine(program: &Program<'_>) -> Result<(), Failure> {
     let filter = || {
         let Some(filter) = program.seccomp else {
             return Ok(());
         };
         match shoal_seccomp::load(filter).doing("loading linux.seccomp")? {
-            Some(listener) => tell_of(&listener, program.channel),
+            Some(listener) => send_listener(&listener, program.channel),
             None => Ok(()),
         }
     };
@@ -171,13 +183,14 @@ fn confine(program: &Program<'_>) -> Result<(), Failure> {
     set_caps()
 }
 
-/// Lets the parent take the filter's listener, before exec closes it. Only read(2) and write(2) from here: the filter judges already.
-fn tell_of(listener: &OwnedFd, channel: BorrowedFd<'_>) -> Result<(), Failure> {
+/// Lets the parent take the seccomp listener before exec closes it. The filter is already active,
+/// so this uses only read(2) and write(2).
+fn send_listener(listener: &OwnedFd, channel: BorrowedFd<'_>) -> Result<(), Failure> {
     let number = listener.as_raw_fd();
     let report = channel::encode(&InitMessage::Listening { number });
-    let mut answer = [0u8; 8];
-    let told = file::write(channel, &report).and_then(|()| file::read(channel, &mut answer));
-    match told.doing("telling of the filter's listener")? {
+    let mut reply = [0u8; 8];
+    let result = file::write(channel, &report).and_then(|()| file::read(channel, &mut reply));
+    match result.doing("sending the seccomp listener to the parent")? {
         0 => process::exit_now(1),
         _ => Ok(()),
     }

@@ -1,4 +1,5 @@
-//! Resource limits of the process, clamped to ours where the machine forbids more.
+//! Applies rlimits to a process. If the host does not permit raising a limit, it is clamped to the
+//! current hard limit.
 
 use crate::sys::{check, is};
 use shoal_protocol::{Doing, Failure, oci::Rlimit};
@@ -23,7 +24,7 @@ const KINDS: [(&str, u32); 16] = [
     ("RLIMIT_RTTIME", libc::RLIMIT_RTTIME),
 ];
 
-/// Refuses unknown kinds and soft limits above hard ones, naming them.
+/// Rejects unknown limit types, and soft limits that exceed their hard limit.
 pub fn validate(limits: &[Rlimit]) -> Result<(), Failure> {
     limits.iter().try_for_each(|limit| {
         kind(limit)?;
@@ -40,7 +41,8 @@ pub fn validate(limits: &[Rlimit]) -> Result<(), Failure> {
     })
 }
 
-/// Sets the limits on a process (0: this one). Without CAP_SYS_RESOURCE a limit above ours becomes ours.
+/// Sets the limits of a process (0 means this process). Without CAP_SYS_RESOURCE, they are clamped
+/// to the current hard limits.
 pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     limits.iter().try_for_each(|limit| {
         let kind = kind(limit)?;
@@ -51,25 +53,25 @@ pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     })
 }
 
-/// Soft limit of open files.
+/// Returns the soft limit on open files.
 pub fn open_files() -> io::Result<u64> {
     get(0, libc::RLIMIT_NOFILE).map(|limit| limit.rlim_cur)
 }
 
-/// Sets the soft limit of open files, to the hard one at most.
+/// Sets the soft limit on open files, clamped to the hard limit.
 pub fn set_open_files(soft: u64) -> io::Result<()> {
     let hard = get(0, libc::RLIMIT_NOFILE)?.rlim_max;
     set_clamped(0, libc::RLIMIT_NOFILE, soft.min(hard), hard)
 }
 
 fn get(pid: i32, kind: u32) -> io::Result<libc::rlimit64> {
-    let mut ours = libc::rlimit64 {
+    let mut current = libc::rlimit64 {
         rlim_cur: 0,
         rlim_max: 0,
     };
-    // SAFETY: the struct is ours; nothing is set.
-    check(unsafe { libc::prlimit64(pid, kind, std::ptr::null(), &raw mut ours) })?;
-    Ok(ours)
+    // SAFETY: the output pointer refers to a local struct, and the new limit is null.
+    check(unsafe { libc::prlimit64(pid, kind, std::ptr::null(), &raw mut current) })?;
+    Ok(current)
 }
 
 fn kind(limit: &Rlimit) -> Result<u32, Failure> {
@@ -81,7 +83,7 @@ fn kind(limit: &Rlimit) -> Result<u32, Failure> {
             Failure::invalid(
                 "reading process.rlimits",
                 format!(
-                    "{:?} is not a limit; use a name of getrlimit(2)",
+                    "{:?} is not a known limit; use a name from getrlimit(2)",
                     limit.kind
                 ),
             )
@@ -94,14 +96,14 @@ fn set_clamped(pid: i32, kind: u32, soft: u64, hard: u64) -> io::Result<()> {
             rlim_cur: soft,
             rlim_max: hard,
         };
-        // SAFETY: the struct lives over the call; the old value is not asked for.
+        // SAFETY: the struct outlives the call, and the output pointer is null.
         check(unsafe { libc::prlimit64(pid, kind, &raw const value, std::ptr::null_mut()) })
             .map(drop)
     };
     match set(soft, hard) {
         Err(error) if is(&error, libc::EPERM) => {
-            let ours = get(pid, kind)?;
-            set(soft.min(ours.rlim_max), hard.min(ours.rlim_max))
+            let current = get(pid, kind)?;
+            set(soft.min(current.rlim_max), hard.min(current.rlim_max))
         }
         other => other,
     }

@@ -1,4 +1,5 @@
-//! The container's root: an overlay over its layers, or a directory, mounted inside the container's own mount namespace.
+//! Mounts a container's root filesystem, either an overlay of image layers or a directory, in the
+//! container's mount namespace.
 
 use crate::sys::{FsContext, MountAttr, Syscall, file, is};
 use shoal_protocol::{Doing, Failure, calls::Rootfs, ignore_missing};
@@ -7,31 +8,33 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-/// Most layers that overlayfs stacks.
+/// The maximum number of layers that overlayfs supports.
 pub const LAYERS_MAX: usize = 500;
 /// mount(2) silently truncates its options to one page, including the final NUL byte. The smallest page has 4 KiB.
 const MOUNT_OPTIONS_BYTES_MAX: usize = 4095;
-/// A root is not used again when the machine has crashed, so that nothing of it need be on disk: without this a container's end writes out the
-/// whole file system that its directory is on, and its next start waits for that (Linux 5.10).
+/// The overlayfs option that disables syncing (Linux 5.10). This is safe because such a root is not
+/// reused after a host crash. Without it, a container's exit syncs the entire backing filesystem,
+/// and the next start has to wait for that.
 const VOLATILE: &str = "volatile";
-/// For a root that is kept: with an index the kernel refuses an `upper` that a mount which is just being taken down still has.
+/// The overlayfs index option, which is turned off for a root that is kept. With an index, the
+/// kernel rejects an `upper` that a mount being torn down still uses.
 const INDEX: &str = "index";
-/// Names below `Rootfs::directory`.
+/// The names of the subdirectories of `Rootfs::directory`.
 pub const UPPER: &str = "upper";
 pub const WORK: &str = "work";
-/// The only lower directory of a root without layers.
+/// The lower directory for a root that has no layers.
 const EMPTY: &str = "empty";
 
-/// Where the root comes from.
+/// The source of a container's root filesystem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RootSource {
-    /// Unpacked layers under a writable one.
+    /// An overlay of unpacked layers with a writable layer on top.
     Overlay(Rootfs),
-    /// A directory of the host, by absolute path.
+    /// A host directory, given as an absolute path.
     Directory(PathBuf),
 }
 
-/// Refuses a root that is the host's own, or whose paths are none.
+/// Rejects invalid paths, and paths that refer to the host's root directory.
 pub fn validate(root: &RootSource) -> Result<(), Failure> {
     let check = |field: &str, path: &str| {
         if crate::rootfs_path::components(&format!("reading {field}"), path)?.is_empty() {
@@ -58,7 +61,7 @@ pub fn validate(root: &RootSource) -> Result<(), Failure> {
         return Err(Failure::invalid(
             "reading rootfs.layers",
             format!(
-                "{} layers are over the limit of {LAYERS_MAX}",
+                "{} layers exceed the limit of {LAYERS_MAX}",
                 rootfs.layers.len()
             ),
         ));
@@ -70,8 +73,9 @@ pub fn validate(root: &RootSource) -> Result<(), Failure> {
         .try_for_each(|path| check("rootfs", path))
 }
 
-/// The directory that goes when the container does: all of its root's, or only `work` of a root that is kept.
-pub fn disposable(rootfs: &Rootfs) -> PathBuf {
+/// Returns the directory that is deleted with the container: the whole root directory, or only
+/// `work` if the root is kept.
+pub fn disposable_dir(rootfs: &Rootfs) -> PathBuf {
     let directory = PathBuf::from(&rootfs.directory);
     if rootfs.keep {
         directory.join(WORK)
@@ -80,74 +84,78 @@ pub fn disposable(rootfs: &Rootfs) -> PathBuf {
     }
 }
 
-/// Makes `upper` (which gives the container's `/` its mode: 0755 by the caller's umask) and `work`; the directory itself may be there, they may not,
-/// unless the root is kept: then `upper` is used as it is.
+/// Creates the `upper` and `work` directories. `upper` determines the mode of the container's `/`
+/// (0755 with the caller's umask). The parent directory may already exist, but these two must not,
+/// unless the root is kept. In that case, `upper` is reused.
 pub fn prepare(rootfs: &Rootfs) -> Result<(), Failure> {
     let dir = Path::new(&rootfs.directory);
-    let make = |name: &str| match fs::create_dir(dir.join(name)) {
+    let create_dir_in_root = |name: &str| match fs::create_dir(dir.join(name)) {
         Err(error) if rootfs.keep && error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        made => made.doing(format_args!("making {}/{name}", dir.display())),
+        result => result.doing(format_args!("creating {}/{name}", dir.display())),
     };
-    let mut private = fs::DirBuilder::new();
-    std::os::unix::fs::DirBuilderExt::mode(&mut private, 0o700);
-    private
+    let mut builder = fs::DirBuilder::new();
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
         .recursive(true)
         .create(dir)
-        .doing(format_args!("making rootfs.directory {}", dir.display()))?;
+        .doing(format_args!("creating rootfs.directory {}", dir.display()))?;
     if rootfs.keep {
-        // Files of an earlier mount in `work` can make the next mount fail.
+        // Files that an earlier mount left in `work` can make the next mount fail.
         remove_dirs(rootfs)?;
     }
-    make(UPPER)?;
-    make(WORK)?;
+    create_dir_in_root(UPPER)?;
+    create_dir_in_root(WORK)?;
     if rootfs.layers.is_empty() {
-        make(EMPTY)?;
+        create_dir_in_root(EMPTY)?;
     }
     Ok(())
 }
 
-/// Mounts the root in the current mount namespace and gives it. `attributes` are `MOUNT_ATTR_*` added to its own. A `listening` root goes on
-/// to hear of the host's mounts below its directory; every mount of this namespace has been made a slave for that.
+/// Mounts the root in the current mount namespace and returns it. `attributes` holds additional
+/// `MOUNT_ATTR_*` flags. If `is_slave` is set, the root keeps receiving the host's mounts under its
+/// directory. This requires that all mounts in the namespace are already slaves.
 pub fn mount(
     calls: &dyn Syscall,
     source: &RootSource,
     attributes: u64,
-    listening: bool,
+    is_slave: bool,
 ) -> Result<OwnedFd, Failure> {
     match source {
         RootSource::Overlay(rootfs) => mount_overlay(calls, rootfs, attributes),
-        RootSource::Directory(path) => mount_directory(calls, path, attributes, listening),
+        RootSource::Directory(path) => mount_directory(calls, path, attributes, is_slave),
     }
 }
 
-/// A mount of the root that is attached nowhere, for another mount namespace. Only on Linux 6.8 and later.
+/// Creates a detached mount of the root, for use in another mount namespace. Requires Linux 6.8 or
+/// later.
 pub fn detached(calls: &dyn Syscall, rootfs: &Rootfs, attributes: u64) -> io::Result<OwnedFd> {
     let empty = format!("{}/{EMPTY}", rootfs.directory);
-    overlay(calls, &lower(rootfs, &empty), rootfs, attributes).map_err(|(error, _)| error)
+    overlay(calls, &lower_dirs(rootfs, &empty), rootfs, attributes).map_err(|(error, _)| error)
 }
 
-/// Puts a root that was made detached where one that is mounted here would be.
+/// Attaches a detached root at the mount point that `mount` would use.
 pub fn attach(
     calls: &dyn Syscall,
     source: &RootSource,
     tree: BorrowedFd<'_>,
 ) -> Result<(), Failure> {
     let path = mount_point(source).to_string_lossy();
-    let act = || -> io::Result<()> {
+    let attempt = || -> io::Result<()> {
         let target = calls.open(&path, libc::O_PATH | libc::O_DIRECTORY)?;
         calls.move_mount(tree, target.as_fd())
     };
-    act().doing(format_args!("putting the root on {path:?}"))
+    attempt().doing(format_args!("attaching the root filesystem at {path:?}"))
 }
 
-/// Takes back what `prepare` made, as far as it is there; a kept `upper` stays.
+/// Removes the directories that `prepare` created, if they exist. `upper` is preserved if the root
+/// is kept.
 pub fn remove_dirs(rootfs: &Rootfs) -> Result<(), Failure> {
-    let gone: &[&str] = if rootfs.keep {
+    let names: &[&str] = if rootfs.keep {
         &[WORK, EMPTY]
     } else {
         &[UPPER, WORK, EMPTY]
     };
-    for name in gone {
+    for name in names {
         let path = Path::new(&rootfs.directory).join(name);
         let removed = ignore_missing(fs::remove_dir_all(&path));
         removed.doing(format_args!("removing {}", path.display()))?;
@@ -155,8 +163,8 @@ pub fn remove_dirs(rootfs: &Rootfs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The kernel wants the highest first.
-fn lower<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
+/// Returns the lower directories with the topmost layer first, as the kernel expects.
+fn lower_dirs<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
     if rootfs.layers.is_empty() {
         vec![empty]
     } else {
@@ -164,7 +172,7 @@ fn lower<'a>(rootfs: &'a Rootfs, empty: &'a str) -> Vec<&'a str> {
     }
 }
 
-/// Where the root is mounted.
+/// Returns the path at which the root is mounted.
 pub fn mount_point(source: &RootSource) -> &Path {
     match source {
         RootSource::Overlay(rootfs) => Path::new(&rootfs.directory),
@@ -172,12 +180,12 @@ pub fn mount_point(source: &RootSource) -> &Path {
     }
 }
 
-/// The directory bound onto itself, with what is mounted below it.
+/// Bind-mounts the directory onto itself, including its submounts.
 fn mount_directory(
     calls: &dyn Syscall,
     path: &Path,
     attributes: u64,
-    listening: bool,
+    is_slave: bool,
 ) -> Result<OwnedFd, Failure> {
     let doing = || format!("mounting root.path {path:?}");
     let text = path
@@ -189,17 +197,18 @@ fn mount_directory(
             .map_err(|error| match error.raw_os_error() {
                 Some(libc::ENOENT) => Failure::invalid(
                     doing(),
-                    "there is no such directory; make the root file system there",
+                    "there is no such directory; create the root filesystem there",
                 ),
                 Some(libc::ENOTDIR) => Failure::invalid(doing(), "it is not a directory"),
                 _ => Failure::io(doing(), &error),
             })?;
-    let act = || -> io::Result<OwnedFd> {
+    let attempt = || -> io::Result<OwnedFd> {
         let tree = calls.open_tree(directory.as_fd(), true)?;
         let change = MountAttr {
             set: attributes,
-            // pivot_root(2) refuses a root that is shared, and nothing of ours may reach the host.
-            propagation: if listening {
+            // pivot_root(2) rejects a shared root, and the container's mounts must not propagate to
+            // the host.
+            propagation: if is_slave {
                 libc::MS_SLAVE
             } else {
                 libc::MS_PRIVATE
@@ -210,7 +219,7 @@ fn mount_directory(
         calls.move_mount(tree.as_fd(), directory.as_fd())?;
         Ok(tree)
     };
-    act().map_err(|error| Failure::io(doing(), &error))
+    attempt().map_err(|error| Failure::io(doing(), &error))
 }
 
 /// Mounts the overlay on `Rootfs::directory`.
@@ -221,7 +230,7 @@ fn mount_overlay(
 ) -> Result<OwnedFd, Failure> {
     let dir = &rootfs.directory;
     let empty = format!("{dir}/{EMPTY}");
-    let layers = lower(rootfs, &empty);
+    let layers = lower_dirs(rootfs, &empty);
     let doing = || format!("mounting an overlay of {} layers on {dir:?}", layers.len());
     match overlay(calls, &layers, rootfs, attributes) {
         Ok(root) => {
@@ -235,8 +244,8 @@ fn mount_overlay(
         }
         // Linux before 6.8 has no `lowerdir+`, and fsconfig(2) accepts no path of more than 255 bytes.
         Err((error, _)) if is(&error, libc::EINVAL) => {
-            let explain = |error| explained(calls, &layers, doing(), &error, None);
-            let options = MountOptions::new(calls, &layers, rootfs).map_err(explain)?;
+            let to_failure = |error| overlay_failure(calls, &layers, doing(), &error, None);
+            let options = MountOptions::new(calls, &layers, rootfs).map_err(to_failure)?;
             if options.text.len() > MOUNT_OPTIONS_BYTES_MAX {
                 return Err(Failure::invalid(
                     doing(),
@@ -246,16 +255,21 @@ fn mount_overlay(
                     ),
                 ));
             }
-            overlay_by_options(calls, &options, dir, attributes).map_err(explain)
+            overlay_by_options(calls, &options, dir, attributes).map_err(to_failure)
         }
-        Err((error, kernel_message)) => {
-            Err(explained(calls, &layers, doing(), &error, kernel_message))
-        }
+        Err((error, kernel_message)) => Err(overlay_failure(
+            calls,
+            &layers,
+            doing(),
+            &error,
+            kernel_message,
+        )),
     }
 }
 
-/// The failure of an overlay: looked for only now, a layer that is missing is named.
-fn explained(
+/// Builds the error for a failed overlay mount, naming a missing layer if there is one. Layers are
+/// checked only after a failure.
+fn overlay_failure(
     calls: &dyn Syscall,
     layers: &[&str],
     doing: String,
@@ -284,29 +298,30 @@ fn overlay(
     attributes: u64,
 ) -> Result<OwnedFd, (io::Error, Option<String>)> {
     let dir = &rootfs.directory;
-    let draft = FsContext::new(calls, "overlay").map_err(|error| (error, None))?;
+    let context = FsContext::new(calls, "overlay").map_err(|error| (error, None))?;
     let configure = || -> io::Result<()> {
-        draft.set("source", "overlay")?;
+        context.set("source", "overlay")?;
         if rootfs.keep {
-            draft.set(INDEX, "off")?;
+            context.set(INDEX, "off")?;
         } else {
-            draft.flag(VOLATILE)?;
+            context.flag(VOLATILE)?;
         }
         for layer in layers {
-            draft.set("lowerdir+", layer)?;
+            context.set("lowerdir+", layer)?;
         }
-        draft.set("upperdir", &format!("{dir}/{UPPER}"))?;
-        draft.set("workdir", &format!("{dir}/{WORK}"))
+        context.set("upperdir", &format!("{dir}/{UPPER}"))?;
+        context.set("workdir", &format!("{dir}/{WORK}"))
     };
-    configure().map_err(|error| (error, draft.kernel_message()))?;
-    let root = draft
+    configure().map_err(|error| (error, context.kernel_message()))?;
+    let root = context
         .mount(attributes)
-        .map_err(|error| (error, draft.kernel_message()))?;
+        .map_err(|error| (error, context.kernel_message()))?;
     expect_writable(calls, &root, dir).map_err(|error| (error, None))?;
     Ok(root)
 }
 
-/// An overlay that cannot make its directory in `work` (a full disk) comes up read-only, which is found out here by its reason.
+/// Fails if the overlay came up read-only, which happens if it cannot create its directory in
+/// `work` (for example, on a full disk). A probe mkdir recovers the underlying error.
 fn expect_writable(calls: &dyn Syscall, root: &OwnedFd, dir: &str) -> io::Result<()> {
     if !calls.is_read_only(root.as_fd())? {
         return Ok(());
@@ -345,14 +360,14 @@ impl MountOptions {
 }
 
 fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String {
-    let lower = layers.collect::<Vec<_>>().join(":");
+    let lower_dirs = layers.collect::<Vec<_>>().join(":");
     let dir = escaped(&rootfs.directory);
     let mode = if rootfs.keep {
         format!("{INDEX}=off")
     } else {
         VOLATILE.to_owned()
     };
-    format!("lowerdir={lower},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}")
+    format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}")
 }
 
 fn escaped(path: &str) -> String {

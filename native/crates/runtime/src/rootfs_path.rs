@@ -1,4 +1,5 @@
-//! Finding and making paths inside a container's root, always by descriptor, so that nothing in an image leads outside.
+//! Resolves and creates paths inside a container's root. All operations use descriptors, so that
+//! nothing in an image can redirect them outside the root.
 
 use crate::sys::{self, Syscall, file};
 use rustix::io::Errno;
@@ -6,43 +7,51 @@ use shoal_protocol::Failure;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// Most dangling links that one path may lead through, as the kernel's own limit.
+/// The maximum number of dangling symlinks to follow in one path. It matches the kernel's symlink
+/// limit.
 const LINKS_MAX: u32 = 40;
 
-/// Kind of a mount point.
+/// The file type of a mount point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Directory,
     File,
 }
 
-/// The components of an absolute path; `..` and NUL are refused rather than interpreted.
-pub fn components(doing: &str, path: &str) -> Result<Vec<String>, Failure> {
-    let refuse = |why: &str| Err(Failure::invalid(doing, format!("path {path:?} {why}")));
+/// Splits an absolute path into components. Rejects paths that contain `..` or NUL.
+pub fn components(operation: &str, path: &str) -> Result<Vec<String>, Failure> {
+    let refuse = |reason: &str| {
+        Err(Failure::invalid(
+            operation,
+            format!("path {path:?} {reason}"),
+        ))
+    };
     if !path.starts_with('/') {
-        return refuse("is not absolute; begin it with /");
+        return refuse("is not absolute; it must start with /");
     }
     if path.contains('\0') {
-        return refuse("holds a NUL byte");
+        return refuse("contains a NUL byte");
     }
-    if named(path).any(|part| part == "..") {
-        return refuse("holds `..`; write the path it means");
+    if path_components(path).any(|part| part == "..") {
+        return refuse("contains `..`; specify the resolved path");
     }
-    Ok(named(path).map(str::to_owned).collect())
+    Ok(path_components(path).map(str::to_owned).collect())
 }
 
-/// The components that say where a path leads.
-fn named(path: &str) -> impl Iterator<Item = &str> {
+/// Returns the components of a path, skipping empty ones and `.`.
+fn path_components(path: &str) -> impl Iterator<Item = &str> {
     path.split('/')
         .filter(|part| !part.is_empty() && *part != ".")
 }
 
-/// The components of a path as seen from `/`, with `.` and `..` taken for what they mean there; links are not looked at.
+/// Splits a path into components relative to `/`, resolving `.` and `..` lexically. Symlinks are
+/// not considered.
 pub fn clean(path: &str) -> Vec<String> {
-    behind_link(&[], path)
+    resolve_link_target(&[], path)
 }
 
-/// A directory, and the calls by which it is read and changed. Every path is followed inside it only.
+/// A directory and the system call interface for accessing it. Path resolution never leaves the
+/// directory.
 #[derive(Clone, Copy)]
 pub struct Dir<'a> {
     pub calls: &'a dyn Syscall,
@@ -50,7 +59,7 @@ pub struct Dir<'a> {
 }
 
 impl Dir<'_> {
-    /// Opens what is there (O_PATH). None when nothing is.
+    /// Opens a path with O_PATH. Returns `None` if it does not exist.
     pub fn find(self, parts: &[String]) -> io::Result<Option<OwnedFd>> {
         let path = relative(parts);
         match self
@@ -65,65 +74,73 @@ impl Dir<'_> {
         }
     }
 
-    /// Opens a mount point (O_PATH), making it and the directories above it (0755, root's) where they are missing.
-    /// A link that leads to nothing (images have them at /etc/resolv.conf) is followed inside and its target made.
+    /// Opens a mount point with O_PATH, creating it and any missing parents (mode 0755, owned by
+    /// root). A dangling symlink, as images often have at /etc/resolv.conf, is resolved inside the
+    /// root and its target is created.
     pub fn make(self, parts: &[String], kind: Kind) -> io::Result<OwnedFd> {
-        self.make_or_find(parts, kind).map(|(made, _)| made)
+        self.make_or_find(parts, kind).map(|(created, _)| created)
     }
 
-    /// As `make`; the second is whether it was there before.
+    /// Like `make`, but also returns whether the path already existed.
     pub fn make_or_find(self, parts: &[String], kind: Kind) -> io::Result<(OwnedFd, bool)> {
-        self.make_through(parts, kind, LINKS_MAX)
+        self.make_following_links(parts, kind, LINKS_MAX)
     }
 
-    /// As `make_or_find`, but a link at the last component is itself the mount point.
+    /// Like `make_or_find`, but a symlink in the last component is not followed and becomes the
+    /// mount point itself.
     pub fn make_nofollow(self, parts: &[String], kind: Kind) -> io::Result<(OwnedFd, bool)> {
-        let (name, above) = parts.split_last().ok_or(Errno::NOENT)?;
-        let parent = self.make(above, Kind::Directory)?;
+        let (name, parents) = parts.split_last().ok_or(Errno::NOENT)?;
+        let parent = self.make(parents, Kind::Directory)?;
         let flags = libc::O_PATH | libc::O_NOFOLLOW;
         match self.calls.openat(parent.as_fd(), name, flags, 0) {
             Err(error) if sys::is(&error, libc::ENOENT) => self
                 .make_at(parent.as_fd(), name, kind)
-                .map(|made| (made, false)),
+                .map(|created| (created, false)),
             found => found.map(|found| (found, true)),
         }
     }
 
-    fn make_through(self, parts: &[String], kind: Kind, links: u32) -> io::Result<(OwnedFd, bool)> {
+    fn make_following_links(
+        self,
+        parts: &[String],
+        kind: Kind,
+        links_left: u32,
+    ) -> io::Result<(OwnedFd, bool)> {
         if let Some(found) = self.find(parts)? {
             return Ok((found, true));
         }
-        let (name, above) = parts.split_last().ok_or(Errno::NOENT)?;
-        let (parent, _) = self.make_through(above, Kind::Directory, links)?;
-        let made = match self.make_at(parent.as_fd(), name, kind) {
+        let (name, parents) = parts.split_last().ok_or(Errno::NOENT)?;
+        let (parent, _) = self.make_following_links(parents, Kind::Directory, links_left)?;
+        let created = match self.make_at(parent.as_fd(), name, kind) {
             Err(error) if sys::is(&error, libc::EEXIST) => {
-                let links = links.checked_sub(1).ok_or(Errno::LOOP)?;
+                let links_left = links_left.checked_sub(1).ok_or(Errno::LOOP)?;
                 let target = self.calls.readlinkat(parent.as_fd(), name)?;
-                self.make_through(&behind_link(above, &target), kind, links)?
+                self.make_following_links(&resolve_link_target(parents, &target), kind, links_left)?
                     .0
             }
             other => other?,
         };
-        Ok((made, false))
+        Ok((created, false))
     }
 
     fn make_at(self, parent: BorrowedFd<'_>, name: &str, kind: Kind) -> io::Result<OwnedFd> {
-        let opened = libc::O_PATH | libc::O_NOFOLLOW;
+        let open_flags = libc::O_PATH | libc::O_NOFOLLOW;
         match kind {
             Kind::Directory => {
                 self.calls.mkdirat(parent, name, 0o755)?;
                 self.calls
-                    .openat(parent, name, opened | libc::O_DIRECTORY, 0)
+                    .openat(parent, name, open_flags | libc::O_DIRECTORY, 0)
             }
             Kind::File => {
                 let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
                 drop(self.calls.openat(parent, name, flags, 0o755)?);
-                self.calls.openat(parent, name, opened, 0)
+                self.calls.openat(parent, name, open_flags, 0)
             }
         }
     }
 
-    /// Like `make` for a directory, but no component may be a symlink: for the places whose identity matters (/proc, /sys, /dev).
+    /// Like `make` for a directory, but no component may be a symlink. This is for trusted
+    /// directories such as /proc, /sys and /dev.
     pub fn make_real_directory(self, parts: &[String]) -> io::Result<OwnedFd> {
         let open = || {
             let resolve = libc::RESOLVE_BENEATH | file::NO_SYMLINKS;
@@ -132,8 +149,8 @@ impl Dir<'_> {
                 .openat2(self.fd, &relative(parts), flags, resolve)
         };
         match (open(), parts.split_last()) {
-            (Err(error), Some((name, above))) if sys::is(&error, libc::ENOENT) => {
-                let parent = self.make_real_directory(above)?;
+            (Err(error), Some((name, parents))) if sys::is(&error, libc::ENOENT) => {
+                let parent = self.make_real_directory(parents)?;
                 self.calls.mkdirat(parent.as_fd(), name, 0o755)?;
                 open()
             }
@@ -142,12 +159,13 @@ impl Dir<'_> {
     }
 }
 
-/// Where a link in `above` leads, never over the root: every lookup of the result is again confined to it.
-fn behind_link(above: &[String], target: &str) -> Vec<String> {
+/// Lexically resolves the target of a symlink in the directory `parents`. The result never escapes
+/// the root, and later lookups are confined to the root as well.
+fn resolve_link_target(parents: &[String], target: &str) -> Vec<String> {
     let mut parts = if target.starts_with('/') {
         Vec::new()
     } else {
-        above.to_vec()
+        parents.to_vec()
     };
     for part in target.split('/') {
         match part {

@@ -1,9 +1,10 @@
-//! Scheduling and execution domain of a process: process.scheduler, process.ioPriority and linux.personality.
+//! Applies a process's scheduling settings: scheduler, I/O priority, personality, CPU affinity and
+//! NUMA memory policy.
 
 use crate::sys::{affinity, process};
 use shoal_protocol::{Doing, Failure, oci};
 
-/// Policies of sched(7) by the specification's names.
+/// The sched(7) policies, by their OCI names.
 const POLICIES: [(&str, u32); 7] = [
     ("SCHED_OTHER", 0),
     ("SCHED_FIFO", 1),
@@ -13,7 +14,7 @@ const POLICIES: [(&str, u32); 7] = [
     ("SCHED_IDLE", 5),
     ("SCHED_DEADLINE", 6),
 ];
-/// Flags of sched_setattr(2).
+/// The flags for sched_setattr(2).
 const SCHEDULER_FLAGS: [(&str, u64); 7] = [
     ("SCHED_FLAG_RESET_ON_FORK", 0x01),
     ("SCHED_FLAG_RECLAIM", 0x02),
@@ -23,7 +24,7 @@ const SCHEDULER_FLAGS: [(&str, u64); 7] = [
     ("SCHED_FLAG_UTIL_CLAMP_MIN", 0x20),
     ("SCHED_FLAG_UTIL_CLAMP_MAX", 0x40),
 ];
-/// Classes of ioprio_set(2).
+/// The classes for ioprio_set(2).
 const IO_CLASSES: [(&str, i32); 3] = [
     ("IOPRIO_CLASS_RT", 1),
     ("IOPRIO_CLASS_BE", 2),
@@ -31,97 +32,100 @@ const IO_CLASSES: [(&str, i32); 3] = [
 ];
 const IO_PRIORITY_MAX: i32 = 7;
 const IO_CLASS_SHIFT: i32 = 13;
-/// Execution domains of personality(2).
+/// The execution domains for personality(2).
 const PERSONALITIES: [(&str, u64); 2] = [("LINUX", 0), ("LINUX32", 0x0008)];
 
-fn named<T: Copy>(table: &[(&str, T)], field: &str, word: &str) -> Result<T, Failure> {
+fn look_up<T: Copy>(table: &[(&str, T)], field: &str, value_name: &str) -> Result<T, Failure> {
     table
         .iter()
-        .find(|(name, _)| *name == word)
+        .find(|(name, _)| *name == value_name)
         .map(|(_, value)| *value)
         .ok_or_else(|| {
-            let known: Vec<&str> = table.iter().map(|(name, _)| *name).collect();
+            let valid_names: Vec<&str> = table.iter().map(|(name, _)| *name).collect();
             Failure::invalid(
                 format!("reading {field}"),
-                format!("{word:?} is not one of {}", known.join(", ")),
+                format!("{value_name:?} is not one of {}", valid_names.join(", ")),
             )
         })
 }
 
-/// Reads process.scheduler into what sched_setattr(2) takes.
-fn scheduler(wanted: &oci::Scheduler) -> Result<libc::sched_attr, Failure> {
+/// Converts process.scheduler to the argument of sched_setattr(2).
+fn scheduler(config: &oci::Scheduler) -> Result<libc::sched_attr, Failure> {
     let field = "process.scheduler";
-    let policy = named(&POLICIES, field, &wanted.policy)?;
+    let policy = look_up(&POLICIES, field, &config.policy)?;
     let mut flags = 0;
-    for flag in &wanted.flags {
-        flags |= named(&SCHEDULER_FLAGS, field, flag)?;
+    for flag in &config.flags {
+        flags |= look_up(&SCHEDULER_FLAGS, field, flag)?;
     }
     let refuse = |message: String| Err(Failure::invalid(format!("reading {field}"), message));
-    let priority = match u32::try_from(wanted.priority) {
+    let priority = match u32::try_from(config.priority) {
         Ok(priority) => priority,
-        Err(_) => return refuse(format!("priority {} is negative", wanted.priority)),
+        Err(_) => return refuse(format!("priority {} is negative", config.priority)),
     };
     let real_time = matches!(policy, 1 | 2);
     if priority != 0 && !real_time {
         return refuse(format!(
-            "priority {priority} goes with SCHED_FIFO and SCHED_RR only, not {}",
-            wanted.policy
+            "priority {priority} is valid only with SCHED_FIFO and SCHED_RR, not {}",
+            config.policy
         ));
     }
-    if !(-20..=19).contains(&wanted.nice) {
-        return refuse(format!("nice {} is not in -20..19", wanted.nice));
+    if !(-20..=19).contains(&config.nice) {
+        return refuse(format!("nice {} is not in -20..19", config.nice));
     }
-    if (wanted.runtime, wanted.deadline, wanted.period) != (0, 0, 0)
-        && wanted.policy != "SCHED_DEADLINE"
+    if (config.runtime, config.deadline, config.period) != (0, 0, 0)
+        && config.policy != "SCHED_DEADLINE"
     {
         return refuse(format!(
-            "runtime, deadline and period go with SCHED_DEADLINE only, not {}",
-            wanted.policy
+            "runtime, deadline and period are valid only with SCHED_DEADLINE, not {}",
+            config.policy
         ));
     }
     Ok(libc::sched_attr {
-        // Said by the call.
+        // `process::set_scheduler` fills in the size.
         size: 0,
         sched_policy: policy,
         sched_flags: flags,
-        sched_nice: wanted.nice,
+        sched_nice: config.nice,
         sched_priority: priority,
-        sched_runtime: wanted.runtime,
-        sched_deadline: wanted.deadline,
-        sched_period: wanted.period,
+        sched_runtime: config.runtime,
+        sched_deadline: config.deadline,
+        sched_period: config.period,
     })
 }
 
-/// Reads process.ioPriority into the number that ioprio_set(2) takes.
-fn io_priority(wanted: &oci::IoPriority) -> Result<i32, Failure> {
-    let class = named(&IO_CLASSES, "process.ioPriority.class", &wanted.class)?;
-    if !(0..=IO_PRIORITY_MAX).contains(&wanted.priority) {
+/// Converts process.ioPriority to the value for ioprio_set(2).
+fn io_priority(config: &oci::IoPriority) -> Result<i32, Failure> {
+    let class = look_up(&IO_CLASSES, "process.ioPriority.class", &config.class)?;
+    if !(0..=IO_PRIORITY_MAX).contains(&config.priority) {
         return Err(Failure::invalid(
             "reading process.ioPriority",
             format!(
                 "priority {} is not in 0..{IO_PRIORITY_MAX}",
-                wanted.priority
+                config.priority
             ),
         ));
     }
-    Ok(class << IO_CLASS_SHIFT | wanted.priority)
+    Ok(class << IO_CLASS_SHIFT | config.priority)
 }
 
-/// Reads linux.personality into the number that personality(2) takes.
-fn personality(wanted: &oci::Personality) -> Result<u64, Failure> {
-    if !wanted.flags.is_empty() {
-        // As runc and crun: the specification defines no flag yet.
+/// Converts linux.personality to the value for personality(2).
+fn personality(config: &oci::Personality) -> Result<u64, Failure> {
+    if !config.flags.is_empty() {
+        // The specification does not define any flags yet, so reject them, as runc and crun do.
         return Err(Failure::invalid(
             "reading linux.personality.flags",
-            format!("{:?}: there are no flags yet; leave it empty", wanted.flags),
+            format!(
+                "{:?}: no flags are defined yet; leave the list empty",
+                config.flags
+            ),
         ));
     }
-    named(&PERSONALITIES, "linux.personality.domain", &wanted.domain)
+    look_up(&PERSONALITIES, "linux.personality.domain", &config.domain)
 }
 
-/// Most CPUs or nodes that a list may name, as the kernel's default sets hold.
+/// The maximum number of CPUs or nodes in a list, which is the default size of a CPU set.
 const CPUS_MAX: usize = 1024;
-/// Modes of set_mempolicy(2) by the specification's names.
+/// The set_mempolicy(2) modes, by their OCI names.
 const MEMORY_MODES: [(&str, i32); 7] = [
     ("MPOL_DEFAULT", 0),
     ("MPOL_PREFERRED", 1),
@@ -131,35 +135,35 @@ const MEMORY_MODES: [(&str, i32); 7] = [
     ("MPOL_PREFERRED_MANY", 5),
     ("MPOL_WEIGHTED_INTERLEAVE", 6),
 ];
-/// Those that take no nodes: MPOL_DEFAULT and MPOL_LOCAL.
+/// The modes that take no nodes: MPOL_DEFAULT and MPOL_LOCAL.
 const MEMORY_MODES_NODELESS: [i32; 2] = [0, 4];
-/// Flags of set_mempolicy(2).
+/// The flags for set_mempolicy(2).
 const MEMORY_FLAGS: [(&str, i32); 3] = [
     ("MPOL_F_STATIC_NODES", 1 << 15),
     ("MPOL_F_RELATIVE_NODES", 1 << 14),
     ("MPOL_F_NUMA_BALANCING", 1 << 13),
 ];
 
-/// Reads linux.memoryPolicy into the mode (with flags) and nodes that set_mempolicy(2) takes.
-fn memory_policy(wanted: &oci::MemoryPolicy) -> Result<(i32, Vec<usize>), Failure> {
-    let mode = named(
+/// Converts linux.memoryPolicy to the mode (including flags) and the nodes for set_mempolicy(2).
+fn memory_policy(config: &oci::MemoryPolicy) -> Result<(i32, Vec<usize>), Failure> {
+    let mode = look_up(
         &MEMORY_MODES,
         "linux.memoryPolicy.mode: invalid memory policy mode",
-        &wanted.mode,
+        &config.mode,
     )?;
     let mut flags = 0;
-    for flag in &wanted.flags {
+    for flag in &config.flags {
         let field = "linux.memoryPolicy.flags: invalid memory policy flag";
-        flags |= named(&MEMORY_FLAGS, field, flag)?;
+        flags |= look_up(&MEMORY_FLAGS, field, flag)?;
     }
     let field = "linux.memoryPolicy.nodes: invalid memory policy node";
-    let nodes = number_list(field, &wanted.nodes)?;
+    let nodes = number_list(field, &config.nodes)?;
     if MEMORY_MODES_NODELESS.contains(&mode) && !nodes.is_empty() {
         return Err(Failure::invalid(
             "reading linux.memoryPolicy",
             format!(
                 "{} mode requires 0 nodes but got {}",
-                wanted.mode,
+                config.mode,
                 nodes.len()
             ),
         ));
@@ -167,7 +171,7 @@ fn memory_policy(wanted: &oci::MemoryPolicy) -> Result<(i32, Vec<usize>), Failur
     Ok((mode | flags, nodes))
 }
 
-/// The modes and the flags of linux.memoryPolicy that are understood, for `features`.
+/// Returns the supported modes and flags of linux.memoryPolicy, for `features`.
 pub fn memory_policy_names() -> (Vec<&'static str>, Vec<&'static str>) {
     (
         MEMORY_MODES.map(|(name, _)| name).to_vec(),
@@ -175,17 +179,17 @@ pub fn memory_policy_names() -> (Vec<&'static str>, Vec<&'static str>) {
     )
 }
 
-/// Refuses a memory policy that cannot be, by name.
-pub fn validate_memory_policy(wanted: &oci::MemoryPolicy) -> Result<(), Failure> {
-    memory_policy(wanted).map(drop)
+/// Validates a memory policy. Errors name the invalid field.
+pub fn validate_memory_policy(config: &oci::MemoryPolicy) -> Result<(), Failure> {
+    memory_policy(config).map(drop)
 }
 
 /// Sets the NUMA policy of this process (runtime-spec 1.3, "Memory Policy").
-pub(crate) fn apply_memory_policy(wanted: &oci::MemoryPolicy) -> Result<(), Failure> {
-    let (mode, nodes) = memory_policy(wanted)?;
+pub(crate) fn apply_memory_policy(config: &oci::MemoryPolicy) -> Result<(), Failure> {
+    let (mode, nodes) = memory_policy(config)?;
     process::set_memory_policy(mode, &nodes).doing(format_args!(
         "setting linux.memoryPolicy {} on nodes {:?}",
-        wanted.mode, wanted.nodes
+        config.mode, config.nodes
     ))
 }
 
@@ -193,7 +197,8 @@ fn cpu_list(field: &str, list: &str) -> Result<Vec<usize>, Failure> {
     number_list(&format!("process.execCPUAffinity.{field}"), list)
 }
 
-/// A list of process.execCPUAffinity as one number in hexadecimal, as runc's debug log has it; `0x0` for none.
+/// Formats a process.execCPUAffinity list as a hexadecimal mask, as in runc's debug log. An empty
+/// list is `0x0`.
 pub fn cpu_mask(field: &str, list: &str) -> Result<String, Failure> {
     let mut words = [0u64; CPUS_MAX / 64];
     for cpu in cpu_list(field, list)? {
@@ -207,7 +212,7 @@ pub fn cpu_mask(field: &str, list: &str) -> Result<String, Failure> {
     Ok(format!("0x{:0>1}", digits.trim_start_matches('0')))
 }
 
-/// Reads a list as cpuset(7) has it: `0-2,5`.
+/// Parses a list in cpuset(7) format, such as `0-2,5`.
 fn number_list(field: &str, list: &str) -> Result<Vec<usize>, Failure> {
     let refuse = || {
         Failure::invalid(
@@ -230,7 +235,7 @@ fn number_list(field: &str, list: &str) -> Result<Vec<usize>, Failure> {
     Ok(cpus)
 }
 
-/// Runs this process on these CPUs from now on; an empty list changes nothing.
+/// Sets the CPU affinity of this process. An empty list leaves it unchanged.
 pub(crate) fn apply_affinity(field: &str, list: &str) -> Result<(), Failure> {
     let cpus = cpu_list(field, list)?;
     if cpus.is_empty() {
@@ -241,7 +246,7 @@ pub(crate) fn apply_affinity(field: &str, list: &str) -> Result<(), Failure> {
     ))
 }
 
-/// Refuses values that cannot be, by name.
+/// Validates the scheduling settings of a process. Errors name the invalid field.
 pub fn validate(process: &oci::Process, domain: Option<&oci::Personality>) -> Result<(), Failure> {
     process.scheduler.as_ref().map(scheduler).transpose()?;
     process.io_priority.as_ref().map(io_priority).transpose()?;
@@ -253,17 +258,18 @@ pub fn validate(process: &oci::Process, domain: Option<&oci::Personality>) -> Re
     Ok(())
 }
 
-/// Sets them on this process, while it is still privileged.
+/// Applies the scheduler, I/O priority and personality to this process, which must still be
+/// privileged.
 pub(crate) fn apply(
     process: &oci::Process,
     domain: Option<&oci::Personality>,
 ) -> Result<(), Failure> {
-    if let Some(wanted) = &process.scheduler {
-        process::set_scheduler(scheduler(wanted)?).map_err(|error| {
-            let doing = format!("setting process.scheduler {:?}", wanted.policy);
+    if let Some(config) = &process.scheduler {
+        process::set_scheduler(scheduler(config)?).map_err(|error| {
+            let doing = format!("setting process.scheduler {:?}", config.policy);
             let mut failure = Failure::io(doing, &error);
-            if wanted.policy == "SCHED_DEADLINE" && error.raw_os_error() == Some(libc::EPERM) {
-                // sched(7): a deadline holds only for a thread that may run everywhere.
+            if config.policy == "SCHED_DEADLINE" && error.raw_os_error() == Some(libc::EPERM) {
+                // SCHED_DEADLINE requires a thread that is allowed to run on all CPUs (sched(7)).
                 failure.message.push_str(
                     "; this process scheduler can't be used together with AllowedCPUs (linux.resources.cpu.cpus)",
                 );
@@ -271,16 +277,16 @@ pub(crate) fn apply(
             failure
         })?;
     }
-    if let Some(wanted) = &process.io_priority {
-        process::set_io_priority(io_priority(wanted)?).doing(format_args!(
+    if let Some(config) = &process.io_priority {
+        process::set_io_priority(io_priority(config)?).doing(format_args!(
             "setting process.ioPriority {:?}",
-            wanted.class
+            config.class
         ))?;
     }
-    if let Some(wanted) = domain {
-        process::set_personality(personality(wanted)?).doing(format_args!(
+    if let Some(config) = domain {
+        process::set_personality(personality(config)?).doing(format_args!(
             "setting linux.personality {:?}",
-            wanted.domain
+            config.domain
         ))?;
     }
     Ok(())

@@ -1,6 +1,6 @@
-//! Signals by name and number, and what a wait status means.
+//! Converts between signal names and numbers, and decodes wait statuses.
 
-/// Names of the signals from 1 on, in the numbers of x86 and arm.
+/// The names of signals 1 to 31, as numbered on x86 and ARM.
 const NAMES: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
     "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
@@ -9,7 +9,8 @@ const NAMES: [&str; 31] = [
 const REAL_TIME_MIN: i32 = 34;
 const REAL_TIME_MAX: i32 = 64;
 
-/// The number of `SIGTERM`, `term`, `15`, `RTMIN+3` or `SIGRTMAX-1`; None when there is no such signal.
+/// Parses a signal such as `SIGTERM`, `term`, `15`, `RTMIN+3` or `SIGRTMAX-1`. Returns `None` if
+/// there is no such signal.
 pub fn number(name: &str) -> Option<i32> {
     if let Ok(number) = name.parse::<i32>() {
         return (1..=REAL_TIME_MAX).contains(&number).then_some(number);
@@ -36,7 +37,8 @@ pub fn number(name: &str) -> Option<i32> {
         .then_some(number)
 }
 
-/// `SIGTERM` for 15; `SIG35` for one without a name.
+/// Returns the name of a signal, such as `SIGTERM` for 15, or `SIG35` for a signal that has no
+/// name.
 pub fn name(number: i32) -> String {
     match (1..).zip(NAMES).find(|(value, _)| *value == number) {
         Some((_, name)) => format!("SIG{name}"),
@@ -44,8 +46,9 @@ pub fn name(number: i32) -> String {
     }
 }
 
-/// Exit code (128+signal when killed by one) and the signal's name of a raw wait status.
-pub fn exit_of(status: i32) -> (i32, Option<String>) {
+/// Decodes a wait status into an exit code and, if the process was killed, the signal name. A
+/// killed process has exit code 128 plus the signal number.
+pub fn decode_wait_status(status: i32) -> (i32, Option<String>) {
     if libc::WIFSIGNALED(status) {
         let signal = libc::WTERMSIG(status);
         return (128 + signal, Some(name(signal)));

@@ -249,7 +249,7 @@ impl Containers {
         let (control, monitor_end) = socket::pair().doing(&operation)?;
         self.zygote.monitor(
             monitor_end.as_fd(),
-            no_user_namespace && namespaces.makes(libc::CLONE_NEWNET),
+            no_user_namespace && namespaces.creates(libc::CLONE_NEWNET),
         )?;
         drop(monitor_end);
         let dir = self
@@ -264,7 +264,7 @@ impl Containers {
         if handoff.send(control.as_fd()).is_err() {
             return Err(CreateError::MonitorKilled);
         }
-        let wanted = no_user_namespace && namespaces.makes(libc::CLONE_NEWNS);
+        let wanted = no_user_namespace && namespaces.creates(libc::CLONE_NEWNS);
         // Ignore send errors: a monitor that has already failed has sent the reason, which is read
         // next.
         drop(send_root(
@@ -280,8 +280,8 @@ impl Containers {
     fn discard(&self, validated: &ValidatedCreate<'_>) -> Result<(), Failure> {
         let create = &validated.create;
         self.driver.remove(&validated.cgroup)?;
-        let disposable = root::disposable(&create.rootfs);
-        let leftovers = self.store.retire(&create.container_id, &disposable)?;
+        let disposable_dir = root::disposable_dir(&create.rootfs);
+        let leftovers = self.store.retire(&create.container_id, &disposable_dir)?;
         self.cleanup.remove(leftovers);
         Ok(())
     }

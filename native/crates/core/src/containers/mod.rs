@@ -56,7 +56,7 @@ struct Entry {
     cgroup: String,
     directory: PathBuf,
     /// The part of `directory` that is removed when the container is deleted.
-    disposable: PathBuf,
+    disposable_dir: PathBuf,
 }
 
 impl Entry {
@@ -74,7 +74,7 @@ impl Entry {
             health: None,
             cgroup,
             directory: PathBuf::from(&rootfs.directory),
-            disposable: root::disposable(rootfs),
+            disposable_dir: root::disposable_dir(rootfs),
         }
     }
 }
@@ -225,7 +225,7 @@ impl Containers {
     /// one that was never started is always killed.
     pub fn delete(&self, id: &str, force: bool) -> Result<(), Failure> {
         let operation = format!("deleting container {id}");
-        let (status, cgroup, disposable) = {
+        let (status, cgroup, disposable_dir) = {
             let mut table = self.lock();
             let entry = find_entry(&mut table, id)?;
             if entry.phase == Phase::Deleting {
@@ -241,11 +241,15 @@ impl Containers {
                 ));
             }
             entry.phase = Phase::Deleting;
-            (entry.status, entry.cgroup.clone(), entry.disposable.clone())
+            (
+                entry.status,
+                entry.cgroup.clone(),
+                entry.disposable_dir.clone(),
+            )
         };
         let deleted = self.kill_and_wait(id, status).and_then(|()| {
             self.driver.remove(&cgroup)?;
-            self.store.retire(id, &disposable)
+            self.store.retire(id, &disposable_dir)
         });
         let mut table = self.lock();
         match deleted {

@@ -146,7 +146,7 @@ pub(super) fn create(
     Ok(Box::new(Monitor {
         oom: driver.oom_watch(&plan.cgroup),
         container: Container {
-            has_pid_namespace: plan.makes(libc::CLONE_NEWPID),
+            has_pid_namespace: plan.creates(libc::CLONE_NEWPID),
             spec: exec::minimal_spec(&plan.spec),
             id: plan.container_id,
             cgroup: plan.cgroup,

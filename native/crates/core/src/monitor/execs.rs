@@ -342,7 +342,7 @@ impl Monitor {
                 self.execs.running.remove(index);
                 let result = match failure {
                     Some(failure) => Err(failure),
-                    None => Ok((signals::exit_of(status).0, output)),
+                    None => Ok((signals::decode_wait_status(status).0, output)),
                 };
                 self.handle_probe_exit(started_at_ms, result);
             }
@@ -352,7 +352,7 @@ impl Monitor {
                 self.execs.running.remove(index);
             }
             Purpose::Requested { id, .. } => {
-                let (exit_code, signal) = signals::exit_of(status);
+                let (exit_code, signal) = signals::decode_wait_status(status);
                 let exit = ExecExit {
                     exit_code,
                     signal,

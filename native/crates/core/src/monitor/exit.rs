@@ -40,7 +40,7 @@ impl Monitor {
         if self.streams.has_rotated() {
             self.broadcast(&Message::Rotated);
         }
-        let (exit_code, signal) = signals::exit_of(status);
+        let (exit_code, signal) = signals::decode_wait_status(status);
         let record = ExitRecord {
             exit: Exit {
                 exit_code,

@@ -126,7 +126,7 @@ impl FilesystemPlan {
                     .transpose()?;
                 mounts::source_tree(calls, planned, owners.as_ref().map(AsFd::as_fd))?
             } else if is_bind {
-                other_mount_ns::of_process(planned)?
+                other_mount_ns::process_source_tree(planned)?
             } else {
                 None
             };

@@ -65,7 +65,7 @@ fn the_later_option_wins() {
 #[test]
 fn every_option_is_found_in_the_table() {
     assert!(TABLE.is_sorted_by(|(one, _), (next, _)| one < next));
-    for name in names().into_iter().chain(FOR_TOOLS) {
+    for name in names().into_iter().chain(USERSPACE_OPTIONS) {
         assert!(find_effect(name).is_some(), "{name}");
     }
     for name in ["", "zz", "_", "siz", "ro "] {

@@ -17,8 +17,8 @@ impl Mounter<'_> {
         planned: &PlannedMount,
         prepared: Option<OwnedFd>,
     ) -> Result<(), Failure> {
-        let doing = || describe_bind(planned);
-        let to_failure = |error| mount_failure(doing(), &error);
+        let operation = || describe_bind(planned);
+        let to_failure = |error| mount_failure(operation(), &error);
         let options = &planned.options;
         let from_outside = prepared.is_some();
         let tree = match prepared {
@@ -36,9 +36,9 @@ impl Mounter<'_> {
         let source = self.calls.stat(tree.as_fd()).map_err(to_failure)?;
         if planned.destination == ["proc"] {
             let kind = self.calls.file_system(tree.as_fd());
-            if kind.map_err(|error| mount_failure(doing(), &error))? != PROC_SUPER_MAGIC {
+            if kind.map_err(|error| mount_failure(operation(), &error))? != PROC_SUPER_MAGIC {
                 return Err(Failure::invalid(
-                    doing(),
+                    operation(),
                     "\"/proc\" cannot be mounted because it is not of type proc",
                 ));
             }
@@ -74,7 +74,7 @@ impl Mounter<'_> {
             } else {
                 error
             };
-            mount_failure(doing(), &error)
+            mount_failure(operation(), &error)
         })
     }
 
@@ -110,7 +110,7 @@ impl Mounter<'_> {
         planned: &PlannedMount,
         source: BorrowedFd<'_>,
     ) -> Result<bool, Failure> {
-        let doing = || format!("copying the symlink to {:?}", planned.mount.destination);
+        let operation = || format!("copying the symlink to {:?}", planned.mount.destination);
         let attempt = || -> io::Result<bool> {
             if !self.calls.stat(source)?.is(libc::S_IFLNK) {
                 return Ok(false);
@@ -130,7 +130,7 @@ impl Mounter<'_> {
                 other => other.map(|()| true),
             }
         };
-        attempt().map_err(|error| Failure::io(doing(), &error))
+        attempt().map_err(|error| Failure::io(operation(), &error))
     }
 }
 
@@ -149,10 +149,10 @@ pub fn source_tree(
         }
         other => other?,
     };
-    let doing = || describe_bind(planned);
+    let operation = || describe_bind(planned);
     let tree = match calls.open_tree(source.as_fd(), planned.options.recursive) {
         Err(error) if sys::is(&error, libc::EPERM) && owners.is_none() => return Ok(None),
-        other => other.map_err(|error| mount_failure(doing(), &error))?,
+        other => other.map_err(|error| mount_failure(operation(), &error))?,
     };
     if owners.is_some() {
         let change = MountAttr {
@@ -164,7 +164,7 @@ pub fn source_tree(
             .mount_setattr(tree.as_fd(), &change, recursive)
             .map_err(|error| {
                 let mut failure =
-                    mount_failure(format!("{}, applying the ID mapping", doing()), &error);
+                    mount_failure(format!("{}, applying the ID mapping", operation()), &error);
                 if sys::is(&error, libc::EINVAL) {
                     failure.message =
                         "its file system does not support idmapped mounts; remove the idmap option"
@@ -213,11 +213,14 @@ pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result
         Ok(fd)
     });
     opened.map_err(|error| {
-        let doing = describe_bind(planned);
+        let operation = describe_bind(planned);
         if error.kind() == io::ErrorKind::NotFound {
-            Failure::invalid(doing, format!("bind source path does not exist: {source}"))
+            Failure::invalid(
+                operation,
+                format!("bind source path does not exist: {source}"),
+            )
         } else {
-            Failure::io(doing, &error)
+            Failure::io(operation, &error)
         }
     })
 }
@@ -244,7 +247,7 @@ fn locked_attribute_failure(planned: &PlannedMount) -> Failure {
 }
 
 /// The attributes that a bind mount has only if they are specified.
-const NAMED_ONLY: u64 = libc::MOUNT_ATTR_RDONLY
+const EXPLICIT_ATTRIBUTES: u64 = libc::MOUNT_ATTR_RDONLY
     | libc::MOUNT_ATTR_NOSUID
     | libc::MOUNT_ATTR_NODEV
     | libc::MOUNT_ATTR_NOEXEC
@@ -260,7 +263,7 @@ fn exact_attributes(options: &Options, userns: bool) -> Options {
         let clearable = if userns {
             libc::MOUNT_ATTR_NOSYMFOLLOW
         } else {
-            NAMED_ONLY
+            EXPLICIT_ATTRIBUTES
         };
         clear |= clearable & !set;
         let times = (

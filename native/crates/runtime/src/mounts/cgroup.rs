@@ -20,7 +20,7 @@ impl Mounter<'_> {
         planned: &PlannedMount,
         prepared: Option<OwnedFd>,
     ) -> Result<(), Failure> {
-        let doing = || format!("mounting cgroups on {:?}", planned.mount.destination);
+        let operation = || format!("mounting cgroups on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;
         let view = CgroupMounter {
             calls: self.calls,
@@ -50,7 +50,7 @@ impl Mounter<'_> {
                 }
             }
         };
-        attempt().map_err(|error| mount_failure(doing(), &error))
+        attempt().map_err(|error| mount_failure(operation(), &error))
     }
 }
 

@@ -64,7 +64,7 @@ impl Mounter<'_> {
     /// Mounts a new filesystem of the entry's type.
     pub(super) fn fs_mount(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let kind = planned.mount.kind.as_str();
-        let doing = || format!("mounting {kind} on {:?}", planned.mount.destination);
+        let operation = || format!("mounting {kind} on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;
         let mut options = planned.options.clone();
         options.set |= options.set_recursive;
@@ -80,11 +80,11 @@ impl Mounter<'_> {
                 .map_err(|error| {
                     if sys::is(&error, libc::ENODEV) {
                         return Failure::invalid(
-                            doing(),
-                            format!("file system type {kind:?} is not known to this kernel"),
+                            operation(),
+                            format!("file system type {kind:?} is not supported by this kernel"),
                         );
                     }
-                    mount_failure(doing(), &error)
+                    mount_failure(operation(), &error)
                 });
         }
         let is_readonly_later = kind == "tmpfs" && options.set & libc::MOUNT_ATTR_RDONLY != 0;
@@ -114,7 +114,7 @@ impl Mounter<'_> {
             self.put(tree.as_fd(), target.fd.as_fd(), &options)?;
             Ok(tree)
         };
-        let tree = attempt().map_err(|error| mount_failure(doing(), &error))?;
+        let tree = attempt().map_err(|error| mount_failure(operation(), &error))?;
         if is_readonly_later {
             self.late_readonly.push(tree);
         }

@@ -139,7 +139,7 @@ impl<'a> Mounter<'a> {
 
     /// Opens the mount point for an entry, creating it if it is missing.
     fn target(&mut self, planned: &PlannedMount, kind: Kind) -> Result<Target, Failure> {
-        let doing = || format!("opening the mount point {:?}", planned.mount.destination);
+        let operation = || format!("opening the mount point {:?}", planned.mount.destination);
         let parts = &planned.destination;
         let strict = matches!(planned.mount.kind.as_str(), "proc" | "sysfs")
             && !planned.options.bind
@@ -148,7 +148,7 @@ impl<'a> Mounter<'a> {
             let real = self
                 .root
                 .make_real_directory(parts)
-                .map_err(|error| devices::directory_failure(&doing(), &error))?;
+                .map_err(|error| devices::directory_failure(&operation(), &error))?;
             // The directory is not a symlink, and mounting over it does not change that.
             let index = TRUSTED_DIRS.iter().position(|real| [*real] == parts[..]);
             if let Some(verified) = index.and_then(|index| self.verified.get_mut(index)) {
@@ -165,7 +165,7 @@ impl<'a> Mounter<'a> {
             } else {
                 self.root.make_or_find(parts, kind)
             };
-            let (fd, existed) = result.map_err(|error| Failure::io(doing(), &error))?;
+            let (fd, existed) = result.map_err(|error| Failure::io(operation(), &error))?;
             Target { fd, existed }
         };
         self.guard_proc(planned, target.fd.as_fd())?;
@@ -241,7 +241,7 @@ impl<'a> Mounter<'a> {
 
     /// Modifies the existing mount at the destination.
     fn remount(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
-        let doing = || format!("remounting {:?}", planned.mount.destination);
+        let operation = || format!("remounting {:?}", planned.mount.destination);
         let options = &planned.options;
         let attempt = || -> io::Result<()> {
             let target = self.root.find(&planned.destination)?.ok_or(Errno::NOENT)?;
@@ -259,14 +259,14 @@ impl<'a> Mounter<'a> {
             }
             self.propagate(target.as_fd(), options)
         };
-        attempt().map_err(|error| mount_failure(doing(), &error))
+        attempt().map_err(|error| mount_failure(operation(), &error))
     }
 }
 
 /// Converts a mount error to a failure. A value that the filesystem rejects is reported as invalid
 /// input, and anything else as a system error.
-fn mount_failure(doing: String, error: &io::Error) -> Failure {
-    let mut failure = Failure::io(doing, error);
+fn mount_failure(operation: String, error: &io::Error) -> Failure {
+    let mut failure = Failure::io(operation, error);
     if error.kind() == io::ErrorKind::InvalidInput {
         failure.code = shoal_protocol::FailureCode::Invalid;
     }

@@ -1,4 +1,4 @@
-//! The mounts of a configuration, checked before anything is made.
+//! Validates the configured mounts before anything is created.
 
 use super::{PROC_ALLOWED, id_maps};
 use crate::mount_options::{self, Options};
@@ -9,69 +9,69 @@ use shoal_protocol::{Doing, Failure};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// Most mounts of one container; a mount namespace of the kernel holds 100,000.
+/// The maximum number of mounts per container. The kernel allows 100,000 per mount namespace.
 pub const MOUNTS_MAX: usize = 4096;
 
-/// A mount with its options read and its destination split.
+/// A mount with its options parsed and its destination split into components.
 #[derive(Debug, Clone)]
 pub struct PlannedMount {
     pub mount: Mount,
     pub options: Options,
     pub destination: Vec<String>,
-    /// By what its files' owners are seen, if they are mapped.
+    /// The ID mapping, if this is an ID-mapped mount.
     pub owners: Option<MountIdMapping>,
 }
 
-/// Where the mappings of a mount's owners come from.
+/// The source of a mount's ID mapping.
 #[derive(Debug, Clone)]
 pub enum MountIdMapping {
-    /// The mount's own, or the container's: of users and of groups.
+    /// Explicit UID and GID mappings, from the mount or from the container.
     Maps(Vec<IdMapping>, Vec<IdMapping>),
-    /// The user namespace at this path, which the container joins.
-    Of(String),
+    /// The mappings of the user namespace at this path, which the container joins.
+    UserNamespace(String),
 }
 
 impl MountIdMapping {
-    /// A user namespace that has them.
+    /// Returns a user namespace that has these mappings.
     pub fn namespace(&self) -> Result<OwnedFd, Failure> {
         match self {
             Self::Maps(uids, gids) => userns::namespace(uids, gids),
-            Self::Of(path) => file::open(path, libc::O_RDONLY)
+            Self::UserNamespace(path) => file::open(path, libc::O_RDONLY)
                 .doing(format_args!("opening user namespace {path:?}")),
         }
     }
 }
 
-/// Reads the mounts; every refusal names the mount and what is wrong with it.
-/// `root` is the root's directory on the host, where it has one: a destination may be written from there.
+/// Validates and parses the mounts. Errors name the mount and the problem. `root` is the host path
+/// of the container's root, if it has one, and is stripped from destinations that start with it.
 pub fn plan(spec: &Spec, root: Option<&Path>) -> Result<Vec<PlannedMount>, Failure> {
     if spec.mounts.len() > MOUNTS_MAX {
         return Err(Failure::invalid(
             "reading mounts",
             format!(
-                "{} mounts are over the limit of {MOUNTS_MAX}",
+                "{} mounts exceed the limit of {MOUNTS_MAX}",
                 spec.mounts.len()
             ),
         ));
     }
     spec.mounts
         .iter()
-        .map(|mount| planned(mount, spec, root))
+        .map(|mount| plan_mount(mount, spec, root))
         .collect()
 }
 
-fn planned(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMount, Failure> {
-    let refuse = |why: String| {
+fn plan_mount(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMount, Failure> {
+    let refuse = |reason: String| {
         Err(Failure::invalid(
             format!("reading the mount on {:?}", mount.destination),
-            why,
+            reason,
         ))
     };
-    let destination = destination(&mount.destination, root)?;
+    let destination = parse_destination(&mount.destination, root)?;
     let mut options = mount_options::parse(&mount.destination, &mount.options)?;
     options.bind |= mount.kind == "bind";
-    if let Err(why) = check_no_nul([&mount.source, &mount.kind]) {
-        return refuse(why);
+    if let Err(reason) = check_no_nul([&mount.source, &mount.kind]) {
+        return refuse(reason);
     }
     if options.bind && !options.remount && !mount.source.starts_with('/') {
         return refuse(format!(
@@ -80,7 +80,7 @@ fn planned(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMou
         ));
     }
     if !options.bind && !options.remount && mount.kind.is_empty() {
-        return refuse("type is missing; name a file system, or bind".into());
+        return refuse("type is missing; specify a filesystem type or bind".into());
     }
     check_proc(mount, &options, &destination)?;
     let mut mount = mount.clone();
@@ -88,15 +88,15 @@ fn planned(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMou
         let container = (&spec.linux.uid_mappings[..], &spec.linux.gid_mappings[..]);
         match id_maps::read(text, container) {
             Ok(maps) => (mount.uid_mappings, mount.gid_mappings) = maps,
-            Err(why) => return refuse(format!("option idmap: {why}")),
+            Err(reason) => return refuse(format!("option idmap: {reason}")),
         }
     }
     let mapped = !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty();
     if mapped && (mount.uid_mappings.is_empty() || mount.gid_mappings.is_empty()) {
-        return refuse("uidMappings and gidMappings must be given both or not at all".into());
+        return refuse("uidMappings and gidMappings must be specified together".into());
     }
     if (mapped || options.idmap.is_some()) && !options.bind {
-        return refuse("only bind mounts can have their owners mapped; leave idmap out".into());
+        return refuse("only bind mounts can be ID-mapped; remove the idmap option".into());
     }
     let owners = if mapped {
         Some(MountIdMapping::Maps(
@@ -111,10 +111,10 @@ fn planned(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<PlannedMou
             spec.linux.gid_mappings.clone(),
         ))
     } else if let Some(path) = joined_user_namespace(spec) {
-        Some(MountIdMapping::Of(path))
+        Some(MountIdMapping::UserNamespace(path))
     } else {
         return refuse(
-            "idmap needs uidMappings and gidMappings, of the mount or of the container".into(),
+            "idmap needs uidMappings and gidMappings on the mount or on the container".into(),
         );
     };
     Ok(PlannedMount {
@@ -130,11 +130,12 @@ fn joined_user_namespace(spec: &Spec) -> Option<String> {
         .linux
         .namespaces
         .iter()
-        .filter(|one| one.kind == "user");
+        .filter(|namespace| namespace.kind == "user");
     users.next()?.path.clone()
 }
 
-/// Ignored parts of the mounts, for warnings: data that a bind cannot tell any file system.
+/// Returns a warning for each filesystem-specific option on a bind mount, because such options are
+/// ignored.
 pub fn warnings(mounts: &[PlannedMount]) -> Vec<String> {
     mounts
         .iter()
@@ -142,7 +143,7 @@ pub fn warnings(mounts: &[PlannedMount]) -> Vec<String> {
         .flat_map(|planned| {
             planned.options.data.iter().map(|(key, _)| {
                 format!(
-                    "the mount on {:?} is a bind: its option {key:?} has no meaning and is ignored",
+                    "the mount on {:?} is a bind mount, so its option {key:?} is ignored",
                     planned.mount.destination
                 )
             })
@@ -150,16 +151,17 @@ pub fn warnings(mounts: &[PlannedMount]) -> Vec<String> {
         .collect()
 }
 
-/// A relative destination is from the root (runtime-spec "Mounts": deprecated, still to be taken), and one that begins with the root's
-/// own path is taken as below it, as runc does.
-fn destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Failure> {
+/// Splits a destination into components. A relative destination is resolved against the container's
+/// root (deprecated but required by runtime-spec, "Mounts"). As in runc, the root's host path is
+/// stripped if it is a prefix.
+fn parse_destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Failure> {
     let doing = "reading mounts.destination";
     let mut parts = if path.starts_with('/') || path.is_empty() {
         rootfs_path::components(doing, path)?
     } else {
         rootfs_path::components(doing, &format!("/{path}"))?
     };
-    let inner = root
+    let prefix_length = root
         .map(Path::components)
         .map(|root| root.skip(1).map(|part| part.as_os_str()))
         .filter(|root| {
@@ -167,7 +169,7 @@ fn destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Failure> 
             parts.len() > root.len() && root.iter().zip(&parts).all(|(a, b)| *a == b.as_str())
         })
         .map_or(0, Iterator::count);
-    parts.drain(..inner);
+    parts.drain(..prefix_length);
     if parts.is_empty() {
         return Err(Failure::invalid(
             doing,
@@ -177,22 +179,23 @@ fn destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Failure> 
     Ok(parts)
 }
 
-/// /proc itself is procfs (a bind is looked at when its source is open); in it, few files may be covered.
+/// Allows only procfs on /proc, and only the files in `PROC_ALLOWED` as mount points inside it. A
+/// bind mount on /proc is checked later, when its source is open.
 fn check_proc(mount: &Mount, options: &Options, destination: &[String]) -> Result<(), Failure> {
     if destination[0] != "proc" || options.remount {
         return Ok(());
     }
     let path = destination.join("/");
-    let (good, why) = match destination.len() {
+    let (is_allowed, reason) = match destination.len() {
         1 => (options.bind || mount.kind == "proc", "not of type proc"),
         _ => (PROC_ALLOWED.contains(&path.as_str()), "inside /proc"),
     };
-    if good {
+    if is_allowed {
         return Ok(());
     }
     Err(Failure::invalid(
         format!("reading the mount on {:?}", mount.destination),
-        format!("\"/{path}\" cannot be mounted because it is {why}"),
+        format!("\"/{path}\" cannot be mounted because it is {reason}"),
     ))
 }
 

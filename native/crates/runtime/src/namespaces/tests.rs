@@ -11,20 +11,20 @@ fn list(entries: &[(&str, Option<&str>)]) -> Vec<oci::Namespace> {
 }
 
 #[test]
-fn read_tells_new_joined_and_shared_apart() {
+fn read_distinguishes_new_joined_and_shared_namespaces() {
     let read = Namespaces::read(&list(&[
         ("mount", None),
         ("pid", Some("")),
         ("network", Some("/proc/1/ns/net")),
     ]))
     .expect("namespaces");
-    assert!(read.makes(libc::CLONE_NEWNS) && read.makes(libc::CLONE_NEWPID));
-    assert!(read.joins(libc::CLONE_NEWNET) && !read.makes(libc::CLONE_NEWNET));
-    assert!(!read.has(libc::CLONE_NEWUTS) && !read.need_two_steps());
+    assert!(read.creates(libc::CLONE_NEWNS) && read.creates(libc::CLONE_NEWPID));
+    assert!(read.joins(libc::CLONE_NEWNET) && !read.creates(libc::CLONE_NEWNET));
+    assert!(!read.has(libc::CLONE_NEWUTS) && !read.needs_intermediate_process());
 }
 
 #[test]
-fn need_two_steps_where_a_child_must_come_after_a_join() {
+fn an_intermediate_process_is_needed_if_a_clone_must_follow_a_join() {
     for (entries, two) in [
         (vec![("user", None), ("pid", None)], false),
         (vec![("user", None), ("network", Some("/n"))], true),
@@ -34,12 +34,12 @@ fn need_two_steps_where_a_child_must_come_after_a_join() {
         (vec![("time", Some("/t"))], false),
     ] {
         let read = Namespaces::read(&list(&entries)).expect("namespaces");
-        assert_eq!(read.need_two_steps(), two, "{entries:?}");
+        assert_eq!(read.needs_intermediate_process(), two, "{entries:?}");
     }
 }
 
 #[test]
-fn read_refuses_by_name() {
+fn read_errors_name_the_invalid_namespace() {
     for (entries, word) in [
         (vec![("nope", None)], "nope"),
         (vec![("pid", None), ("pid", Some("/p"))], "twice"),

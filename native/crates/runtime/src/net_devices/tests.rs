@@ -9,7 +9,7 @@ fn devices(names: &[(&str, &str)]) -> BTreeMap<String, NetDevice> {
 }
 
 #[test]
-fn validate_refuses_names_that_the_kernel_would_not_take() {
+fn validate_rejects_invalid_interface_names() {
     validate(&devices(&[
         ("eth0", ""),
         ("eth1", "net%d"),
@@ -45,7 +45,7 @@ fn validate_refuses_names_that_the_kernel_would_not_take() {
 }
 
 #[test]
-fn a_template_takes_the_lowest_number_that_is_free() {
+fn a_template_expands_to_the_lowest_free_number() {
     let there = ["lo", "eth0", "eth2"].map(str::to_owned).into();
     assert_eq!(free_name("eth1", &there).as_deref(), Some("eth1"));
     assert_eq!(free_name("eth%d", &there).as_deref(), Some("eth1"));

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn by_process_knows_the_files_of_processes_only() {
+fn split_process_path_accepts_only_proc_root_paths() {
     for (source, want) in [
         ("/proc/17/root/dev/shm", Some(("17", "/dev/shm"))),
         ("/proc/17/root/", Some(("17", "/"))),
@@ -12,6 +12,6 @@ fn by_process_knows_the_files_of_processes_only() {
         ("/proc//root/x", None),
         ("/srv/17/root/x", None),
     ] {
-        assert_eq!(by_process(source), want, "{source}");
+        assert_eq!(split_process_path(source), want, "{source}");
     }
 }

@@ -23,12 +23,12 @@ fn plan(change: impl FnOnce(&mut Value)) -> Result<Plan, Failure> {
 #[test]
 fn new_reads_namespaces() {
     let plan = plan(|_| {}).expect("plan");
-    assert!(plan.makes(libc::CLONE_NEWNS) && plan.makes(libc::CLONE_NEWPID));
-    assert!(plan.makes(libc::CLONE_NEWCGROUP) && !plan.makes(libc::CLONE_NEWNET));
+    assert!(plan.creates(libc::CLONE_NEWNS) && plan.creates(libc::CLONE_NEWPID));
+    assert!(plan.creates(libc::CLONE_NEWCGROUP) && !plan.creates(libc::CLONE_NEWNET));
 }
 
 #[test]
-fn new_refuses_bad_fields_by_name() {
+fn new_errors_name_the_invalid_field() {
     type Case = (fn(&mut Value), &'static str);
     let cases: [Case; 22] = [
         (|v| v["process"]["args"] = json!(["a\u{0}"]), "NUL"),

@@ -9,7 +9,7 @@ fn limit(kind: &str, soft: u64, hard: u64) -> Rlimit {
 }
 
 #[test]
-fn validate_names_what_is_wrong() {
+fn validate_errors_name_the_invalid_limit() {
     assert!(validate(&[limit("RLIMIT_NOFILE", 1, 2)]).is_ok());
     assert!(
         validate(&[limit("RLIMIT_X", 1, 2)])

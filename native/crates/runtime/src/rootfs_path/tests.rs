@@ -2,7 +2,7 @@ use super::*;
 use std::os::unix::fs::symlink;
 
 #[test]
-fn components_refuses_what_leaves() {
+fn components_rejects_escaping_paths() {
     assert_eq!(components("x", "//a/./b/").expect("parts"), ["a", "b"]);
     for bad in ["", "a", "/a/../b", "/..", "/a\0"] {
         assert!(components("x", bad).is_err(), "{bad:?}");
@@ -10,10 +10,10 @@ fn components_refuses_what_leaves() {
 }
 
 #[test]
-fn make_stays_inside_the_root_through_links() {
+fn make_resolves_symlinks_inside_the_root() {
     let dir = std::env::temp_dir().join(format!("shoal-within-{}", std::process::id()));
     let root_path = dir.join("root");
-    // Pids come again: what another one left would fail the test for the wrong reason.
+    // PIDs are reused, so remove anything that an earlier run left behind.
     drop(std::fs::remove_dir_all(&dir));
     std::fs::create_dir_all(root_path.join("real")).expect("dirs");
     std::fs::create_dir_all(dir.join("outside")).expect("dirs");
@@ -35,7 +35,7 @@ fn make_stays_inside_the_root_through_links() {
             .expect("through an inner link"),
     );
     assert!(root_path.join("real/new/deep").is_dir());
-    // The target of a dangling link is made inside the root; nothing appears outside.
+    // The target of a dangling symlink is created inside the root, and nothing is created outside.
     drop(
         root.make(&parts("/away/x"), Kind::Directory)
             .expect("inside"),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn io_priority_is_class_and_level() {
+fn io_priority_combines_class_and_level() {
     let wanted = |class: &str, priority| oci::IoPriority {
         class: class.into(),
         priority,
@@ -16,7 +16,7 @@ fn io_priority_is_class_and_level() {
 }
 
 #[test]
-fn scheduler_refuses_what_does_not_go_together() {
+fn scheduler_rejects_incompatible_settings() {
     let wanted = |policy: &str| oci::Scheduler {
         policy: policy.into(),
         ..oci::Scheduler::default()
@@ -42,7 +42,7 @@ fn scheduler_refuses_what_does_not_go_together() {
 }
 
 #[test]
-fn cpu_list_reads_ranges_and_refuses_the_rest() {
+fn cpu_list_parses_ranges_and_rejects_invalid_input() {
     assert_eq!(cpu_list("initial", " 0-2, 5").expect("cpus"), [0, 1, 2, 5]);
     assert_eq!(cpu_list("initial", "").expect("none"), [] as [usize; 0]);
     for bad in ["a", "2-1", "-1", "1-", "9999999", "0-99999999999"] {
@@ -51,7 +51,7 @@ fn cpu_list_reads_ranges_and_refuses_the_rest() {
 }
 
 #[test]
-fn cpu_mask_is_one_number() {
+fn cpu_mask_formats_a_hexadecimal_mask() {
     for (list, want) in [
         ("", "0x0"),
         ("0", "0x1"),
@@ -63,7 +63,7 @@ fn cpu_mask_is_one_number() {
 }
 
 #[test]
-fn memory_policy_refuses_nodes_where_there_are_none() {
+fn memory_policy_rejects_nodes_for_modes_that_take_none() {
     let wanted = |mode: &str, nodes: &str| oci::MemoryPolicy {
         mode: mode.into(),
         nodes: nodes.into(),
@@ -84,7 +84,7 @@ fn memory_policy_refuses_nodes_where_there_are_none() {
 }
 
 #[test]
-fn personality_knows_two_domains() {
+fn personality_supports_two_domains() {
     let wanted = |domain: &str| oci::Personality {
         domain: domain.into(),
         flags: Vec::new(),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn number_reads_every_spelling() {
+fn number_accepts_every_signal_syntax() {
     for (text, want) in [
         ("SIGKILL", Some(9)),
         ("kill", Some(9)),
@@ -23,7 +23,7 @@ fn number_reads_every_spelling() {
 }
 
 #[test]
-fn exit_of_maps_wait_statuses() {
+fn decode_wait_status_returns_the_exit_code_and_signal() {
     for (status, want) in [
         (0, (0, None)),
         (7 << 8, (7, None)),
@@ -31,6 +31,6 @@ fn exit_of_maps_wait_statuses() {
         (9, (137, Some("SIGKILL".to_owned()))),
         (11 | 0x80, (139, Some("SIGSEGV".to_owned()))),
     ] {
-        assert_eq!(exit_of(status), want, "{status:#x}");
+        assert_eq!(decode_wait_status(status), want, "{status:#x}");
     }
 }

@@ -228,7 +228,7 @@ impl Container<'_> {
         let text = read_all(self.stdout.take().expect("stdout"));
         let (_, status) = process::wait(self.pid, 0).expect("a child");
         self.pid = 0;
-        (signals::exit_of(status).0, text)
+        (signals::decode_wait_status(status).0, text)
     }
 
     /// Runs an exec process: exit code and what it wrote.
@@ -245,7 +245,7 @@ impl Container<'_> {
         )?;
         let text = read_all(stdout);
         let (_, status) = process::wait(joined.pid, 0).expect("a child");
-        Ok((signals::exit_of(status).0, text))
+        Ok((signals::decode_wait_status(status).0, text))
     }
 
     /// Starts an exec process whose configuration is the container's, changed.

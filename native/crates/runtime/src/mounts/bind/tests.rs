@@ -13,7 +13,7 @@ fn exact_attributes_clears_unspecified_ones_if_any_is_specified() {
         of(&["rbind", "rprivate", "norelatime", "atime"], false),
         (0, 0)
     );
-    assert_eq!(of(&["bind", "rw"], false), (0, NAMED_ONLY));
+    assert_eq!(of(&["bind", "rw"], false), (0, EXPLICIT_ATTRIBUTES));
     assert_eq!(
         of(&["bind", "ro", "nosuid"], false),
         (
@@ -56,11 +56,11 @@ fn exact_attributes_keeps_the_atime_mode_in_a_user_namespace_unless_specified() 
 fn exact_attributes_selects_a_single_atime_mode() {
     let (set, clear) = of(&["bind", "nodiratime"], false);
     assert_eq!(set, libc::MOUNT_ATTR_NODIRATIME);
-    assert_eq!(clear, NAMED_ONLY | libc::MOUNT_ATTR__ATIME);
+    assert_eq!(clear, EXPLICIT_ATTRIBUTES | libc::MOUNT_ATTR__ATIME);
     let (set, clear) = of(&["bind", "strictatime"], false);
     assert_eq!(set, libc::MOUNT_ATTR_STRICTATIME);
     assert_eq!(
         clear,
-        NAMED_ONLY | libc::MOUNT_ATTR__ATIME | libc::MOUNT_ATTR_NODIRATIME
+        EXPLICIT_ATTRIBUTES | libc::MOUNT_ATTR__ATIME | libc::MOUNT_ATTR_NODIRATIME
     );
 }

@@ -10,7 +10,7 @@ fn plan_of(mounts: Value) -> Result<Vec<PlannedMount>, Failure> {
 }
 
 #[test]
-fn plan_takes_what_callers_write() {
+fn plan_accepts_the_mounts_that_callers_use() {
     let planned = plan_of(json!([
             {"destination": "/proc", "type": "proc", "source": "proc"},
             {"destination": "data", "type": "none", "source": "/srv", "options": ["rbind"]},
@@ -29,7 +29,7 @@ fn plan_takes_what_callers_write() {
 }
 
 #[test]
-fn plan_refuses_by_name() {
+fn plan_errors_name_the_invalid_mount() {
     let maps = json!([{"containerID": 0, "hostID": 1, "size": 1}]);
     for (mount, word) in [
         (json!({"destination": "/", "type": "tmpfs"}), "/ would hide"),
