@@ -10,7 +10,7 @@ import { silentLog } from "../../src/lib/log.ts";
 import { Semaphore } from "../../src/lib/semaphore.ts";
 import { digestOfToken } from "../../src/manager/ca/join-token.ts";
 import { currentLevel } from "../../src/model/feature-level.ts";
-import type { HeldCertificate, NodeDescription } from "../../src/model/node.ts";
+import type { CertificateDigests, NodeDescription } from "../../src/model/node.ts";
 import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
 import type { Counts, Order } from "./hosts.ts";
@@ -28,7 +28,7 @@ const started = new Set<string>();
 /** The agents that a leader has put on record since the count began. */
 const registered = new Set<Agent>();
 /** The digests of root and key, which are the same for all. */
-let certificate: HeldCertificate | undefined;
+let certificate: CertificateDigests | undefined;
 let sessions = 0;
 let dials = 0;
 

@@ -6,7 +6,7 @@ import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
 import { isJob, type Service } from "../model/service.ts";
-import { placeText, type Task } from "../model/task.ts";
+import { formatSlot, type Task } from "../model/task.ts";
 import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
 import {
@@ -178,7 +178,7 @@ function taskRow(task: Task): TaskRow {
   return {
     id: task.id,
     serviceId: task.serviceId,
-    place: placeText(task),
+    place: formatSlot(task),
     nodeId: task.nodeId,
     state: status.state,
     desired: task.desired,

@@ -7,7 +7,7 @@ import type { Random } from "../lib/random.ts";
 import { filterInSteps, mapInSteps } from "../lib/steps.ts";
 import { runInSlices, TimeSlices } from "../lib/time-slices.ts";
 import type { Node } from "../model/node.ts";
-import { placeText, slotKey, type Task } from "../model/task.ts";
+import { formatSlot, slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import { updateRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
@@ -122,7 +122,7 @@ function outcomeOf(
     kind === "volume" && source !== null ? [source] : [],
   );
   return {
-    name: `${task.serviceName}${task.slot > 0 ? `.${placeText(task)}` : ""}`,
+    name: `${task.serviceName}${task.slot > 0 ? `.${formatSlot(task)}` : ""}`,
     fromNodeId: task.nodeId ?? "",
     toNodeId: runs ? heir.nodeId : null,
     afterMs: runs ? heir.status.at - begun : null,

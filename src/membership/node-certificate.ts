@@ -15,7 +15,7 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
 import { renewalAt } from "../manager/ca/renewal.ts";
-import type { HeldCertificate, NodeRole } from "../model/node.ts";
+import type { CertificateDigests, NodeRole } from "../model/node.ts";
 import type { TrustedRoot } from "../wire/session.ts";
 import { lockedText, strangerText } from "./docker-messages.ts";
 import type { SwarmFiles } from "./swarm-state.ts";
@@ -45,7 +45,7 @@ export class NodeCertificate {
   /** Another certificate is wanted at once, whatever the age of this one. */
   #isWanted = false;
   #cancelLook: () => void = () => {};
-  #held: HeldCertificate | null = null;
+  #held: CertificateDigests | null = null;
   /** The root that managers told last. */
   #root: TrustedRoot | null = null;
 
@@ -75,7 +75,7 @@ export class NodeCertificate {
   }
 
   /** The certificate as managers know it. */
-  get held(): HeldCertificate {
+  get held(): CertificateDigests {
     const { caPem, certificatePem } = this.identity;
     this.#held ??= heldCertificate(caPem, certificatePem);
     return this.#held;

@@ -35,7 +35,7 @@ test.each(["db:nonsense", ":healthy", "a, b:"])(
   (text) => {
     const check = () => validateDependsOn({ [label]: text });
     if (text === "a, b:") expect(check).not.toThrow();
-    else expect(check).toThrow("is no service with a condition");
+    else expect(check).toThrow("is not a valid dependency");
   },
 );
 

@@ -9,7 +9,7 @@ import { compileTemplate, type Dialect, type TemplateFunction } from "../lib/go-
 import { type TemplateBudget, TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
 import type { ServiceSpec } from "./service.ts";
-import { type ContainerSpec, type Mount, placeText, type Task, taskName } from "./task.ts";
+import { type ContainerSpec, formatSlot, type Mount, type Task, taskName } from "./task.ts";
 
 /**
  * Maximum length of a host name template, in characters. It is small because the leader expands it
@@ -201,7 +201,7 @@ function templateValues(task: TemplateTask, node: TemplateNode): object {
     Task: {
       ID: task.id,
       Name: taskName(task),
-      Slot: placeText(task),
+      Slot: formatSlot(task),
     },
   };
 }

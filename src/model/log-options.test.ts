@@ -3,7 +3,7 @@
  * messages.
  */
 import { expect, test } from "vitest";
-import { logDetailsOf, logOptionsOf } from "./log-options.ts";
+import { parseLogOptions, selectLogDetails } from "./log-options.ts";
 
 test.each([
   [{ name: "none", options: {} }, null],
@@ -33,7 +33,7 @@ test.each([
     maxBufferBytes: 1024 * 1024,
     compress: false,
   };
-  expect(logOptionsOf(driver)).toEqual(want === null ? null : { ...usual, ...want });
+  expect(parseLogOptions(driver)).toEqual(want === null ? null : { ...usual, ...want });
 });
 
 test.each([
@@ -48,7 +48,7 @@ test.each([
   [{ name: "", options: { compress: "true" } }, "compress cannot be true"],
   [{ name: "", options: { compress: "maybe" } }, 'strconv.ParseBool: parsing "maybe"'],
 ])("rejects the log driver %j", (driver, message) => {
-  expect(() => logOptionsOf(driver)).toThrow(message);
+  expect(() => parseLogOptions(driver)).toThrow(message);
 });
 
 test("log details contain the requested labels and variables, and the tag", () => {
@@ -62,7 +62,7 @@ test("log details contain the requested labels and variables, and the tag", () =
   };
   const options = { labels: "lab,none", "labels-regex": "^x", env: "A", tag: "{{.Name}}/{{.ID}}" };
   const matches = (option: string, name: string) => option === "labels-regex" && name[0] === "x";
-  expect(logDetailsOf({ options }, container, matches)).toEqual({
+  expect(selectLogDetails({ options }, container, matches)).toEqual({
     A: "1=2",
     lab: "el",
     tag: "web.1/aaaaaaaaaaaa",

@@ -1,4 +1,7 @@
-/** Log drivers and their options, in docker's words (moby daemon/logger): json-file, local, journald and none. */
+/**
+ * Parses the options of the log drivers json-file, local, journald and none, with Docker's error
+ * messages (moby daemon/logger).
+ */
 import { failure } from "../lib/errors.ts";
 import { compileTemplate } from "../lib/go-template.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
@@ -14,59 +17,67 @@ export interface LogOptions {
   readonly compress: boolean;
 }
 
-/** The log drivers that keep a container's output. */
+/** The log drivers that store a container's output. */
 export const logDrivers: readonly string[] = ["journald", "json-file", "local"];
 
-/** Docker's max-buffer-size. */
+/** Docker's default for max-buffer-size. */
 const bufferBytesDefault: number = 1024 * 1024;
-/** The limits of `local` unless others are given, as in docker. */
+/** The default limits of the `local` driver, as in Docker. */
 const localDefaults = { maxSizeBytes: 20_000_000, maxFiles: 5, compress: true };
 const jsonFileDefaults = { maxSizeBytes: null, maxFiles: 1, compress: false };
-const sizes = ["max-size", "max-file", "compress"];
-/** Options that say what `docker logs --details` tells. */
+const rotationOptions = ["max-size", "max-file", "compress"];
+/** Options that select the output of `docker logs --details`. */
 const details = ["labels", "labels-regex", "env", "env-regex", "tag"];
-/** Options of every driver. */
-const common = ["mode", "max-buffer-size"];
+/** Options that every driver accepts. */
+const commonOptions = ["mode", "max-buffer-size"];
 
-/** The driver that a request comes to: the node's own where it names none, whose options also complete those of the same driver (moby daemon/logs.go). */
+/**
+ * Applies the node's default log driver if the request names none. If the request uses that driver,
+ * the node's options fill in the missing ones (moby daemon/logs.go).
+ */
 export function withDefaultLog<R extends { readonly logDriver: TaskSpec["logDriver"] }>(
   request: R,
-  own: TaskSpec["logDriver"],
+  nodeDefault: TaskSpec["logDriver"],
 ): R {
-  const name = request.logDriver?.name || own?.name;
-  if (own === null || own.name !== name) return request;
-  const options = { ...own.options, ...request.logDriver?.options };
+  const name = request.logDriver?.name || nodeDefault?.name;
+  if (nodeDefault === null || nodeDefault.name !== name) return request;
+  const options = { ...nodeDefault.options, ...request.logDriver?.options };
   return { ...request, logDriver: { name, options } };
 }
 
-/** Null: nothing is kept. Throws invalid, in docker's words, for a driver or an option that does not exist here. */
-export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
+/**
+ * Parses a driver's options. Returns null for the `none` driver. Throws ShoalError("invalid") with
+ * Docker's message for an unsupported driver or option.
+ */
+export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | null {
   const name = driver?.name || "json-file";
-  const given = driver?.options ?? {};
+  const options = driver?.options ?? {};
   if (name === "none") return null;
-  const delivery = deliveryOf(given);
+  const delivery = parseDeliveryMode(options);
   if (!logDrivers.includes(name)) {
-    // Docker's words, which libraries compare whole.
+    // Client libraries compare this message with Docker's exact text.
     throw failure("invalid", `error looking up logging plugin ${name}: plugin "${name}" not found`);
   }
-  const known = new Set([
-    ...common,
-    ...(name === "journald" ? [] : sizes),
+  const supported = new Set([
+    ...commonOptions,
+    ...(name === "journald" ? [] : rotationOptions),
     ...(name === "local" ? [] : details),
   ]);
-  const unknown = Object.keys(given).find((key) => !known.has(key));
+  const unknown = Object.keys(options).find((key) => !supported.has(key));
   if (unknown !== undefined) {
-    const whose = name === "local" ? "log driver local" : `${name} log driver`;
-    throw failure("invalid", `unknown log opt '${unknown}' for ${whose}`);
+    const driverDescription = name === "local" ? "log driver local" : `${name} log driver`;
+    throw failure("invalid", `unknown log opt '${unknown}' for ${driverDescription}`);
   }
-  tagOf(given["tag"] ?? "", { id: "", name: "", imageId: "", imageRef: "" });
+  expandTag(options["tag"] ?? "", { id: "", name: "", imageId: "", imageRef: "" });
   // With journald, `docker logs` reads a local copy.
-  const usual = name === "json-file" ? jsonFileDefaults : localDefaults;
+  const defaults = name === "json-file" ? jsonFileDefaults : localDefaults;
   const maxSizeBytes =
-    given["max-size"] === undefined ? usual.maxSizeBytes : sizeOf(given["max-size"]);
-  const maxFiles = given["max-file"] === undefined ? usual.maxFiles : countOf(given["max-file"]);
-  const compress = given["compress"] === undefined ? usual.compress : compressOf(given["compress"]);
-  if (compress && given["compress"] !== undefined && (maxSizeBytes === null || maxFiles < 2)) {
+    options["max-size"] === undefined ? defaults.maxSizeBytes : parseMaxSize(options["max-size"]);
+  const maxFiles =
+    options["max-file"] === undefined ? defaults.maxFiles : parseMaxFiles(options["max-file"]);
+  const compress =
+    options["compress"] === undefined ? defaults.compress : parseCompress(options["compress"]);
+  if (compress && options["compress"] !== undefined && (maxSizeBytes === null || maxFiles < 2)) {
     throw failure(
       "invalid",
       "compress cannot be true when max-file is less than 2 or max-size is not set",
@@ -76,10 +87,13 @@ export function logOptionsOf(driver: TaskSpec["logDriver"]): LogOptions | null {
 }
 
 export type LogPatternOption = "labels-regex" | "env-regex";
-export type LoggedContainer = Tagged & { readonly labels: Labels; readonly env: readonly string[] };
+export type LoggedContainer = ContainerIdentity & {
+  readonly labels: Labels;
+  readonly env: readonly string[];
+};
 
 /** Returns the driver's regular expressions by option. `patterns/log-patterns.ts` checks and runs them. */
-export function logPatternsOf(
+export function getLogPatterns(
   driver: TaskSpec["logDriver"],
 ): readonly (readonly [LogPatternOption, string])[] {
   if (driver === null || driver.name === "none") return [];
@@ -89,23 +103,26 @@ export function logPatternsOf(
   });
 }
 
-/** Returns the details that `docker logs --details` adds to a container's lines. `matches` tests a name against an option's pattern. */
-export function logDetailsOf(
+/**
+ * Returns the details that `docker logs --details` adds to each log line. `matches` tests a name
+ * against an option's pattern.
+ */
+export function selectLogDetails(
   driver: { readonly options: Readonly<Record<string, string>> },
   container: LoggedContainer,
   matches: (option: LogPatternOption, name: string) => boolean,
 ): Readonly<Record<string, string>> {
   const found = new Map<string, string>();
   const { tag } = driver.options;
-  if (tag !== undefined && tag !== "") found.set("tag", tagOf(tag, container));
-  const take = (option: "labels" | "env", pairs: readonly (readonly [string, string])[]) => {
+  if (tag !== undefined && tag !== "") found.set("tag", expandTag(tag, container));
+  const collect = (option: "labels" | "env", pairs: readonly (readonly [string, string])[]) => {
     const names = new Set((driver.options[option] ?? "").split(","));
     for (const [name, value] of pairs) {
       if (names.has(name) || matches(`${option}-regex`, name)) found.set(name, value);
     }
   };
-  take("labels", Object.entries(container.labels));
-  take(
+  collect("labels", Object.entries(container.labels));
+  collect(
     "env",
     container.env.map((entry) => {
       const equals = entry.indexOf("=");
@@ -115,9 +132,12 @@ export function logDetailsOf(
   return Object.fromEntries([...found].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Returns the fields of a container's journal entries. `details` is the result of `logDetailsOf`. */
-export function journalFieldsOf(
-  { id, name, imageRef }: Tagged,
+/**
+ * Returns the fields of a container's journal entries. `details` is the result of
+ * `selectLogDetails`.
+ */
+export function buildJournalFields(
+  { id, name, imageRef }: ContainerIdentity,
   details: Readonly<Record<string, string>>,
 ): Readonly<Record<string, string>> {
   const { tag = id.slice(0, 12), ...selected } = details;
@@ -139,21 +159,21 @@ export function journalFieldsOf(
   };
 }
 
-interface Tagged {
+interface ContainerIdentity {
   readonly id: string;
   readonly name: string;
   readonly imageId: string;
   readonly imageRef: string;
 }
 
-/** A tag's template with what docker gives it (moby daemon/logger/loginfo.go). */
-function tagOf(text: string, { id, name, imageId, imageRef }: Tagged): string {
-  const short = (long: string) => long.slice(0, 12);
+/** Expands a tag template with the fields that Docker provides (moby daemon/logger/loginfo.go). */
+function expandTag(text: string, { id, name, imageId, imageRef }: ContainerIdentity): string {
+  const truncateId = (fullId: string) => fullId.slice(0, 12);
   const fields = new Map([
-    ["ID", short(id)],
+    ["ID", truncateId(id)],
     ["FullID", id],
     ["Name", name],
-    ["ImageID", short(imageId.replace(/^sha256:/, ""))],
+    ["ImageID", truncateId(imageId.replace(/^sha256:/, ""))],
     ["ImageFullID", imageId],
     ["ImageName", imageRef],
     ["DaemonName", "docker"],
@@ -166,19 +186,19 @@ function tagOf(text: string, { id, name, imageId, imageRef }: Tagged): string {
       if (found === undefined) throw new TemplateError(`can't evaluate field ${field}`);
       return found;
     },
-    createError: (why) => failure("invalid", why),
+    createError: (reason) => failure("invalid", reason),
     budget: templateBudget(),
   })({});
 }
 
-function deliveryOf(
-  given: Readonly<Record<string, string>>,
+function parseDeliveryMode(
+  options: Readonly<Record<string, string>>,
 ): Pick<LogOptions, "mode" | "maxBufferBytes"> {
-  const mode = given["mode"] || "blocking";
+  const mode = options["mode"] || "blocking";
   if (mode !== "blocking" && mode !== "non-blocking") {
     throw failure("invalid", `logger: logging mode not supported: ${mode}`);
   }
-  const buffer = given["max-buffer-size"];
+  const buffer = options["max-buffer-size"];
   if (buffer === undefined) return { mode, maxBufferBytes: bufferBytesDefault };
   if (mode !== "non-blocking") {
     throw failure(
@@ -186,21 +206,21 @@ function deliveryOf(
       "logger: 'max-buffer-size' log opt is only supported with 'mode=non-blocking'",
     );
   }
-  return { mode, maxBufferBytes: bytesOf(buffer, 1024) };
+  return { mode, maxBufferBytes: parseBytes(buffer, 1024) };
 }
 
-function compressOf(text: string): boolean {
+function parseCompress(text: string): boolean {
   if (["1", "t", "T", "true", "TRUE", "True"].includes(text)) return true;
   if (["0", "f", "F", "false", "FALSE", "False"].includes(text)) return false;
   throw failure("invalid", `strconv.ParseBool: parsing "${text}": invalid syntax`);
 }
 
-/** Null: no limit. Sizes of logs are counted in thousands, as docker does. */
-function sizeOf(text: string): number | null {
-  return text === "-1" ? null : bytesOf(text, 1000);
+/** Parses max-size. Returns null for no limit. As in Docker, the units are powers of 1000. */
+function parseMaxSize(text: string): number | null {
+  return text === "-1" ? null : parseBytes(text, 1000);
 }
 
-function bytesOf(text: string, unit: 1000 | 1024): number {
+function parseBytes(text: string, unit: 1000 | 1024): number {
   const match = /^(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?$/i.exec(text.trim());
   const power = " kmgt".indexOf((match?.[2] || " ").toLowerCase());
   const bytes = Math.floor(Number(match?.[1] ?? 0) * unit ** power);
@@ -209,7 +229,7 @@ function bytesOf(text: string, unit: 1000 | 1024): number {
   return bytes;
 }
 
-function countOf(text: string): number {
+function parseMaxFiles(text: string): number {
   if (!/^[-+]?\d+$/.test(text)) {
     throw failure("invalid", `strconv.Atoi: parsing "${text}": invalid syntax`);
   }

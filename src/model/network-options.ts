@@ -1,8 +1,8 @@
-/** Driver options that networks of several drivers have. */
+/** Driver options that are shared by several network drivers. */
 
 export const mtuOption = "com.docker.network.driver.mtu";
 export const vniOption = "com.docker.network.driver.overlay.vxlanid_list";
-/** These stand in for `EnableIPv4` and `EnableIPv6` when a request leaves the field unset. */
+/** These options apply when a request does not set `EnableIPv4` or `EnableIPv6`. */
 export const enableIpv4Option = "com.docker.network.enable_ipv4";
 export const enableIpv6Option = "com.docker.network.enable_ipv6";
 

@@ -1,4 +1,7 @@
-/** A cluster network and its numbers: everything in the log, nothing guessed by a node. */
+/**
+ * A cluster network and its allocated values. All of them are stored in the Raft log, so nodes
+ * never choose them locally.
+ */
 import type { InstantMs } from "../lib/clock.ts";
 import type { Labels, Stored } from "./stored.ts";
 
@@ -10,43 +13,59 @@ export interface NetworkSpec {
   readonly internal: boolean;
   readonly attachable: boolean;
   readonly ingress: boolean;
-  /** As asked for, CIDR; null: from the pools. */
+  /** The requested subnet in CIDR notation. If null, one is allocated from the address pools. */
   readonly subnet: string | null;
   readonly gateway: string | null;
-  /** The part of the subnet that endpoints get their addresses from, CIDR; null: all of it. */
+  /**
+   * The CIDR range from which endpoint addresses are allocated. If null, the whole subnet is used.
+   */
   readonly addressRange: string | null;
-  /** Addresses that are used outside the cluster and never given out, by what the user calls them. */
+  /**
+   * Addresses that are used outside the cluster and are never allocated, keyed by a user-defined
+   * name.
+   */
   readonly reservedAddresses: Readonly<Record<string, string>>;
-  /** Options for the one that gives out addresses, which knows none: they are only shown. Absent: not asked for. */
+  /** IPAM options. They are stored and displayed, but not used. */
   readonly ipamOptions?: Readonly<Record<string, string>>;
-  /** IPv6 beside IPv4, each null where a free one is to be taken. Absent: none. */
+  /**
+   * The IPv6 settings of a dual-stack network. Null values are allocated automatically. Absent if
+   * IPv6 is disabled.
+   */
   readonly ipv6?: {
     readonly subnet: string | null;
     readonly gateway: string | null;
     readonly range?: string;
   };
 }
-/** A network of one node alone, as its user asks for it. */
+/** The spec of a network that is local to one node. */
 export interface LocalNetworkSpec extends Omit<NetworkSpec, "driver" | "ingress"> {
   readonly driver: "bridge" | "macvlan";
-  /** True: no network, but settings for others. Absent: false. */
+  /** True for a configuration-only network, which only holds settings for other networks. */
   readonly configOnly?: true;
-  /** Name of the network that it has its settings from. Absent: its own. */
+  /** The name of the configuration-only network that provides the settings, if any. */
   readonly configFrom?: string;
 }
 export interface Network extends Stored {
   readonly spec: NetworkSpec;
-  /** 4096 to 2^24-1; one for each network of the cluster. */
+  /** The VXLAN network identifier, from 4096 to 2^24-1. It is unique in the cluster. */
   readonly vni: number;
   readonly subnet: string;
   readonly gateway: string;
   readonly mtu: number;
-  /** When the leader raises `mtu`, if the nodes still allow a larger one then. */
+  /**
+   * The time at which the leader raises `mtu`, provided that all nodes still support a larger one.
+   */
   readonly mtuRaiseAt?: InstantMs | null;
-  /** Absent: it has IPv4 alone. */
+  /** Absent for an IPv4-only network. */
   readonly ipv6?: { readonly subnet: string; readonly gateway: string; readonly range?: string };
-  /** Last address given out; the next search starts behind it, so that a freed address rests. */
+  /**
+   * The most recently allocated address. The next search starts after it, so that freed addresses
+   * are reused last.
+   */
   readonly cursor: string;
-  /** Its user removed it: nobody finds it any more, and its numbers are free once the last task that was stopping has left it. */
+  /**
+   * True once a user has removed the network. Lookups skip it, and its subnet and VNI are released
+   * when the last stopping task has left it.
+   */
   readonly removed: boolean;
 }

@@ -1,12 +1,15 @@
-/** A node: a machine that joined, what it says of itself, and what its managers decided of it. */
+/**
+ * A node of the swarm: the description that it reports, and the state that the managers keep for
+ * it.
+ */
 import type { GenericResource, Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
 
 export type NodeRole = "worker" | "manager";
 export type Availability = "active" | "pause" | "drain";
-/** The certificate that a node uses, in digests. */
-export interface HeldCertificate {
-  /** Digest of the root certificate that the node trusts, as in join tokens. */
+/** The digests that identify a node's current certificate. */
+export interface CertificateDigests {
+  /** The digest of the root certificate that the node trusts, in the format used in join tokens. */
   readonly trustRoot: string;
   /** SHA-256 of the public key that signed the certificate, hexadecimal. */
   readonly issuerKey: string;
@@ -17,34 +20,42 @@ export interface HeldCertificate {
 export interface NodeDescription {
   readonly hostname: string;
   readonly os: string;
-  /** As `uname -m`: x86_64. */
+  /** The architecture as reported by `uname -m`, such as x86_64. */
   readonly architecture: string;
   readonly resources: Resources;
   readonly genericResources: readonly GenericResource[];
   readonly engineVersion: string;
   readonly engineLabels: Labels;
-  /** Where VXLAN frames reach it: IPv4. */
+  /** The IPv4 address on which the node receives VXLAN traffic. */
   readonly dataPathAddress: string;
-  /** No interface of the node has `dataPathAddress`, as behind 1:1 NAT. */
+  /**
+   * True if `dataPathAddress` is not assigned to any of the node's interfaces, for example behind
+   * 1:1 NAT.
+   */
   readonly externalDataPath?: true;
-  /** Longest packet of the path to other nodes, in bytes. */
+  /** The MTU of the network path to other nodes, in bytes. */
   readonly underlayMtu: number;
-  /** Destinations of its own routes, CIDR: a new subnet must not overlap one. */
+  /** The destinations of the node's routes, in CIDR notation. New subnets must not overlap them. */
   readonly routes: readonly string[];
-  /** The addresses of its name servers, which automatic subnets avoid. Absent: none are known. */
+  /**
+   * The addresses of the node's name servers, if known. Automatically allocated subnets avoid them.
+   */
   readonly nameServers?: readonly string[];
-  /** Absent from nodes of earlier releases: they cannot follow a rotation of the root certificate. */
-  readonly certificate?: HeldCertificate;
-  /** Why it cannot encrypt networks between nodes; null: it can. Absent from nodes of earlier releases, which cannot. */
+  /** Absent for nodes of earlier releases, which do not support root certificate rotation. */
+  readonly certificate?: CertificateDigests;
+  /**
+   * The reason why the node cannot encrypt overlay networks, or null if it can. Absent for earlier
+   * releases, which do not support encryption.
+   */
   readonly encryptionProblem?: string | null;
   /** Absent in the first two releases. Read it with the functions of feature-level.ts. */
   readonly featureLevel?: number;
 }
-/** How busy a machine is, each from 0 to 1. */
+/** A node's resource utilization. Each value is between 0 and 1. */
 export interface NodeLoad {
-  /** Of all its processors together. */
+  /** The utilization of all CPUs combined. */
   readonly cpuShare: number;
-  /** Memory that its programs could not have any more. */
+  /** The share of memory that is no longer available to processes. */
   readonly memoryShare: number;
 }
 export interface NodeSpec {
@@ -54,18 +65,18 @@ export interface NodeSpec {
   readonly availability: Availability;
 }
 export interface ManagerRecord {
-  /** Raft peer id; a new one each time the node becomes a manager. */
+  /** The Raft peer ID. The node gets a new one each time it becomes a manager. */
   readonly raftId: string;
-  /** `host:port` of its cluster listener. */
+  /** The `host:port` of the manager's cluster listener. */
   readonly address: string;
 }
 /** The record that the leader keeps about a node that is down. */
 export interface NodeSilence {
   /** The node has been down for at least this long. See manager/silence-controller.ts. */
   readonly elapsedMs: number;
-  /** More than a third of the nodes fell silent together, and this is one of them. */
+  /** True if the node went silent at the same time as more than a third of all nodes. */
   readonly isMassOutage: boolean;
-  /** The node announced that it leaves the swarm, so no task waits for it. */
+  /** True if the node announced that it is leaving the swarm. No task waits for it to return. */
   readonly hasLeft?: true;
 }
 export interface Node extends Stored {
@@ -73,24 +84,36 @@ export interface Node extends Stored {
   readonly description: NodeDescription | null;
   /** A `disconnected` node has stopped its daemon. Its tasks stay in service, and it gets no new ones. */
   readonly state: "unknown" | "ready" | "down" | "disconnected";
-  /** Read it with `isShuttingDown`: a leader of an earlier release does not clear it. */
+  /**
+   * Use `isShuttingDown` to read this field, because a leader of an earlier release does not clear
+   * it.
+   */
   readonly hostShutdown?: boolean;
   /** Set while the node is down. */
   readonly silence?: NodeSilence | null;
   readonly stateMessage: string;
-  /** Address the managers see it under: IPv4. */
+  /** The node's IPv4 address as seen by the managers. */
   readonly address: string;
   /** `host:port` where this node listens for managers. */
   readonly clusterAddress: string;
   /** The role that placement constraints see. It equals spec.role, except in rows that an earlier release wrote. */
   readonly role: NodeRole;
-  /** While it is, or becomes, or stops being, a manager. */
+  /** Set while the node is a manager, including during its promotion and demotion. */
   readonly manager: ManagerRecord | null;
-  /** SHA-256 of the public key that the node had when it last stopped being a manager. Absent: unknown, or never demoted. */
+  /**
+   * The SHA-256 digest of the node's public key at its last demotion. Absent if the key is unknown
+   * or the node was never demoted.
+   */
   readonly demotedKey?: string;
-  /** Version of the row when its spec was last changed: who read a later one knows the spec. */
+  /**
+   * The row version at which the spec last changed. A client that read this version or a later one
+   * has the current spec.
+   */
   readonly changedVersion: number;
-  /** Its own address on the ingress network, from which it asks tasks for clients outside; null until it has one. */
+  /**
+   * The node's address on the ingress network, which it uses to forward external clients to tasks.
+   * Null until it is allocated.
+   */
   readonly ingressAddress: string | null;
 }
 
@@ -99,7 +122,7 @@ export function isShuttingDown(node: Node | undefined): boolean {
   return node?.state === "disconnected" && node.hostShutdown === true;
 }
 
-/** The fields of a node's row that change when it stops being a manager. */
+/** Returns the fields of a node's row that change when it stops being a manager. */
 export function withoutManager(node: Node): Pick<Node, "role" | "manager" | "demotedKey"> {
   const demotedKey = node.description?.certificate?.key;
   return { role: "worker", manager: null, ...(demotedKey !== undefined && { demotedKey }) };

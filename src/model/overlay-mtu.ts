@@ -1,4 +1,7 @@
-/** The MTU of an overlay network follows from the MTU of the underlay, which is the network between the nodes. */
+/**
+ * Derives the MTU of an overlay network from the MTU of the underlay, which is the network between
+ * the nodes.
+ */
 import { isEncrypted } from "./encryption.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { Node } from "./node.ts";
@@ -9,7 +12,10 @@ const espOverheadBytes = 34;
 const vxlanOverheadBytes = 50;
 /** Networks use a larger underlay MTU only if their MTU option asks for it. */
 const underlayMtuMax = 1500;
-/** Networks do not follow a node below the packet size that every IPv4 host must accept. */
+/**
+ * The minimum underlay MTU that is used, even if a node reports less. Every IPv4 host must accept
+ * packets of this size.
+ */
 const underlayMtuMin = 576;
 /** The kernel removes the IPv6 addresses of an interface with a smaller MTU. */
 const ipv6MtuMin = 1280;

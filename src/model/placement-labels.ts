@@ -1,40 +1,46 @@
-/** Labels of a service that say how its tasks are placed and moved; docker's command carries them along. */
+/**
+ * Service labels that control how tasks are placed and moved. Labels are used because the Docker
+ * CLI passes them through.
+ */
 import { readLabel, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import { isPerSlot, localVolumes, writableExternalMounts } from "./task-volumes.ts";
 
 /** Returns the priority of a service. Tasks of a lower priority are evicted to make room for it. */
-export function priorityOf(labels: Labels): number {
+export function servicePriority(labels: Labels): number {
   return readLabel(shoalLabels.priority, labels);
 }
 
-/** Where a service's tasks may go beside others, and which node is taken first. Names are lower-cased, as services are found by them. */
-export interface Company {
+/**
+ * A service's affinity, anti-affinity and bin-packing settings. Service names are in lower case, as
+ * in service lookups.
+ */
+export interface AffinityRules {
   readonly isPacked: boolean;
   readonly near: readonly string[];
   readonly apart: readonly string[];
 }
-const noCompany: Company = { isPacked: false, near: [], apart: [] };
+const noAffinityRules: AffinityRules = { isPacked: false, near: [], apart: [] };
 
-export function companyOf(labels: Labels): Company {
-  const near = readLabel(shoalLabels.affinity, labels);
-  const apart = readLabel(shoalLabels.antiAffinity, labels);
-  const isPacked = readLabel(shoalLabels.placement, labels) === "binpack";
-  if (near === null && apart === null && !isPacked) return noCompany;
-  return { isPacked, near: near ?? [], apart: apart ?? [] };
+export function parseAffinityRules(labels: Labels): AffinityRules {
+  const affinity = readLabel(shoalLabels.affinity, labels);
+  const antiAffinity = readLabel(shoalLabels.antiAffinity, labels);
+  const isBinpack = readLabel(shoalLabels.placement, labels) === "binpack";
+  if (affinity === null && antiAffinity === null && !isBinpack) return noAffinityRules;
+  return { isPacked: isBinpack, near: affinity ?? [], apart: antiAffinity ?? [] };
 }
 
 export function isSticky({ labels }: Pick<ServiceSpec, "labels">): boolean {
   return readLabel(shoalLabels.sticky, labels);
 }
 
-/** Whether the replacements of tasks on a drained node are to run first. */
-export function leavesStartFirst({
+/** Returns whether tasks on a drained node stop only after their replacements are running. */
+export function startsFirstAtDrain({
   labels,
   update,
 }: Pick<ServiceSpec, "labels" | "update">): boolean {
-  // There is no other node that a sticky one could start on.
+  // A sticky task cannot start on any other node.
   return (
     !isSticky({ labels }) &&
     (readLabel(shoalLabels.drain, labels) ?? update?.order) === "start-first"
@@ -42,11 +48,11 @@ export function leavesStartFirst({
 }
 
 /**
- * Returns true if the replacements of tasks on a host that is shutting down are to run first.
- * Replicas without data of their own already run side by side, so one more does no harm.
+ * Returns whether tasks on a host that is shutting down stop only after their replacements are
+ * running. Replicas without their own data already run concurrently, so an extra one is harmless.
  */
 export function startsFirstAtShutdown(spec: ServiceSpec): boolean {
-  if (leavesStartFirst(spec)) return true;
+  if (startsFirstAtDrain(spec)) return true;
   const { labels, mode, task } = spec;
   if (isSticky(spec) || readLabel(shoalLabels.drain, labels) === "stop-first") return false;
   const hasOwnData =

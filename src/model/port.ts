@@ -1,21 +1,32 @@
-/** A port of a service's tasks that is open on nodes. */
+/** A container port that is published on nodes. */
 export interface PublishedPort {
-  /** Free text of the user; empty for most. */
+  /** An optional, user-defined name. */
   readonly name: string;
   readonly protocol: "tcp" | "udp" | "sctp";
-  /** In the containers. */
+  /** The port inside the container. */
   readonly target: number;
-  /** On the nodes; 0: not chosen yet. */
+  /** The port on the node, or 0 if it has not been allocated yet. */
   readonly published: number;
-  /** A free one is chosen from `published` to this one; absent: it is `published` itself. Only of containers that users make. */
+  /**
+   * If set, a free port between `published` and this value is chosen. Only standalone containers
+   * use it.
+   */
   readonly publishedMax?: number;
-  /** `ingress`: every node leads to every task. `host`: the task's own node to that task. */
+  /**
+   * With `ingress`, every node routes to every task. With `host`, a node routes only to the task
+   * that runs on it.
+   */
   readonly mode: "ingress" | "host";
-  /** Address of the node that it is open on; absent: every one. Only of containers that users make. */
+  /**
+   * The host address to listen on, or absent for all addresses. Only standalone containers use it.
+   */
   readonly hostAddress?: string;
 }
 
-/** `tcp/80`, or `tcp/127.0.0.1:80` where it is open on one address only: what can be published once. */
+/**
+ * Returns the key that identifies a published port: `tcp/80`, or `tcp/127.0.0.1:80` if it is bound
+ * to one address.
+ */
 export function portKey({
   protocol,
   published,

@@ -1,4 +1,7 @@
-/** Goal: made-up names look like docker's, and are free. How: chance that counts up. */
+/**
+ * Checks that generated names have Docker's format and are not in use. A counter replaces the
+ * random source.
+ */
 import { expect, test } from "vitest";
 import { randomName } from "./random-name.ts";
 
@@ -7,7 +10,7 @@ function counting() {
   return { below: (limit: number) => next++ % limit };
 }
 
-test("names have docker's form and differ", () => {
+test("names have Docker's format and differ from each other", () => {
   const random = counting();
   const names = new Set<string>();
   for (let made = 0; made < 2_000; made += 1) {
@@ -18,7 +21,7 @@ test("names have docker's form and differ", () => {
   expect(names.size).toBe(2_000);
 });
 
-test("a taken name is passed over, and when many are, a number helps", () => {
+test("a name in use is skipped, and a number is appended when many are in use", () => {
   const first = randomName(counting(), () => false);
   expect(first).toMatch(/^[a-z]+_[a-z]+$/);
   expect(randomName(counting(), (name) => name === first)).not.toBe(first);

@@ -1,4 +1,4 @@
-/** Names for what its user did not name: an adjective and the surname of somebody who found something out. */
+/** Generates names for unnamed objects from an adjective and the surname of a scientist. */
 import type { Random } from "../lib/random.ts";
 
 const adjectives = (
@@ -21,12 +21,15 @@ const surnames = (
   "tesla thales thompson torvalds turing volta wallace watt wien wiles wing wozniak wright wu yalow yonath zuse"
 ).split(" ");
 
-/** Names that are tried before a number makes one unique. */
+/** The number of names to try before appending a number. */
 const triesMax = 16;
-/** The number is below this; it gets a digit more each time. */
+/** The initial upper bound of the appended number. It grows tenfold with each attempt. */
 const firstNumberMax = 10;
 
-/** A name like `calm_hopper` for which `isTaken` is false; `calm_hopper7` where many are taken. */
+/**
+ * Returns a name such as `calm_hopper` for which `isTaken` is false. If many names are taken, it
+ * appends a number, as in `calm_hopper7`.
+ */
 export function randomName(
   random: Pick<Random, "below">,
   isTaken: (name: string) => boolean,

@@ -1,12 +1,15 @@
-/** X-Registry-Auth: who asks a registry, as docker's clients say it. */
+/** Parses the X-Registry-Auth header, in which Docker clients send registry credentials. */
 import type { RegistryCredentials } from "./registry.ts";
 
-/** Credentials of the header's text; null for none, and for what cannot be read, as in docker. */
+/**
+ * Returns the credentials in the header. As in Docker, an empty or malformed header means no
+ * credentials (null).
+ */
 export function readRegistryAuth(text: string | null): RegistryCredentials | null {
   if (text === null || text === "") return null;
   let json: unknown;
   try {
-    // Both alphabets of base64 are read.
+    // Node.js decodes both standard and URL-safe base64.
     json = JSON.parse(Buffer.from(text, "base64").toString("utf8"));
   } catch {
     return null;
@@ -14,22 +17,27 @@ export function readRegistryAuth(text: string | null): RegistryCredentials | nul
   return readCredentials(json);
 }
 
-/** Credentials of docker's AuthConfig; null when it names nobody. */
+/**
+ * Returns the credentials in Docker's AuthConfig, or null if it has neither a user name nor a
+ * token.
+ */
 export function readCredentials(json: unknown): RegistryCredentials | null {
   if (typeof json !== "object" || json === null) return null;
   const fields = new Map(
     Object.entries(json).map(([name, value]) => [name.toLowerCase(), value as unknown]),
   );
-  const text = (name: string) => {
+  const stringField = (name: string) => {
     const value = fields.get(name);
     return typeof value === "string" ? value : "";
   };
-  const found = {
-    username: text("username"),
-    password: text("password"),
-    identityToken: text("identitytoken"),
-    registryToken: text("registrytoken"),
-    serverAddress: text("serveraddress"),
+  const credentials = {
+    username: stringField("username"),
+    password: stringField("password"),
+    identityToken: stringField("identitytoken"),
+    registryToken: stringField("registrytoken"),
+    serverAddress: stringField("serveraddress"),
   };
-  return found.username || found.identityToken || found.registryToken ? found : null;
+  return credentials.username || credentials.identityToken || credentials.registryToken
+    ? credentials
+    : null;
 }

@@ -1,6 +1,9 @@
 /** Types for images in registries: credentials, contents, and the progress of a pull. */
 
-/** Credentials for a registry; from X-Registry-Auth or a service's spec. Empty texts are unset. */
+/**
+ * Credentials for a registry, from X-Registry-Auth or a service spec. An empty string means that
+ * the field is unset.
+ */
 export interface RegistryCredentials {
   readonly username: string;
   readonly password: string;
@@ -27,20 +30,23 @@ export interface Distribution {
   readonly platforms: readonly Platform[];
 }
 
-/** One line of docker's progress: `id` is the layer's short digest or the tag, "" for a line about the whole pull. */
+/**
+ * One line of Docker's progress output. `id` is the layer's short digest, the tag, or "" for a line
+ * about the whole pull.
+ */
 export interface PullProgress {
   readonly id: string;
   readonly status: string;
-  /** Bytes; null where nothing is counted. */
+  /** The progress in bytes, or null if this status has no byte count. */
   readonly current: number | null;
   readonly total: number | null;
 }
 
-/** The manifest that a tag has in its registry after a push. */
+/** The manifest that a tag refers to after a push. */
 export interface PushedTag {
   readonly tag: string;
   readonly digest: string;
-  /** Of the manifest, in bytes. */
+  /** The size of the manifest in bytes. */
   readonly size: number;
 }
 

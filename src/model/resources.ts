@@ -1,36 +1,42 @@
-/** CPU and memory as numbers that can be added. */
+/** Types for CPU, memory and generic resources. */
 export interface Resources {
   /** Billionths of a CPU. */
   readonly nanoCpus: number;
   readonly memoryBytes: number;
 }
-/** A count of something else that a node has, such as GPUs (Docker's generic resources). */
+/** A reservation of generic resources, such as GPUs. */
 export interface GenericReservation {
   readonly kind: string;
   readonly value: number;
-  /** The one resource that is wanted; `value` is 1 then. Absent: any. */
+  /**
+   * The name of a specific resource, in which case `value` is 1. If absent, any resource of the
+   * kind is accepted.
+   */
   readonly name?: string;
 }
-/** Generic resources of a node, or those of them that a task was given: counted, or each by its name. */
+/**
+ * A generic resource of a node or assigned to a task. It is either a count or a single named
+ * resource.
+ */
 export type GenericResource =
   | { readonly kind: string; readonly value: number; readonly name: null }
   | { readonly kind: string; readonly value: null; readonly name: string };
 export interface Limits extends Resources {
-  /** Most processes and threads; 0 is unlimited. */
+  /** The maximum number of processes and threads. 0 means unlimited. */
   readonly pids: number;
   /** A task's swap in addition to its memory; -1 is unlimited. If absent, it equals the memory limit. */
   readonly swapBytes?: number;
-  /** A task's swappiness, 0 to 100. If absent or -1, the node's applies. */
+  /** A task's swappiness, from 0 to 100. If absent or -1, the node's setting applies. */
   readonly swappiness?: number;
 }
 export const noResources: Resources = { nanoCpus: 0, memoryBytes: 0 };
 
 /** Returns the limit of memory plus swap, as Docker's `MemorySwap`: -1 is unlimited, 0 is not set. */
-export function memorySwapOf({ memoryBytes, swapBytes = memoryBytes }: Limits): number {
+export function memorySwapLimit({ memoryBytes, swapBytes = memoryBytes }: Limits): number {
   return swapBytes === -1 ? -1 : memoryBytes + swapBytes;
 }
 
-/** Returns the swappiness to set, or null to keep the node's. */
-export function swappinessOf({ swappiness = -1 }: Limits): number | null {
+/** Returns the swappiness to set, or null to keep the node's setting. */
+export function requestedSwappiness({ swappiness = -1 }: Limits): number | null {
   return swappiness === -1 ? null : swappiness;
 }

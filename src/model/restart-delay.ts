@@ -1,13 +1,17 @@
-/** The longest restart delay: a label of a service, with which the delay doubles at each failure in a row. */
+/**
+ * Restart backoff. If a service label sets a maximum delay, the restart delay doubles with each
+ * consecutive failure.
+ */
 import { readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
-/** Delay that is doubled where the service has none, in milliseconds. */
+/** The minimum initial delay when backoff is enabled, in milliseconds. */
 const delayMsMin = 1_000;
 
 /**
- * The delay after a failure, in milliseconds. `lastMs` is the delay that the failed task had, `ranMs` how long it ran: as long
- * as the longest delay, and it is as if nothing had failed before.
+ * Returns the restart delay after a failure, in milliseconds. `lastMs` is the failed task's delay,
+ * and `ranMs` is how long it ran. The backoff is reset if the task ran for at least the maximum
+ * delay.
  */
 export function restartDelayMs(
   labels: Labels,

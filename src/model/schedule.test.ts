@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
 import type { InstantMs } from "../lib/clock.ts";
-import { firstDue, scheduleOf } from "./schedule.ts";
+import { nextDueTime, parseSchedule } from "./schedule.ts";
 
-/** The first times that are due, in UTC. */
+/** Returns the first `count` scheduled times, in UTC. */
 function dueTimes(line: string, timeZone: string, from: string, count: number): readonly string[] {
-  const schedule = scheduleOf({ "shoal.schedule": line, "shoal.schedule.timezone": timeZone });
+  const schedule = parseSchedule({ "shoal.schedule": line, "shoal.schedule.timezone": timeZone });
   if (schedule === null) throw new Error("no schedule");
   const times: string[] = [];
   let at = Date.parse(from) as InstantMs;
   const until = (at + 9 * 366 * 86_400_000) as InstantMs;
   while (times.length < count) {
-    const next = firstDue(schedule, at, until);
+    const next = nextDueTime(schedule, at, until);
     if (next === null) break;
     times.push(new Date(next).toISOString().slice(0, 16));
     at = next;
@@ -26,13 +26,13 @@ test.each([
   ["5/25 0 29 2 *", "UTC", "2026-01-01T00:00:00Z", ["2028-02-29T00:05", "2028-02-29T00:30"]],
   ["0 0 31 2 *", "UTC", "2026-01-01T00:00:00Z", []],
   ["15 6 * * *", "Asia/Kolkata", "2026-01-01T00:00:00Z", ["2026-01-01T00:45", "2026-01-02T00:45"]],
-  // Clocks are put forward on March 29, and 2:30 is left out.
+  // Daylight saving time starts on March 29, so 2:30 is skipped.
   ["30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", ["2026-03-29T01:00", "2026-03-30T00:30"]],
-  // They are put back on October 25, and 2:30 comes twice.
+  // Daylight saving time ends on October 25, so 2:30 occurs twice.
   ["30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", ["2026-10-25T00:30", "2026-10-26T01:30"]],
   ["30 * * * *", "Europe/Berlin", "2026-10-25T00:00:00Z", ["2026-10-25T00:30", "2026-10-25T01:30"]],
   ["0 0 * * *", "America/Santiago", "2026-09-05T12:00:00Z", ["2026-09-06T04:00"]],
-])("%s in %s behind %s", (line, timeZone, from, times) => {
+])("%s in %s after %s", (line, timeZone, from, times) => {
   expect(dueTimes(line, timeZone, from, Math.max(1, times.length))).toEqual(times);
 });
 
@@ -44,10 +44,10 @@ test.each([
   [{ "shoal.schedule": "* * * 0 *" }, '"0" is not in the form'],
   [{ "shoal.schedule": "* * * * someday" }, '"someday" is not in the form'],
   [{ "shoal.schedule": "* * * * *", "shoal.schedule.timezone": "Mars" }, "expected a time zone"],
-])("%j is refused", (labels, why) => {
-  expect(() => scheduleOf(labels as Readonly<Record<string, string>>)).toThrow(why);
+])("%j is rejected", (labels, why) => {
+  expect(() => parseSchedule(labels as Readonly<Record<string, string>>)).toThrow(why);
 });
 
-test("no line, no schedule", () => {
-  expect(scheduleOf({ "shoal.schedule.timezone": "Mars" })).toBeNull();
+test("a service without the label has no schedule", () => {
+  expect(parseSchedule({ "shoal.schedule.timezone": "Mars" })).toBeNull();
 });

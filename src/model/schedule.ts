@@ -1,4 +1,7 @@
-/** Schedules of jobs: labels of a service with a cron line, its time zone, and what becomes of a run that overlaps or was missed. */
+/**
+ * Job schedules. Service labels define a cron expression, its time zone, and how overlapping and
+ * missed runs are handled.
+ */
 import type { InstantMs } from "../lib/clock.ts";
 import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
@@ -11,16 +14,16 @@ export interface Schedule {
   readonly days: Field;
   readonly months: Field;
   readonly weekdays: Field;
-  /** IANA name. */
+  /** The IANA time zone name. */
   readonly timeZone: string;
-  /** A run is due while the last one still works: it is left out, or takes its place. */
+  /** Whether a run that is due while the previous one is active is skipped or replaces it. */
   readonly overlap: "skip" | "replace";
-  /** Nobody could begin a run when it was due: it is made up for once, or left out. */
+  /** Whether a run that could not start on time is started late, once, or is skipped. */
   readonly missed: "run" | "skip";
 }
 interface Field {
   readonly values: ReadonlySet<number>;
-  /** It begins with `*`. */
+  /** True if the field starts with `*`. */
   readonly isOpen: boolean;
 }
 
@@ -28,8 +31,11 @@ const minuteMs = 60_000;
 const hourMs: number = 60 * minuteMs;
 const dayMs: number = 24 * hourMs;
 
-/** The schedule that the labels of a service ask for; null: none. Throws ShoalError("invalid") on the first label that is wrong. */
-export function scheduleOf(labels: Labels): Schedule | null {
+/**
+ * Parses the schedule in a service's labels, or returns null if there is none. Throws
+ * ShoalError("invalid") for the first invalid label.
+ */
+export function parseSchedule(labels: Labels): Schedule | null {
   const line = labels[scheduleLabel];
   if (line === undefined) return null;
   const fields = line.trim().split(/\s+/);
@@ -38,7 +44,7 @@ export function scheduleOf(labels: Labels): Schedule | null {
     throw invalidLabel(
       scheduleLabel,
       line,
-      "it has five fields: minute, hour, day, month, day of week",
+      "expected five fields: minute, hour, day, month, day of week",
     );
   }
   const read = (text: string, first: number, last: number, names: readonly string[] = []): Field =>
@@ -49,17 +55,24 @@ export function scheduleOf(labels: Labels): Schedule | null {
     hours: read(hours, 0, 23),
     days: read(days, 1, 31),
     months: read(months, 1, 12, monthNames),
-    // Sunday is 0 and 7.
+    // Both 0 and 7 mean Sunday.
     weekdays: { ...weekday, values: new Set([...weekday.values].map((day) => day % 7)) },
-    timeZone: timeZoneOf(readLabel(shoalLabels.scheduleTimeZone, labels)),
+    timeZone: validateTimeZone(readLabel(shoalLabels.scheduleTimeZone, labels)),
     overlap: readLabel(shoalLabels.scheduleOverlap, labels),
     missed: readLabel(shoalLabels.scheduleMissed, labels),
   };
 }
 const monthNames = "0 jan feb mar apr may jun jul aug sep oct nov dec".split(" ");
 
-/** The first time that is due behind `from` and not behind `until`; null: none. */
-export function firstDue(schedule: Schedule, from: InstantMs, until: InstantMs): InstantMs | null {
+/**
+ * Returns the first scheduled time after `from` and no later than `until`, or null if there is
+ * none.
+ */
+export function nextDueTime(
+  schedule: Schedule,
+  from: InstantMs,
+  until: InstantMs,
+): InstantMs | null {
   let at = (Math.floor(from / minuteMs) + 1) * minuteMs;
   while (at <= until) {
     if (isDue(schedule, at)) return at as InstantMs;
@@ -69,69 +82,88 @@ export function firstDue(schedule: Schedule, from: InstantMs, until: InstantMs):
 }
 
 /**
- * Whether the minute `at` is due. Where the clocks are put forward, the hours that are left out are due at once when they
- * would have been; where they are put back, an hour counts the first time only. A line for every hour needs neither.
+ * Returns whether a run is due in the minute `at`. When clocks move forward, runs in the skipped
+ * time are due immediately. When clocks move back, runs in the repeated hour are due only the first
+ * time. Neither rule applies if the hour field starts with `*`.
  */
 function isDue(schedule: Schedule, at: number): boolean {
   const offset = offsetMs(schedule, at);
-  const isPutBack = (): boolean => offsetMs(schedule, at - hourMs) - offset === hourMs;
-  if (fits(schedule, at + offset)) return schedule.hours.isOpen || !isPutBack();
+  const isRepeatedHour = (): boolean => offsetMs(schedule, at - hourMs) - offset === hourMs;
+  if (matchesTime(schedule, at + offset)) return schedule.hours.isOpen || !isRepeatedHour();
   if (schedule.hours.isOpen) return false;
-  for (let left = offsetMs(schedule, at - minuteMs); left < offset; left += minuteMs) {
-    if (fits(schedule, at + left)) return true;
+  for (
+    let skippedOffset = offsetMs(schedule, at - minuteMs);
+    skippedOffset < offset;
+    skippedOffset += minuteMs
+  ) {
+    if (matchesTime(schedule, at + skippedOffset)) return true;
   }
   return false;
 }
 
-/** How long nothing can be due behind `at`. Days are left out but for their last hours, where the clocks may change. */
+/**
+ * Returns how far the search can advance from `at` without missing a run. A day that does not match
+ * is skipped, except for its last hours, in case the UTC offset changes.
+ */
 function stepMs(schedule: Schedule, at: number): number {
   const wall = at + offsetMs(schedule, at);
-  const leftOfDay = dayMs - (wall % dayMs);
-  if (!fitsDay(schedule, new Date(wall)) && leftOfDay > 4 * hourMs) return leftOfDay - 3 * hourMs;
+  const remainingDayMs = dayMs - (wall % dayMs);
+  if (!matchesDay(schedule, new Date(wall)) && remainingDayMs > 4 * hourMs)
+    return remainingDayMs - 3 * hourMs;
   return schedule.hours.values.has(new Date(wall).getUTCHours())
     ? minuteMs
     : hourMs - (wall % hourMs);
 }
 
-/** Whether the line names this minute of the wall clock, written as if it were UTC. */
-function fits(schedule: Schedule, wall: number): boolean {
+/**
+ * Returns whether the cron expression matches a local time. `wall` encodes the local time as if it
+ * were UTC.
+ */
+function matchesTime(schedule: Schedule, wall: number): boolean {
   const date = new Date(wall);
   return (
     schedule.minutes.values.has(date.getUTCMinutes()) &&
     schedule.hours.values.has(date.getUTCHours()) &&
-    fitsDay(schedule, date)
+    matchesDay(schedule, date)
   );
 }
 
-/** As in crontab(5): where both days are given, one of them is enough. */
-function fitsDay({ days, months, weekdays }: Schedule, date: Date): boolean {
+/**
+ * As in crontab(5), if both the day of month and the day of week are restricted, either one may
+ * match.
+ */
+function matchesDay({ days, months, weekdays }: Schedule, date: Date): boolean {
   if (!months.values.has(date.getUTCMonth() + 1)) return false;
-  const fitsMonth = days.values.has(date.getUTCDate());
-  const fitsWeek = weekdays.values.has(date.getUTCDay());
-  return days.isOpen || weekdays.isOpen ? fitsMonth && fitsWeek : fitsMonth || fitsWeek;
+  const matchesMonthDay = days.values.has(date.getUTCDate());
+  const matchesWeekday = weekdays.values.has(date.getUTCDay());
+  return days.isOpen || weekdays.isOpen
+    ? matchesMonthDay && matchesWeekday
+    : matchesMonthDay || matchesWeekday;
 }
 
-/** Milliseconds that the time zone's wall clock is ahead of UTC. */
+/** Returns the time zone's offset from UTC, in milliseconds. */
 function offsetMs({ timeZone }: Schedule, at: number): number {
-  const parts = /GMT(?:([+-])(\d+):(\d+))?/.exec(formatOf(timeZone).format(at));
+  const parts = /GMT(?:([+-])(\d+):(\d+))?/.exec(getFormatter(timeZone).format(at));
   const minutes = Number(parts?.[2] ?? 0) * 60 + Number(parts?.[3] ?? 0);
   return (parts?.[1] === "-" ? -minutes : minutes) * minuteMs;
 }
 
-/** Formats by time zone: making one takes longer than all else here. */
-const formats = new Map<string, Intl.DateTimeFormat>();
+/**
+ * Formatters are cached by time zone, because creating one is the slowest operation in this module.
+ */
+const formatters = new Map<string, Intl.DateTimeFormat>();
 
-function formatOf(timeZone: string): Intl.DateTimeFormat {
-  const known = formats.get(timeZone);
-  if (known !== undefined) return known;
-  const made = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
-  formats.set(timeZone, made);
-  return made;
+function getFormatter(timeZone: string): Intl.DateTimeFormat {
+  const cached = formatters.get(timeZone);
+  if (cached !== undefined) return cached;
+  const formatter = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  formatters.set(timeZone, formatter);
+  return formatter;
 }
 
-function timeZoneOf(name: string): string {
+function validateTimeZone(name: string): string {
   try {
-    formatOf(name);
+    getFormatter(name);
     return name;
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
@@ -143,7 +175,7 @@ function timeZoneOf(name: string): string {
   }
 }
 
-/** `*`, `N`, `N-M`, each with `/STEP` if need be, and lists of them. */
+/** Parses a comma-separated list of `*`, `N` or `N-M`, each with an optional `/STEP`. */
 function readField(
   line: string,
   text: string,
@@ -152,26 +184,26 @@ function readField(
   names: readonly string[],
 ): Field {
   const values = new Set<number>();
-  const numberOf = (word: string): number => {
-    const named = names.indexOf(word.toLowerCase());
-    return named >= 0 ? named : Number(word);
+  const parseValue = (word: string): number => {
+    const nameIndex = names.indexOf(word.toLowerCase());
+    return nameIndex >= 0 ? nameIndex : Number(word);
   };
   for (const part of text.split(",")) {
     const found = /^(?:\*|(\w+)(?:-(\w+))?)(?:\/(\d+))?$/.exec(part);
     const [, low, high, step] = found ?? [];
-    const from = low === undefined ? first : numberOf(low);
-    // `N/STEP` goes on to the end.
-    const open = low === undefined || (high === undefined && step !== undefined);
-    const to = open ? last : numberOf(high ?? low ?? "");
-    const by = Number(step ?? 1);
-    if (found === null || !(first <= from && from <= to && to <= last) || by < 1) {
+    const from = low === undefined ? first : parseValue(low);
+    // `N/STEP` continues to the end of the field's range.
+    const extendsToEnd = low === undefined || (high === undefined && step !== undefined);
+    const to = extendsToEnd ? last : parseValue(high ?? low ?? "");
+    const increment = Number(step ?? 1);
+    if (found === null || !(first <= from && from <= to && to <= last) || increment < 1) {
       throw invalidLabel(
         scheduleLabel,
         line,
         `"${part}" is not in the form or the range of its field`,
       );
     }
-    for (let value = from; value <= to; value += by) values.add(value);
+    for (let value = from; value <= to; value += increment) values.add(value);
   }
   return { values, isOpen: text.startsWith("*") };
 }

@@ -1,18 +1,24 @@
-/** Secrets and configs: files that the managers keep and tasks read. */
+/** Secrets and configs, which are files that the managers store and tasks read. */
 import type { Labels, Stored } from "./stored.ts";
 
 interface FileSpec {
   readonly name: string;
   readonly labels: Labels;
-  /** Base64. */
+  /** The content, base64-encoded. */
   readonly data: string;
-  /** `golang`: the content is a template that each task has expanded for itself. Null: as it is. */
+  /**
+   * If `golang`, the content is a template that is expanded for each task. If null, it is used
+   * unchanged.
+   */
   readonly templating: "golang" | null;
 }
-/** Its data never leaves the managers but to nodes with a task that uses it, and is never on their disks. */
+/**
+ * Managers send a secret's data only to nodes with a task that uses it. Those nodes never write it
+ * to disk.
+ */
 export interface Secret extends Stored {
   readonly spec: FileSpec;
-  /** The name under which this was the content until a newer one took its place; absent: it is not replaced. */
+  /** Set once newer content has replaced this row. It is the name that the row had until then. */
   readonly contentOf?: string;
 }
 export interface Config extends Stored {

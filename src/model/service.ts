@@ -1,4 +1,4 @@
-/** A service: what its user wants to run, and how far its update has come. */
+/** A service: its desired state and the progress of its update. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import { scheduleLabel } from "./schedule.ts";
@@ -8,10 +8,10 @@ import type { DataLocation, TaskSpec } from "./task.ts";
 export type ServiceMode =
   | { readonly kind: "replicated"; readonly replicas: number }
   | { readonly kind: "global" }
-  /** A job: each of its slots is run until it completes once. */
+  /** A job that runs each slot until the slot completes once. */
   | {
       readonly kind: "replicated-job";
-      /** Slots that may run at a time. */
+      /** The maximum number of slots that run concurrently. */
       readonly maxConcurrent: number;
       readonly totalCompletions: number;
     }
@@ -19,7 +19,7 @@ export type ServiceMode =
   | { readonly kind: "global-job" };
 
 export interface UpdateConfig {
-  /** Slots at a time; 0 is all. */
+  /** The number of slots to update at a time. 0 means all. */
   readonly parallelism: number;
   readonly delayNs: number;
   readonly failureAction: "pause" | "continue" | "rollback";
@@ -32,25 +32,30 @@ export interface ServiceSpec {
   readonly labels: Labels;
   readonly mode: ServiceMode;
   readonly task: TaskSpec;
-  /** The client named the networks beside the task, as API 1.24 did, and looks for them there. */
+  /**
+   * True if the client set the networks on the service instead of the task template, as in API
+   * 1.24, and expects to find them there.
+   */
   readonly hasLegacyNetworks?: true;
-  /** Null: docker's defaults (model/defaults.ts). */
+  /** If null, Docker's defaults apply (model/defaults.ts). */
   readonly update: UpdateConfig | null;
   readonly rollback: UpdateConfig | null;
   readonly endpointMode: "vip" | "dnsrr" | null;
-  /** As asked for; Service.endpoint has the numbers that were chosen. */
+  /** The requested ports. `Service.endpoint` has the allocated port numbers. */
   readonly ports: readonly PublishedPort[];
 }
-/** The endpoint that the managers gave a service so that clients reach it. */
+/** The ports and virtual IPs that the managers allocated to a service. */
 export interface Endpoint {
-  /** Those of the spec, in its order, each with a number where mode is ingress. */
+  /** The spec's ports, in the same order. Every ingress port has a published port number. */
   readonly ports: readonly PublishedPort[];
-  /** One for each network of its tasks, also for ingress; none with dnsrr. */
+  /**
+   * One virtual IP for each network of the service's tasks, including ingress. Empty in dnsrr mode.
+   */
   readonly virtualAddresses: readonly VirtualAddress[];
 }
 export interface VirtualAddress {
   readonly networkId: string;
-  /** Dotted IPv4, without prefix length. */
+  /** The IPv4 address in dotted-decimal notation, without a prefix length. */
   readonly address: string;
   readonly prefixLength: number;
 }
@@ -70,24 +75,27 @@ export interface UpdateStatus {
   readonly message: string;
 }
 
-/** The present run of a job. */
+/** The current run of a job. */
 export interface JobStatus {
-  /** Counts its runs from 0. Tasks carry the iteration that they belong to. */
+  /** The number of the run, starting at 0. Each task records the iteration that it belongs to. */
   readonly iteration: number;
-  /** Null: it has a schedule, and waits for its first time. */
+  /** Null while a scheduled job waits for its first run. */
   readonly startedAt: InstantMs | null;
-  /** Of a job with a schedule: when that was written. Times before it do not count. */
+  /**
+   * The time at which a scheduled job's spec was written. Scheduled times before it are ignored.
+   */
   readonly scheduledAt?: InstantMs;
 }
 
-/** True for a service whose tasks are to complete, and not to run on. */
+/** Returns whether the service is a job, whose tasks run to completion. */
 export function isJob({ mode }: Pick<ServiceSpec, "mode">): boolean {
   return mode.kind === "replicated-job" || mode.kind === "global-job";
 }
 
 /**
- * The present run of a job once `spec` is written over `before`; empty for a spec of no job. Every write begins a run, as in
- * docker, unless the job has a schedule: then only `--force` does, and a run under way goes on.
+ * Returns the job status after `spec` replaces `before`, or an empty object if the service is not a
+ * job. As in Docker, every update starts a new run. For a scheduled job, only `--force` starts a
+ * run, and otherwise the current run continues.
  */
 export function nextRun(
   spec: ServiceSpec,
@@ -96,34 +104,46 @@ export function nextRun(
 ): { readonly job?: JobStatus } {
   if (!isJob(spec)) return {};
   const last = before?.job ?? null;
-  const begun = { iteration: last === null ? 0 : last.iteration + 1, startedAt: now };
-  if (spec.labels[scheduleLabel] === undefined) return { job: begun };
+  const newRun = { iteration: last === null ? 0 : last.iteration + 1, startedAt: now };
+  if (spec.labels[scheduleLabel] === undefined) return { job: newRun };
   const isForced = before !== null && spec.task.forceUpdate > before.spec.task.forceUpdate;
-  const run = isForced ? begun : (last ?? { iteration: 0, startedAt: null });
+  const run = isForced ? newRun : (last ?? { iteration: 0, startedAt: null });
   return { job: { ...run, scheduledAt: now } };
 }
 
-/** Spec version of a service whose spec changes with this write: apply replaces it by the entry's index, which the writer cannot know. */
+/**
+ * A placeholder for the spec version in a write that changes the spec. The store replaces it with
+ * the log entry's index, which the writer does not know yet.
+ */
 export const specVersionOfThisWrite = -1;
 
 export interface Service extends Stored {
   readonly spec: ServiceSpec;
-  /** Version of the write that last changed `spec`; tasks carry the one they were made from. A writer that changes `spec` puts specVersionOfThisWrite. */
+  /**
+   * The version of the write that last changed `spec`. Each task records the version that it was
+   * created from. Code that changes `spec` sets this to `specVersionOfThisWrite`.
+   */
   readonly specVersion: number;
   readonly previousSpec: ServiceSpec | null;
   /** Only leaders of earlier releases read it, when they roll back. */
   readonly previousSpecVersion: number | null;
   readonly updateStatus: UpdateStatus | null;
-  /** Absent: the service is no job. */
+  /** Absent if the service is not a job. */
   readonly job?: JobStatus;
-  /** Null until the allocator has looked at it. */
+  /** Null until the allocator has processed the service. */
   readonly endpoint: Endpoint | null;
-  /** When a secret or config that it uses got new content and `spec` followed; null or absent: its user wrote `spec` since. */
+  /**
+   * The time at which `spec` was updated to use the new content of a secret or config. Null or
+   * absent if a user has updated `spec` since.
+   */
   readonly renewedAt?: InstantMs | null;
-  /** By slot, the node that it stays on (label shoal.sticky). Absent: none. */
+  /** Maps each slot of a sticky service (label shoal.sticky) to the node that it is pinned to. */
   readonly homes?: Readonly<Record<string, string>>;
-  /** By slot, where its data was when its tasks were last removed by scaling or by a job's next run. */
+  /**
+   * Maps each slot to the location of its data when its tasks were last removed by scaling or by a
+   * job's next run.
+   */
   readonly dataLocations?: Readonly<Record<string, DataLocation>>;
-  /** A user asked for its tasks to be moved to where there is room, and some are still to move. Absent: false. */
+  /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
 }

@@ -1,27 +1,36 @@
-/** The record of dashboard sign-ins. It is part of the cluster row, so it holds on all managers and across restarts. */
+/**
+ * The record of dashboard sign-ins. It is part of the cluster row, so it applies to all managers
+ * and survives restarts.
+ */
 
 export interface SignInRecord {
-  /** Part of the signing key. Raising it ends every sign-in and every unused link. */
+  /**
+   * This number is part of the signing key. Incrementing it invalidates all sign-ins and unused
+   * links.
+   */
   readonly generation: number;
-  readonly usedLinks: readonly Expiring[];
-  readonly signedOut: readonly Expiring[];
+  readonly usedLinks: readonly ExpiringId[];
+  readonly signedOut: readonly ExpiringId[];
 }
-/** An id that is remembered until nothing that carries it can be valid any more. */
-export interface Expiring {
+/** An ID that is remembered until every token that contains it has expired. */
+export interface ExpiringId {
   readonly id: string;
   readonly until: number;
 }
 
 export const noSignIns: SignInRecord = { generation: 0, usedLinks: [], signedOut: [] };
-/** Entries in each list of the record. */
+/** The maximum number of entries in each list of the record. */
 export const signInEntriesMax = 1_000;
 
 export function withAllSignedOut({ generation }: SignInRecord): SignInRecord {
   return { ...noSignIns, generation: generation + 1 };
 }
 
-/** Records a sign-out. It must not fail, so a full list ends all sign-ins instead. */
-export function withSignedOut(record: SignInRecord, entry: Expiring, now: number): SignInRecord {
+/**
+ * Records a sign-out. Signing out must not fail, so all sign-ins are invalidated if the list is
+ * full.
+ */
+export function withSignedOut(record: SignInRecord, entry: ExpiringId, now: number): SignInRecord {
   const others = record.signedOut.filter(({ id, until }) => until > now && id !== entry.id);
   if (others.length >= signInEntriesMax) return withAllSignedOut(record);
   return { ...record, signedOut: [...others, entry] };
@@ -30,7 +39,7 @@ export function withSignedOut(record: SignInRecord, entry: Expiring, now: number
 /** Records the use of a link. Returns null if the list is full. */
 export function withUsedLink(
   record: SignInRecord,
-  entry: Expiring,
+  entry: ExpiringId,
   now: number,
 ): SignInRecord | null {
   const others = record.usedLinks.filter(({ until }) => until > now);

@@ -1,20 +1,28 @@
 /**
- * Limits on the lists of a spec. Managers and nodes go through these lists for every task, and some of them for every node.
- * The limits apply to new specs only, so stored ones still load.
+ * Limits on the lists in a spec. Managers and nodes iterate over these lists for every task, and
+ * over some of them for every node. The limits apply only to new specs, so stored specs still load.
  */
 import { failure } from "../lib/errors.ts";
 import type { ServiceSpec } from "./service.ts";
 
-/** Most spread preferences of a service. Each one adds a level to the scheduler's tree of nodes. */
+/**
+ * Maximum number of spread preferences of a service. Each one adds a level to the scheduler's tree
+ * of nodes.
+ */
 export const preferencesMax = 64;
-/** Most constraints, platforms, generic resources or networks of a service, each. */
+/**
+ * Maximum length of each of these lists: constraints, platforms, generic resources and networks.
+ */
 export const placementEntriesMax = 1_000;
-/** Most mounts, secrets and configs together. The native core takes 4,096 mounts, including its own. */
+/**
+ * Maximum total number of mounts, secrets and configs. The core accepts 4,096 mounts, including the
+ * ones that it adds.
+ */
 export const mountsMax = 4_000;
-/** Most ports that a service publishes. */
+/** Maximum number of ports that a service can publish. */
 export const servicePortsMax = 16_384;
-/** Longest value of a service's `shoal.*` label, in characters. */
-export const ownLabelLengthMax = 8_192;
+/** Maximum length of the value of a service's `shoal.*` label, in characters. */
+export const shoalLabelLengthMax = 8_192;
 
 /** Throws ShoalError("invalid") if there are more than `limit` entries of a kind. */
 export function requireAtMost(limit: number, entries: string, count: number): void {
@@ -38,6 +46,10 @@ export function checkServiceLimits({ task, ports, labels }: ServiceSpec): void {
   requireAtMost(placementEntriesMax, "networks", task.networks.length);
   for (const name in labels) {
     if (!name.startsWith("shoal.")) continue;
-    requireAtMost(ownLabelLengthMax, `characters in the label ${name}`, labels[name]?.length ?? 0);
+    requireAtMost(
+      shoalLabelLengthMax,
+      `characters in the label ${name}`,
+      labels[name]?.length ?? 0,
+    );
   }
 }

@@ -2,7 +2,7 @@
 import type { InstantMs } from "../lib/clock.ts";
 
 export interface Meta {
-  /** Raft index of the last write; what an update must name. */
+  /** The Raft index of the last write. An update must specify this version. */
   readonly version: number;
   /** Raft index of the first write. Absent if an earlier release last wrote the row. */
   readonly createdVersion?: number;
@@ -10,16 +10,17 @@ export interface Meta {
   readonly updatedAt: InstantMs;
 }
 export interface Stored {
-  /** 25 characters of base 36. */
+  /** 25 base-36 characters. */
   readonly id: string;
   readonly meta: Meta;
 }
 export type Labels = Readonly<Record<string, string>>;
 
 /**
- * Compares rows by creation, oldest first. Rows of one log entry are equal. The Raft index
- * decides, because clocks jump and differ between leaders. The time decides only if a row has no
- * index: such a row is not always the older one, since an earlier release can write it at any time.
+ * Compares rows by creation order, oldest first. Rows created by the same log entry are equal. It
+ * uses the Raft index, because clocks jump and differ between leaders. It falls back to the
+ * timestamp if a row has no index. Such a row is not necessarily older, because an earlier release
+ * can write it at any time.
  */
 export function compareCreation({ meta: a }: Stored, { meta: b }: Stored): number {
   if (a.createdVersion === undefined || b.createdVersion === undefined) {

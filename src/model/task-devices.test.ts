@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { taskDevicesOf } from "./task-devices.ts";
+import { parseTaskDevices } from "./task-devices.ts";
 
 const all = { pathOnHost: "/dev/a", pathInContainer: "/dev/a", permissions: "rwm" };
 test.each([
@@ -11,15 +11,17 @@ test.each([
     [all, { ...all, pathInContainer: "/dev/b", permissions: "rw" }],
     ["nvidia.com/gpu=0", "nvidia.com/gpu=GPU-1:0"],
   ],
-])("the label %s", (text, devices, names) => {
-  const found = taskDevicesOf({ "shoal.devices": text });
+])("parses the label %s", (text, devices, names) => {
+  const found = parseTaskDevices({ "shoal.devices": text });
   expect(found?.devices).toEqual(devices);
   expect(found?.deviceRequests.flatMap(({ deviceIds }) => deviceIds)).toEqual(names);
 });
 
 test.each(["", "tty", "/dev/a:b", "/dev/a:/dev/b:x", "/dev/a:/b:r:w", "/dev/a,"])(
-  "%j is refused by name",
+  "%j is rejected with an error that names the label",
   (text) => {
-    expect(() => taskDevicesOf({ "shoal.devices": text })).toThrow("invalid label shoal.devices");
+    expect(() => parseTaskDevices({ "shoal.devices": text })).toThrow(
+      "invalid label shoal.devices",
+    );
   },
 );

@@ -1,41 +1,47 @@
-/** Devices of a service's tasks, from a label of the service: docker's command has no flag for them. */
+/**
+ * Parses the devices of a service's tasks from a service label, because the Docker CLI has no flag
+ * for them.
+ */
 
 import { failure } from "../lib/errors.ts";
 import type { HostConfig } from "./host-config.ts";
 import { labelText, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
-/** The name of a described device, such as `nvidia.com/gpu=0` (Container Device Interface). */
-const describedName = /^[a-zA-Z][\w.-]*\/[a-zA-Z][\w-]*=[\w.:-]+$/;
+/** Matches a Container Device Interface (CDI) name, such as `nvidia.com/gpu=0`. */
+const cdiNamePattern = /^[a-zA-Z][\w.-]*\/[a-zA-Z][\w-]*=[\w.:-]+$/;
 
 export type TaskDevices = Pick<HostConfig, "devices" | "deviceRequests">;
 
-/** Reads what `docker run --device` takes, with commas between. Null: none. Throws ShoalError("invalid"). */
-export function taskDevicesOf(labels: Labels): TaskDevices | null {
+/**
+ * Parses a comma-separated list of `docker run --device` values. Returns null if the label is
+ * absent. Throws ShoalError("invalid") for an invalid device.
+ */
+export function parseTaskDevices(labels: Labels): TaskDevices | null {
   const text = labelText(shoalLabels.devices, labels);
   if (text === undefined) return null;
   const names = text.split(",").map((name) => name.trim());
-  const deviceIds = names.filter((name) => describedName.test(name));
+  const deviceIds = names.filter((name) => cdiNamePattern.test(name));
   const request = { driver: "cdi", count: 0, deviceIds, capabilities: [], options: {} };
   return {
-    devices: names.filter((name) => !describedName.test(name)).map(mappingOf),
+    devices: names.filter((name) => !cdiNamePattern.test(name)).map(parseDeviceMapping),
     deviceRequests: deviceIds.length === 0 ? [] : [request],
   };
 }
 
-/** `HOST[:CONTAINER][:PERMISSIONS]` */
-function mappingOf(text: string): TaskDevices["devices"][number] {
-  const [pathOnHost = "", second = "", third = "", ...more] = text.split(":");
-  const isShort = /^[rwm]{1,3}$/.test(second) && third === "";
-  const pathInContainer = isShort || second === "" ? pathOnHost : second;
-  const permissions = (isShort ? second : third) || "rwm";
+/** Parses `HOST[:CONTAINER][:PERMISSIONS]`. */
+function parseDeviceMapping(text: string): TaskDevices["devices"][number] {
+  const [pathOnHost = "", second = "", third = "", ...extra] = text.split(":");
+  const omitsContainerPath = /^[rwm]{1,3}$/.test(second) && third === "";
+  const pathInContainer = omitsContainerPath || second === "" ? pathOnHost : second;
+  const permissions = (omitsContainerPath ? second : third) || "rwm";
   const isValid =
-    more.length === 0 &&
+    extra.length === 0 &&
     [pathOnHost, pathInContainer].every((path) => path.startsWith("/")) &&
     /^[rwm]{1,3}$/.test(permissions);
   if (isValid) return { pathOnHost, pathInContainer, permissions };
   throw failure(
     "invalid",
-    `invalid label ${shoalLabels.devices.key}: ${JSON.stringify(text)} is no device; write /dev/NAME, /dev/NAME:/dev/OTHER:rwm or vendor.com/class=name, with commas between`,
+    `invalid label ${shoalLabels.devices.key}: ${JSON.stringify(text)} is not a valid device; expected a comma-separated list of /dev/NAME, /dev/NAME:/dev/OTHER:rwm or vendor.com/class=name`,
   );
 }

@@ -1,8 +1,10 @@
 /** The notice that `docker service ps`, `shoal service explain` and the dashboard show for a task. */
-import { isSuspended, shownSlot, type Task } from "./task.ts";
-import { describeVolumes, hasLeftData } from "./task-volumes.ts";
+import { displaySlot, isSuspended, type Task } from "./task.ts";
+import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
-/** Returns what the managers decided about the task and its user should know, or null. */
+/**
+ * Returns a notice that explains the managers' decisions about the task, or null if there is none.
+ */
 export function taskNotice(task: Task): string | null {
   const notices = [stopNotice(task), dataNotice(task)].filter((text) => text !== null);
   return notices.length === 0 ? null : notices.join("; ");
@@ -17,10 +19,10 @@ export function errorWithNotice(error: string | null, task: Task): string | null
 
 /** Returns the warning for a task that runs without the data of its slot, or null. */
 export function dataNotice(task: Task): string | null {
-  if (task.data === undefined || !hasLeftData(task)) return null;
+  if (task.data === undefined || !isSeparatedFromData(task)) return null;
   const { nodeName, volumes } = task.data;
   // The node comes first, because `docker service ps` truncates the text.
-  return `data left on node ${nodeName}: this task uses an empty or older copy of ${describeVolumes(volumes, shownSlot(task))}`;
+  return `data left on node ${nodeName}: this task uses an empty or older copy of ${describeVolumes(volumes, displaySlot(task))}`;
 }
 
 function stopNotice(task: Task): string | null {
@@ -28,7 +30,7 @@ function stopNotice(task: Task): string | null {
   if (madeRoomFor !== undefined) {
     return `made room for ${madeRoomFor.name}, whose priority is ${madeRoomFor.priority}`;
   }
-  // To API clients, a task on a silent node looks as it does under Docker.
+  // A task on a silent node has no notice, so that API clients see the same as with Docker.
   if (stopReason !== "original-returned" || isSuspended(task)) return null;
   return "stopped because the node of the original task came back";
 }

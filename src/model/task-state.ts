@@ -1,4 +1,4 @@
-/** The states of a task, in their order, and what may follow what (swarmkit api/types.proto, design/task_model.md). */
+/** The task states in lifecycle order (swarmkit api/types.proto, design/task_model.md). */
 import { assert } from "../lib/assert.ts";
 
 export const taskStates = [
@@ -23,17 +23,23 @@ const rank: ReadonlyMap<TaskState, number> = new Map(
   taskStates.map((state, index) => [state, index]),
 );
 
-/** Position in the order of states; a task's observed state never goes back in it. */
-export function rankOf(state: TaskState): number {
+/**
+ * Returns the position of a state in the lifecycle order. A task's observed state never moves
+ * backward.
+ */
+export function stateRank(state: TaskState): number {
   const found = rank.get(state);
   assert(found !== undefined, `task state ${state} is known`);
   return found;
 }
-/** True once the task's process is over, or never will be: complete, shutdown, failed, rejected, orphaned. */
+/**
+ * Returns whether the task has ended or will never run: complete, shutdown, failed, rejected or
+ * orphaned.
+ */
 export function isTerminal(state: TaskState): boolean {
-  return rankOf(state) > rankOf("running");
+  return stateRank(state) > stateRank("running");
 }
-/** True when `a` comes before `b`. */
+/** Returns whether `a` comes before `b` in the lifecycle order. */
 export function isBefore(a: TaskState, b: TaskState): boolean {
-  return rankOf(a) < rankOf(b);
+  return stateRank(a) < stateRank(b);
 }

@@ -3,14 +3,14 @@ import type { ContainerSpec, Mount, Task } from "./task.ts";
 
 type Mounts = Pick<ContainerSpec, "mounts">;
 
-/** These file system types store their data on another machine. */
+/** These file system types store their data on another host. */
 const remoteTypes = /^(nfs\d*|cifs|smb\w*|ceph|glusterfs|lustre|9p|virtiofs|davfs|fuse\b.*)$/;
 
 /**
  * `local` data exists on one node only. `external` data is a host path or a remote file system,
- * which other nodes may reach too. `none` means that the data ends with the task.
+ * which other nodes may also reach. `none` means that the data does not outlive the task.
  */
-function storageOf({ kind, source, volume }: Mount): "local" | "external" | "none" {
+function classifyStorage({ kind, source, volume }: Mount): "local" | "external" | "none" {
   if (kind === "bind") return "external";
   if (kind === "tmpfs" || source === null || /\.Task\.(ID|Name)\b/.test(source)) return "none";
   const { name = "", options = {} } = volume?.driver ?? {};
@@ -23,13 +23,15 @@ function storageOf({ kind, source, volume }: Mount): "local" | "external" | "non
 
 /** Returns the names of the volumes whose data exists only on the task's node. Templates are not expanded. */
 export function localVolumes({ mounts }: Mounts): readonly string[] {
-  return mounts.flatMap((mount) => (storageOf(mount) === "local" ? (mount.source ?? []) : []));
+  return mounts.flatMap((mount) =>
+    classifyStorage(mount) === "local" ? (mount.source ?? []) : [],
+  );
 }
 
 /** Returns the sources of the writable bind mounts and remote volumes. */
 export function writableExternalMounts({ mounts }: Mounts): readonly string[] {
   return mounts.flatMap((mount) =>
-    !mount.readOnly && storageOf(mount) === "external" ? (mount.source ?? []) : [],
+    !mount.readOnly && classifyStorage(mount) === "external" ? (mount.source ?? []) : [],
   );
 }
 
@@ -45,6 +47,6 @@ export function describeVolumes(volumes: readonly string[], slot: number): strin
 }
 
 /** Returns true if the task was placed on a node that does not have the data of its slot. */
-export function hasLeftData({ data, nodeId }: Pick<Task, "data" | "nodeId">): boolean {
+export function isSeparatedFromData({ data, nodeId }: Pick<Task, "data" | "nodeId">): boolean {
   return data !== undefined && nodeId !== null && nodeId !== data.nodeId;
 }

@@ -1,4 +1,7 @@
-/** A task: one run of a service's container, on one node, never moved (swarmkit design/task_model.md). */
+/**
+ * A task is one run of a service's container on one node. It never moves to another node (swarmkit
+ * design/task_model.md).
+ */
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
@@ -7,48 +10,63 @@ import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
   readonly kind: "bind" | "volume" | "tmpfs";
-  /** Host path of a bind, name of a volume (null: an anonymous one), null for tmpfs. */
+  /**
+   * The host path of a bind mount or the name of a volume. Null for an anonymous volume and for
+   * tmpfs.
+   */
   readonly source: string | null;
   readonly target: string;
   readonly readOnly: boolean;
-  /** Bind only; docker's default rprivate. */
+  /** The propagation of a bind mount. Docker's default is rprivate. */
   readonly propagation: string | null;
-  /** tmpfs only; null is the kernel's default. */
+  /** The size of a tmpfs. If null, the kernel's default applies. */
   readonly sizeBytes: number | null;
-  /** tmpfs only, as a number; null is 01777. */
+  /** The permission bits of a tmpfs. Null means 01777. */
   readonly mode: number | null;
-  /** tmpfs only: further mount options, over docker's own; absent: none. */
+  /** Additional mount options for a tmpfs, which override Docker's defaults. */
   readonly tmpfsOptions?: readonly string[];
-  /** Bind only: a source that is not there is made, as a directory. */
+  /** Whether a missing bind mount source is created as a directory. */
   readonly createSource: boolean;
-  /** Where and how a container's request spelled it, for inspect. Absent for `Binds` and tasks. */
+  /**
+   * How the mount appeared in the create request, for `docker inspect`. Absent for `Binds` and for
+   * tasks.
+   */
   readonly written?: {
     readonly field: "Mounts" | "Tmpfs" | "Volumes";
     readonly target: string;
     readonly consistency?: string;
   };
-  /** Bind only: mounts below the source are left out. */
+  /** Whether a bind mount excludes the submounts of its source. */
   readonly nonRecursive: boolean;
-  /** Bind only: with `readOnly`, mounts below the source can be written as they are; absent: false. */
+  /** If true, `readOnly` does not apply to the submounts of a bind mount. */
   readonly writableBelow?: boolean;
-  /** Volume only; null: all defaults. */
+  /** The options of a volume mount. Null means the defaults. */
   readonly volume: VolumeOptions | null;
 }
 export interface VolumeOptions {
-  /** A new volume stays empty; otherwise it begins as what the image has at the target. */
+  /**
+   * If true, a new volume stays empty. Otherwise it is populated with the image's files at the
+   * target path.
+   */
   readonly noCopy: boolean;
-  /** Path below the volume's root that is mounted; empty: the root. */
+  /** The path within the volume to mount. Empty means the volume's root. */
   readonly subpath: string;
   readonly labels: Labels;
-  /** For a volume that does not exist yet; null: the local driver without options. */
+  /**
+   * The driver that creates the volume if it does not exist. Null means the local driver without
+   * options.
+   */
   readonly driver: {
     readonly name: string;
     readonly options: Readonly<Record<string, string>>;
   } | null;
 }
-/** A health check as docker's API has it; null or 0 is the image's value, then docker's default. */
+/**
+ * A health check, as in the Docker API. A null or 0 value falls back to the image's value and then
+ * to Docker's default.
+ */
 export interface HealthConfig {
-  /** Empty: the image's. `["NONE"]`: no check. */
+  /** An empty list inherits the image's test, and `["NONE"]` disables the check. */
   readonly test: readonly string[];
   readonly intervalNs: number;
   readonly timeoutNs: number;
@@ -56,14 +74,17 @@ export interface HealthConfig {
   readonly startIntervalNs: number;
   readonly retries: number;
 }
-/** A secret or config as a task reads it. */
+/** A task's reference to a secret or config. */
 export interface FileReference {
   readonly id: string;
   readonly name: string;
   readonly file: {
-    /** Secrets: below /run/secrets unless absolute. Configs: below the root. */
+    /**
+     * The file's path. A relative path is resolved against /run/secrets for a secret, and against /
+     * for a config.
+     */
     readonly name: string;
-    /** Decimal numbers. */
+    /** The numeric user and group IDs, as decimal strings. */
     readonly uid: string;
     readonly gid: string;
     /** Permission bits. */
@@ -75,7 +96,7 @@ export interface ContainerSpec {
   readonly labels: Labels;
   /** Replaces the image's entrypoint when not empty (Docker's ContainerSpec.Command). */
   readonly command: readonly string[];
-  /** True: the image's entrypoint does not count, even where `command` is empty. Absent: false. */
+  /** If true, the image's entrypoint is ignored even if `command` is empty. */
   readonly ignoresEntrypoint?: boolean;
   /** Replaces the image's command when not empty. */
   readonly args: readonly string[];
@@ -86,7 +107,7 @@ export interface ContainerSpec {
   readonly groups: readonly string[];
   readonly readOnly: boolean;
   readonly stopSignal: string | null;
-  /** Null: 10 s. */
+  /** Null means the default of 10 s. */
   readonly stopGraceNs: number | null;
   /** `ADDRESS NAME…` lines as in /etc/hosts (Docker's ContainerSpec.Hosts). */
   readonly hosts: readonly string[];
@@ -105,14 +126,17 @@ export interface ContainerSpec {
   }[];
   readonly mounts: readonly Mount[];
   readonly noNewPrivileges: boolean;
-  /** The user asked for no SELinux label, which no container has here. */
+  /**
+   * True if the user disabled SELinux labeling. It has no effect, because Shoal does not label
+   * containers.
+   */
   readonly selinuxDisabled?: true;
   /** The service's tasks run without an AppArmor profile. */
   readonly appArmorDisabled?: true;
   readonly oomScoreAdj: number;
-  /** True: a small init is process 1 and takes care of orphans. */
+  /** If true, a small init process runs as PID 1 and reaps orphaned processes. */
   readonly init: boolean | null;
-  /** Set by a node with `--init` on a container that leaves `init` open. */
+  /** Set by a node that runs with `--init` if the container does not specify `init`. */
   readonly defaultInit?: true;
   /** The node's `default-shm-size` when the container was created. It is set only in container records. */
   readonly defaultShmBytes?: number;
@@ -121,13 +145,15 @@ export interface ContainerSpec {
   readonly isolation: string | null;
   readonly tty: boolean;
   readonly openStdin: boolean;
-  /** Null: the image's. */
+  /** If null, the image's health check applies. */
   readonly health: HealthConfig | null;
   readonly secrets: readonly FileReference[];
   readonly configs: readonly FileReference[];
-  /** Null: docker's default profile. A custom one is the text of docker's format. */
+  /** Null selects Docker's default profile. A custom profile is JSON text in Docker's format. */
   readonly seccomp: "unconfined" | { readonly profile: string } | null;
-  /** The client's X-Registry-Auth, for the nodes that pull the image; never shown. */
+  /**
+   * The client's X-Registry-Auth header, which nodes use to pull the image. It is never displayed.
+   */
   readonly registryAuth: string | null;
 }
 export interface RestartPolicy {
@@ -138,20 +164,23 @@ export interface RestartPolicy {
 }
 export interface Placement {
   readonly constraints: readonly string[];
-  /** `node.labels.X` or `engine.labels.X`, outermost first. */
+  /**
+   * The labels to spread tasks over (`node.labels.X` or `engine.labels.X`), starting with the top
+   * level.
+   */
   readonly spreadOver: readonly string[];
-  /** 0: no limit. */
+  /** The maximum number of replicas per node. 0 means no limit. */
   readonly maxReplicas: number;
   readonly platforms: readonly { readonly os: string; readonly architecture: string }[];
 }
 export interface NetworkAttachmentSpec {
-  /** Network id. */
+  /** The network ID. */
   readonly target: string;
   readonly aliases: readonly string[];
-  /** See endpoint-options.ts. Absent: none. */
+  /** See endpoint-options.ts. */
   readonly driverOptions?: Readonly<Record<string, string>>;
 }
-/** The spec of a task; copied from its service when the task is made. */
+/** The spec of a task. It is copied from the service when the task is created. */
 export interface TaskSpec {
   readonly container: ContainerSpec;
   readonly limits: Limits | null;
@@ -170,38 +199,41 @@ export interface TaskStatus {
   readonly state: TaskState;
   /** The current activity, e.g. "preparing"; shown to the user. */
   readonly message: string;
-  /** Why it failed, or why it waits; null when all is well. */
+  /** The reason why the task failed or is waiting, or null. */
   readonly error: string | null;
   readonly exitCode: number | null;
   readonly containerId: string | null;
-  /** Init's pid on its node; 0 when unknown. */
+  /** The host PID of the container's main process, or 0 if unknown. */
   readonly pid: number;
-  /** When the state was reached, by the clock of whoever saw it. */
+  /** When the state was reached, according to the clock of the node that observed it. */
   readonly at: InstantMs;
-  /** When a manager stored this status, by its own clock; null in reports. */
+  /**
+   * When a manager stored this status, according to the manager's clock. Null in a node's status
+   * report.
+   */
   readonly appliedAt: InstantMs | null;
-  /** Host-mode ports as they are in force; absent: none. */
+  /** The host-mode ports that are actually published, if any. */
   readonly ports?: readonly PublishedPort[];
 }
 /** An address of a task on a network. */
 export interface Attachment {
   readonly networkId: string;
-  /** Dotted IPv4, without prefix length. */
+  /** The IPv4 address in dotted-decimal notation, without a prefix length. */
   readonly address: string;
   readonly prefixLength: number;
-  /** On an overlay network, 02:42 followed by the address, unless the user chose another. */
+  /** On an overlay network, the default MAC address is 02:42 followed by the IPv4 address. */
   readonly mac: string;
   readonly aliases: readonly string[];
-  /** Absent: none. */
+  /** Absent if the task has no IPv6 address on this network. */
   readonly ipv6?: { readonly address: string; readonly prefixLength: number };
-  /** The network is encrypted between nodes. Absent: it is not. */
+  /** True if the network's traffic is encrypted between nodes. */
   readonly encrypted?: true;
 }
 export interface PastFailure {
   readonly nodeId: string;
   readonly at: InstantMs;
 }
-/** A container that a user made on a node, as others on its networks know it. */
+/** Identifies a standalone container to its peers on attachable networks. */
 export interface AttachedContainer {
   /** 64 hex digits. */
   readonly id: string;
@@ -213,56 +245,87 @@ export interface DataLocation {
   readonly nodeId: string;
   /** The hostname is copied, because the node may be removed. */
   readonly nodeName: string;
-  /** The volume names as the spec has them, with templates not expanded. */
+  /** The volume names from the spec, with templates not expanded. */
   readonly volumes: readonly string[];
-  /** The task that ran there. The location of a younger task takes precedence. */
+  /** The task that ran on that node. The location recorded by a newer task takes precedence. */
   readonly writer: Stored;
 }
-/** The state of a task that counts as stopped, but whose silent node is not told to stop it. */
+/**
+ * The state of a suspended task. It is treated as stopped, but its silent node is not instructed to
+ * stop it.
+ */
 export interface Suspension {
-  /** The desired state that the task gets back if it continues. */
+  /** The desired state that is restored if the task resumes. */
   readonly desired: TaskState;
-  /** A replacement ran after the node's grace period had ended, so it wins when the node returns. */
+  /**
+   * True if a replacement ran after the node's grace period expired. In that case, the replacement
+   * is kept when the node returns.
+   */
   readonly isOverdue: boolean;
 }
 export interface Task extends Stored {
   readonly serviceId: string;
   readonly serviceName: string;
   readonly serviceLabels: Labels;
-  /** From 1 for replicated services and jobs; 0 for global ones, whose identity is the node. Users see shownSlot. */
+  /**
+   * The slot number, starting at 1. It is 0 for global services, whose tasks are identified by
+   * node. `displaySlot` returns the number that users see.
+   */
   readonly slot: number;
-  /** The run of its job that it belongs to; absent: its service is no job. */
+  /** The job run that the task belongs to. Absent if the service is not a job. */
   readonly jobIteration?: number;
   readonly nodeId: string | null;
   readonly spec: TaskSpec;
-  /** Version of the service's spec that this task was made from. */
+  /** The version of the service spec that this task was created from. */
   readonly specVersion: number;
   readonly desired: TaskState;
-  /** With desired `ready`: not to run before this (restart delay). */
+  /**
+   * The end of the restart delay. A task with the desired state `ready` does not start before this
+   * time.
+   */
   readonly startNotBefore: InstantMs | null;
-  /** With desired `ready`: the task whose end this one waits for. */
+  /**
+   * The ID of the task that must stop before this task, with the desired state `ready`, can start.
+   */
   readonly waitsFor: string | null;
-  /** The running task of its slot that it takes over from: that one stops once this one runs. Absent: none. */
+  /** The ID of the running task in the same slot that stops once this task is running. */
   readonly replaces?: string;
-  /** The task of a higher priority that it was stopped for; absent: none. */
+  /** The higher-priority task that preempted this task, if any. */
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
-  /** Recent failures of earlier tasks of its slot and spec, whose rows may be gone; absent: none. */
+  /**
+   * Recent failures of earlier tasks with the same slot and spec. They are copied because those
+   * tasks may be deleted.
+   */
   readonly pastFailures?: readonly PastFailure[];
-  /** Where the slot's data was when this task was placed, or before that, created. Absent if the slot had none. */
+  /**
+   * The location of the slot's data when this task was placed, or when it was created if it is not
+   * placed yet. Absent if the slot had no data.
+   */
   readonly data?: DataLocation;
-  /** Read it with `isSuspended`: it can remain on a task that has ended. */
+  /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
-  /** Set if the task stopped because its node fell silent or was shut down. Such a task uses no restart attempt. */
+  /**
+   * Set if the task stopped because its node went silent or was shut down. Such a stop does not
+   * count as a restart attempt.
+   */
   readonly stopReason?: "node-silent" | "node-shutdown" | "original-returned" | null;
   readonly status: TaskStatus;
-  /** When a manager stored that it runs, by its own clock; null or absent before. Update monitoring counts from it. */
+  /**
+   * When a manager first stored the running state, according to the manager's clock. An update's
+   * monitor period starts at this time.
+   */
   readonly runningAt?: InstantMs | null;
   readonly attachments: readonly Attachment[];
-  /** Host-mode ports that the service publishes; a port of 0 is chosen by the node. */
+  /**
+   * The host-mode ports that the service publishes. If a published port is 0, the node chooses one.
+   */
   readonly hostPorts: readonly PublishedPort[];
-  /** Generic resources of its node that it was given when it was placed. */
+  /** The generic resources that the scheduler assigned to the task. */
   readonly genericResources: readonly GenericResource[];
-  /** Of a task without service: it runs nothing, but holds the place of this container on a network (swarmkit's NetworkAttachmentSpec). Absent: a service's task. */
+  /**
+   * Set only for an attachment task, which has no service and runs nothing. It reserves this
+   * container's address on a network (swarmkit's NetworkAttachmentSpec).
+   */
   readonly attached?: AttachedContainer;
 }
 
@@ -271,22 +334,28 @@ export function isSuspended({ suspension, desired, status }: Task): boolean {
   return suspension != null && desired === "shutdown" && !isTerminal(status.state);
 }
 
-/** The place of a task in its service: its slot, or the node of a global one. */
-export type TaskPlace = Pick<Task, "slot" | "nodeId" | "jobIteration">;
+/**
+ * The fields that identify a task's position in its service: the slot, or the node for a global
+ * service.
+ */
+export type TaskSlot = Pick<Task, "slot" | "nodeId" | "jobIteration">;
 
-/** `service.slot.taskID`, or `service.nodeID.taskID` for a global service (swarmkit api/naming). */
-export function taskName(task: TaskPlace & Pick<Task, "serviceName" | "id">): string {
-  return `${task.serviceName}.${placeText(task)}.${task.id}`;
+/**
+ * Returns `service.slot.taskID`, or `service.nodeID.taskID` for a global service (swarmkit
+ * api/naming).
+ */
+export function taskName(task: TaskSlot & Pick<Task, "serviceName" | "id">): string {
+  return `${task.serviceName}.${formatSlot(task)}.${task.id}`;
 }
-/** The slot as users see it, or the node of a global service's task. */
-export function placeText(task: TaskPlace): string {
-  return task.slot > 0 ? String(shownSlot(task)) : (task.nodeId ?? "");
+/** Returns the slot number that users see, or the node ID for a global service. */
+export function formatSlot(task: TaskSlot): string {
+  return task.slot > 0 ? String(displaySlot(task)) : (task.nodeId ?? "");
 }
-/** The slot as users see it: docker counts those of a job from 0. */
-export function shownSlot({ slot, jobIteration }: TaskPlace): number {
+/** Returns the slot number that users see. Docker numbers the slots of a job from 0. */
+export function displaySlot({ slot, jobIteration }: TaskSlot): number {
   return slot > 0 && jobIteration !== undefined ? slot - 1 : slot;
 }
-/** The slot key: the number of a replicated service's slot, the node of a global one's. */
+/** Returns the key of a task's slot: the slot number, or the node ID for a global service. */
 export function slotKey(task: Pick<Task, "slot" | "nodeId">): string {
   return task.slot > 0 ? String(task.slot) : (task.nodeId ?? "");
 }

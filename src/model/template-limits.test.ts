@@ -1,4 +1,7 @@
-/** Goal: a template within the limits is expanded, and any other is refused with the limit's name. */
+/**
+ * Checks that templates within the limits are expanded, and that others are rejected with an error
+ * that names the limit.
+ */
 import { expect, test } from "vitest";
 import { expandContainerSpec, expandHostname } from "./expand.ts";
 import { aTaskSpec } from "./testing/rows.ts";
@@ -50,7 +53,7 @@ test.each([
   ],
   ["nested loops", [loops(8)], "more than 250000 steps"],
   ["many templates", new Array<string>(100).fill(loops(2)), "more than 250000 steps"],
-])("too much of %s is refused", (_, values, message) => {
+])("exceeding the limit on %s is rejected", (_, values, message) => {
   expect(() => expand(...values)).toThrow(message);
 });
 

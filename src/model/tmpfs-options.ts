@@ -1,7 +1,7 @@
-/** Options of a container's tmpfs: docker's own, and over them those that are asked for (moby sys/mount MergeTmpfsOptions). */
+/** Merges the requested tmpfs options with Docker's defaults (moby sys/mount MergeTmpfsOptions). */
 import { failure } from "../lib/errors.ts";
 
-/** Opposites that stand for one flag of the mount; the later one counts. */
+/** Groups of mutually exclusive mount flags. Within a group, the last flag wins. */
 const flags: readonly (readonly string[])[] = [
   ["ro", "rw"],
   ["suid", "nosuid"],
@@ -20,18 +20,21 @@ const flags: readonly (readonly string[])[] = [
 ];
 const keys = new Set(["size", "mode", "uid", "gid", "nr_inodes", "nr_blocks", "mpol"]);
 
-/** One option of each kind, the last one given. Throws invalid for one that no tmpfs has. */
+/**
+ * Keeps only the last option of each kind. Throws ShoalError("invalid") for an option that tmpfs
+ * does not support.
+ */
 export function mergeTmpfsOptions(options: readonly string[]): readonly string[] {
   const merged = new Map<unknown, string>();
   for (const option of options.toReversed()) {
     if (option === "defaults" || option === "") continue;
-    const kind = kindOf(option);
+    const kind = optionKind(option);
     if (!merged.has(kind)) merged.set(kind, option);
   }
   return [...merged.values()].toReversed();
 }
 
-function kindOf(option: string): unknown {
+function optionKind(option: string): unknown {
   const flag = flags.find((names) => names.includes(option));
   if (flag !== undefined) return flag;
   const equals = option.indexOf("=");

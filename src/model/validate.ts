@@ -12,11 +12,11 @@ import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
 import { sampleContainerSpec } from "./expand.ts";
 import { validateLabelValues } from "./labels.ts";
-import { logOptionsOf } from "./log-options.ts";
+import { parseLogOptions } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
 import type { Limits, Resources } from "./resources.ts";
-import { scheduleLabel, scheduleOf } from "./schedule.ts";
+import { parseSchedule, scheduleLabel } from "./schedule.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
 import { checkServiceLimits } from "./spec-limits.ts";
 import type {
@@ -27,7 +27,7 @@ import type {
   RestartPolicy,
   TaskSpec,
 } from "./task.ts";
-import { taskDevicesOf } from "./task-devices.ts";
+import { parseTaskDevices } from "./task-devices.ts";
 import { validateMountedVolume, volumeOfMount } from "./volume.ts";
 
 /** Longest name of a service or a network, in characters: it becomes a DNS label. */
@@ -64,8 +64,8 @@ function validateLabels(spec: ServiceSpec): void {
     validateLabelValues("service", spec.labels);
     validateDependsOn(spec.labels);
     checkClientAddressLabels(spec);
-    taskDevicesOf(spec.labels);
-    if (scheduleOf(spec.labels) === null || isJob(spec)) return;
+    parseTaskDevices(spec.labels);
+    if (parseSchedule(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
     throw invalid(errorMessage(error));
   }
@@ -179,7 +179,7 @@ function validateTaskSpec(task: TaskSpec): void {
   validateRestartPolicy(task.restart);
   validatePlacement(task.placement);
   validateContainerSpec(task.container);
-  logOptionsOf(task.logDriver);
+  parseLogOptions(task.logDriver);
   const seen = new Set<string>();
   for (const { target } of task.networks) {
     if (target === "") throw invalid("a network attachment must name its network");

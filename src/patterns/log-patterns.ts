@@ -1,7 +1,7 @@
 /** The log options `labels-regex` and `env-regex`, which select the labels and variables that are added to each line. */
 import { runInNewContext } from "node:vm";
 import { errorMessage, failure } from "../lib/errors.ts";
-import { type LoggedContainer, logDetailsOf, logPatternsOf } from "../model/log-options.ts";
+import { getLogPatterns, type LoggedContainer, selectLogDetails } from "../model/log-options.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { isPattern, matchingValues } from "./patterns.ts";
 
@@ -13,7 +13,7 @@ export async function checkLogPatterns(
   driver: TaskSpec["logDriver"],
   stored: TaskSpec["logDriver"] = null,
 ): Promise<void> {
-  for (const [option, text] of logPatternsOf(driver)) {
+  for (const [option, text] of getLogPatterns(driver)) {
     if (stored?.options[option] === text || (await isPattern(option, text))) continue;
     throw failure("invalid", `invalid ${option}: ${text} is not a regular expression (RE2 syntax)`);
   }
@@ -21,7 +21,7 @@ export async function checkLogPatterns(
 
 /** Checks the daemon's default log options, which may have been written for an earlier release. */
 export async function checkDefaultLogPatterns(driver: TaskSpec["logDriver"]): Promise<void> {
-  for (const [option, text] of logPatternsOf(driver)) {
+  for (const [option, text] of getLogPatterns(driver)) {
     if (!(await isPattern(option, text).catch(() => false))) matchStored(option, text, []);
   }
 }
@@ -32,7 +32,7 @@ export async function logDetails(
   container: LoggedContainer,
 ): Promise<Readonly<Record<string, string>>> {
   const matched = new Map<string, ReadonlySet<string>>();
-  for (const [option, text] of logPatternsOf(driver)) {
+  for (const [option, text] of getLogPatterns(driver)) {
     const names =
       option === "labels-regex"
         ? Object.keys(container.labels)
@@ -43,7 +43,11 @@ export async function logDetails(
       isCurrent ? await matchingValues(option, [text], names) : matchStored(option, text, names),
     );
   }
-  return logDetailsOf(driver, container, (option, name) => matched.get(option)?.has(name) === true);
+  return selectLogDetails(
+    driver,
+    container,
+    (option, name) => matched.get(option)?.has(name) === true,
+  );
 }
 
 /** Earlier releases accepted JavaScript's syntax, such as lookaheads. Their containers must still start. */

@@ -2,11 +2,11 @@
 import { after, type InstantMs } from "../lib/clock.ts";
 import { subtractResources } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
-import { companyOf } from "../model/placement-labels.ts";
+import { parseAffinityRules } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
 import { isSuspended, type Task } from "../model/task.ts";
-import { isBefore, rankOf } from "../model/task-state.ts";
+import { isBefore, stateRank } from "../model/task-state.ts";
 
 /** A failure on a node is held against it for so long (swarmkit scheduler/scheduler.go monitorFailures). */
 export const failureMemoryMs: number = 5 * 60 * 1000;
@@ -49,8 +49,8 @@ const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric"> = {
   goodUntil: null,
 };
 
-const firstOccupying = rankOf("assigned");
-const lastOccupying = rankOf("running");
+const firstOccupying = stateRank("assigned");
+const lastOccupying = stateRank("running");
 
 /** The view of a node with these tasks, which are all rows that name it. */
 export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
@@ -80,7 +80,7 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
         activeTasks++;
         count(tasksOf, task.serviceId);
         services.add(task.serviceName.toLowerCase());
-        for (const name of companyOf(task.serviceLabels).apart) shunned.add(name);
+        for (const name of parseAffinityRules(task.serviceLabels).apart) shunned.add(name);
       }
     } else if (isFailure(task)) {
       const forgottenAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
@@ -111,7 +111,7 @@ export function hostPortsOf({ hostPorts }: Pick<Task, "hostPorts">): readonly st
 /** True while the task holds its reservations on its node: assigned, and not over. */
 export function occupies(task: Task): boolean {
   if (task.nodeId === null) return false;
-  const rank = rankOf(task.status.state);
+  const rank = stateRank(task.status.state);
   return rank >= firstOccupying && rank <= lastOccupying;
 }
 

@@ -2,7 +2,7 @@
 
 import { present } from "../lib/assert.ts";
 import { eachInSteps, filterInSteps, finish, type Steps } from "../lib/steps.ts";
-import { companyOf } from "../model/placement-labels.ts";
+import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { type Candidate, candidateOf, isUntried, withTask } from "./candidate.ts";
@@ -72,7 +72,7 @@ function* groupsOf(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]> 
 function companyLast(groups: readonly (readonly Task[])[]): readonly (readonly Task[])[] {
   const near = new Map<string, readonly string[]>();
   for (const [task] of groups) {
-    const names = task === undefined ? [] : companyOf(task.serviceLabels).near;
+    const names = task === undefined ? [] : parseAffinityRules(task.serviceLabels).near;
     if (task !== undefined && names.length > 0) near.set(task.serviceName.toLowerCase(), names);
   }
   if (near.size === 0) return groups;
@@ -95,7 +95,7 @@ function namedBy(tasks: readonly Task[], nodes: readonly NodeView[]): ReadonlySe
   const names = new Set<string>();
   for (const { shunned } of nodes) for (const name of shunned) names.add(name);
   for (const { serviceLabels } of tasks) {
-    const { near, apart } = companyOf(serviceLabels);
+    const { near, apart } = parseAffinityRules(serviceLabels);
     for (const name of near) names.add(name);
     for (const name of apart) names.add(name);
   }

@@ -1,7 +1,7 @@
 /** The requirements of a group of like tasks, read once for the group. */
 import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
-import { type Company, companyOf } from "../model/placement-labels.ts";
+import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { count, groupKey, hostPortsOf } from "./node-view.ts";
@@ -11,7 +11,7 @@ export interface TaskRequirements {
   readonly groupKey: string;
   /** Lower-cased. */
   readonly serviceName: string;
-  readonly company: Company;
+  readonly company: AffinityRules;
   readonly reservations: Resources;
   readonly genericReservations: readonly GenericReservation[];
   readonly constraints: readonly Constraint[];
@@ -54,7 +54,7 @@ export function requirementsOf(
     serviceId: task.serviceId,
     groupKey: groupKey(task),
     serviceName: task.serviceName.toLowerCase(),
-    company: companyOf(task.serviceLabels),
+    company: parseAffinityRules(task.serviceLabels),
     reservations: task.spec.reservations ?? noResources,
     genericReservations: task.spec.genericReservations,
     ...constraintsOf(placement?.constraints ?? []),

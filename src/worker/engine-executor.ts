@@ -7,7 +7,7 @@ import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
-import { taskDevicesOf } from "../model/task-devices.ts";
+import { parseTaskDevices } from "../model/task-devices.ts";
 import { type Networking, unconnected } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
@@ -102,7 +102,7 @@ function requestOf(
   files: () => readonly ContainerFile[],
 ): ContainerRequest {
   const name = taskName(task);
-  const devices = taskDevicesOf(task.serviceLabels);
+  const devices = parseTaskDevices(task.serviceLabels);
   return {
     id: containerIdOf(task.id),
     name,

@@ -1,5 +1,5 @@
 /** Which step a task takes next: a pure function of what is wanted and what was reached (swarmkit agent/exec Do). */
-import { isTerminal, rankOf, type TaskState } from "../model/task-state.ts";
+import { isTerminal, stateRank, type TaskState } from "../model/task-state.ts";
 
 export type Step =
   | "accept"
@@ -24,13 +24,13 @@ export interface TaskView {
 export function nextStep({ desired, state, removed }: TaskView): Step {
   const unwanted = desired === null || desired === "remove";
   if (isTerminal(state)) return unwanted && !removed ? "remove" : "none";
-  if (unwanted || rankOf(desired) >= rankOf("shutdown")) return "shutdown";
+  if (unwanted || stateRank(desired) >= stateRank("shutdown")) return "shutdown";
   switch (state) {
     case "accepted":
     case "preparing":
       return "prepare";
     case "ready":
-      return rankOf(desired) <= rankOf("ready") ? "hold" : "start";
+      return stateRank(desired) <= stateRank("ready") ? "hold" : "start";
     case "starting":
       return "start";
     case "running":

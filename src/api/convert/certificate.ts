@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
-import type { HeldCertificate } from "../../model/node.ts";
+import type { CertificateDigests } from "../../model/node.ts";
 
 export interface TlsInfo {
   readonly TrustRoot: string;
@@ -28,7 +28,7 @@ export function writeClusterTls({
 
 /** TLSInfo of a node as it is there: docker shows whether it is the swarm's. Empty when the node does not say. */
 export function writeNodeTls(
-  held: HeldCertificate | undefined,
+  held: CertificateDigests | undefined,
   cluster: Pick<Cluster, "rootCa" | "nextRoot">,
 ): Partial<TlsInfo> {
   const { rootCa, nextRoot } = cluster;

@@ -1,7 +1,7 @@
 /** Tasks as docker's JSON tells them. */
 import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
-import { shownSlot, type Task } from "../../model/task.ts";
+import { displaySlot, type Task } from "../../model/task.ts";
 import { errorWithNotice } from "../../model/task-notice.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { writeGenericResource } from "./generic-resource.ts";
@@ -48,7 +48,7 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
     ...writeMeta(task),
     Labels: {},
     Spec: writeTaskSpec(task.spec, false),
-    ...omitEmpty({ ServiceID: task.serviceId, Slot: shownSlot(task), NodeID: task.nodeId }),
+    ...omitEmpty({ ServiceID: task.serviceId, Slot: displaySlot(task), NodeID: task.nodeId }),
     Status: writeTaskStatus(task),
     DesiredState: shownDesired(task),
     ...(task.jobIteration !== undefined && {

@@ -4,7 +4,7 @@ import type { Container } from "../../model/container.ts";
 import { isVolumesEntry } from "../../model/declared-volumes.ts";
 import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
-import { memorySwapOf, swappinessOf } from "../../model/resources.ts";
+import { memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import { networkMode } from "./container-networks.ts";
@@ -118,8 +118,8 @@ function writeResources({ limits, hasUpdatedPids }: Container, host: HostConfig)
     DeviceRequests: orNull(host.deviceRequests.map(writeDeviceRequest)),
     MemoryReservation: resources.memoryReservationBytes,
     // Without an own number, swap may double the memory.
-    MemorySwap: resources.memorySwapBytes || memorySwapOf(limits),
-    MemorySwappiness: resources.memorySwappiness ?? swappinessOf(limits),
+    MemorySwap: resources.memorySwapBytes || memorySwapLimit(limits),
+    MemorySwappiness: resources.memorySwappiness ?? requestedSwappiness(limits),
     OomKillDisable: resources.oomKillDisable,
     PidsLimit: limits.pids === 0 && !hasUpdatedPids ? null : limits.pids,
     CpuCount: 0,

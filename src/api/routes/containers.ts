@@ -7,7 +7,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
 import { legacyLinks, linkNames } from "../../model/links.ts";
-import { logOptionsOf } from "../../model/log-options.ts";
+import { parseLogOptions } from "../../model/log-options.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import { listFilters, matchingContainers, prunableContainers } from "../container-filters.ts";
 import type { ApiContext } from "../context.ts";
@@ -124,7 +124,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const signal = clientSignal(request, reply, closing);
       const { logs, format } = readLogsQuery(queryOf(request), signal, readContainerTail);
       const container = await backend.containers.get(pathPart(request, "id"));
-      if (logOptionsOf(container.logDriver) === null) {
+      if (parseLogOptions(container.logDriver) === null) {
         // Before the answer begins, so that it is an error and no output.
         throw failure("not-implemented", "configured logging driver does not support reading");
       }

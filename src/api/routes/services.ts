@@ -5,7 +5,7 @@ import type { TaskExplanation } from "../../backend/services.ts";
 import { failure } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
-import { logPatternsOf } from "../../model/log-options.ts";
+import { getLogPatterns } from "../../model/log-options.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
@@ -79,7 +79,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
       const rollback = readRollback(query.get("rollback"));
       // With a rollback docker's command sends the present spec along; it counts for nothing.
       const spec = rollback ? null : readServiceSpec(body, "service update");
-      if (spec !== null && logPatternsOf(spec.task.logDriver).length > 0) {
+      if (spec !== null && getLogPatterns(spec.task.logDriver).length > 0) {
         const stored = await backend.services.get(pathPart(request, "id"));
         await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
       }

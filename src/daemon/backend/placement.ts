@@ -10,7 +10,7 @@ import { withName } from "../../manager/control/service-name.ts";
 import { countMoves, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
 import { tryService } from "../../manager/placement/trial.ts";
 import type { Service } from "../../model/service.ts";
-import { placeText } from "../../model/task.ts";
+import { formatSlot } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 
@@ -84,7 +84,7 @@ function* viewOf(view: View, { services, moves }: Plan): Steps<RebalanceView> {
   return {
     moves: moves.map(({ service, task, from, to, reason }) => ({
       taskId: task.id,
-      taskName: `${service.spec.name}.${placeText(task)}`,
+      taskName: `${service.spec.name}.${formatSlot(task)}`,
       from: nameOf(view, from),
       to: nameOf(view, to),
       reason,

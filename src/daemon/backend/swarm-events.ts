@@ -7,7 +7,7 @@ import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { dataNotice } from "../../model/task-notice.ts";
-import { hasLeftData } from "../../model/task-volumes.ts";
+import { isSeparatedFromData } from "../../model/task-volumes.ts";
 import type { Change } from "../../store/types.ts";
 
 /** Follows one manager at a time; null stops. */
@@ -79,7 +79,7 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
 
 /** Returns the event for a task that has just been placed away from the data of its slot. */
 function dataLeftEvent(before: Task | null, task: Task | null): Omit<EngineEvent, "timeNs"> | null {
-  if (task?.data === undefined || before === null || hasLeftData(before)) return null;
+  if (task?.data === undefined || before === null || isSeparatedFromData(before)) return null;
   const message = dataNotice(task);
   if (message === null) return null;
   return {

@@ -9,7 +9,7 @@ import { parseCidr } from "../../lib/ipv4.ts";
 import type { AutoJoinSettings } from "../../membership/auto-join.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
 import { parseGenericResources } from "../../model/generic-resources.ts";
-import { logDrivers, logOptionsOf } from "../../model/log-options.ts";
+import { logDrivers, parseLogOptions } from "../../model/log-options.ts";
 import type { Proxies } from "../../model/proxies.ts";
 import type { GenericResource } from "../../model/resources.ts";
 import type { TaskSpec } from "../../model/task.ts";
@@ -309,7 +309,7 @@ function logDriverOf(settings: Settings): Config["logDriver"] {
       `use ${logDrivers.join(", ")} or none, and forward the logs with a log shipper`,
     );
   }
-  logOptionsOf(driver);
+  parseLogOptions(driver);
   return driver;
 }
 

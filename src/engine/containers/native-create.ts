@@ -7,7 +7,7 @@ import type { Container, MountPoint } from "../../model/container.ts";
 import { withoutInterfaceSysctls } from "../../model/endpoint-options.ts";
 import { type HostConfig, plainHostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
-import { journalFieldsOf, logOptionsOf } from "../../model/log-options.ts";
+import { buildJournalFields, parseLogOptions } from "../../model/log-options.ts";
 import type { Mount } from "../../model/task.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
@@ -136,7 +136,7 @@ function withRuntimeDevices(
 }
 
 async function nativeLogOf(container: Container, host: HostFacts): Promise<NativeLog | null> {
-  const options = logOptionsOf(container.logDriver);
+  const options = parseLogOptions(container.logDriver);
   if (options === null) return null;
   const log = { path: container.logPath, ...options, ...(await logAttributesOf(container)) };
   if (container.logDriver.name !== "journald") return log;
@@ -146,7 +146,7 @@ async function nativeLogOf(container: Container, host: HostFacts): Promise<Nativ
       "failed to initialize logging driver: journald is not enabled on this host",
     );
   }
-  const fields = journalFieldsOf(container, log.attributes ?? {});
+  const fields = buildJournalFields(container, log.attributes ?? {});
   return { ...log, journal: { socket: journalSocket, fields } };
 }
 

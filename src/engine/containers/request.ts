@@ -7,7 +7,7 @@ import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
 import type { Container } from "../../model/container.ts";
 import type { Image } from "../../model/image.ts";
-import { logOptionsOf } from "../../model/log-options.ts";
+import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -82,7 +82,7 @@ export async function checkRequest(
 ): Promise<void> {
   const { spec } = request;
   argumentsOf(image.config, spec);
-  logOptionsOf(request.logDriver);
+  parseLogOptions(request.logDriver);
   // A container whose stop signal nobody knows could never be told to stop.
   stopSignalOf(spec, image);
   await checkBinds(host, spec.mounts);
@@ -140,7 +140,7 @@ export function containerOf(
   const { spec } = request;
   const hostname =
     spec.hostname || (request.hostNetwork ? host.hostname() : request.id.slice(0, shortIdDigits));
-  const keepsLog = logOptionsOf(request.logDriver) !== null;
+  const keepsLog = parseLogOptions(request.logDriver) !== null;
   return {
     id: request.id,
     name: request.name,

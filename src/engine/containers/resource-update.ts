@@ -3,7 +3,7 @@ import type { ResourceChange } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostResources } from "../../model/host-config.ts";
-import { memorySwapOf } from "../../model/resources.ts";
+import { memorySwapLimit } from "../../model/resources.ts";
 import { type OciResources, resourcesOf } from "../oci/resources.ts";
 
 export interface ResourceUpdate {
@@ -57,7 +57,7 @@ export function resourceUpdateOf(
 
 /** Memory and swap together, as the container has it now; 0: no limit was ever set. */
 function swapOf({ limits, host }: Pick<Container, "limits" | "host">): number {
-  return host?.resources.memorySwapBytes || memorySwapOf(limits);
+  return host?.resources.memorySwapBytes || memorySwapLimit(limits);
 }
 
 function conflictOf(

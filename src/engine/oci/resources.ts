@@ -1,7 +1,7 @@
 /** Limits of a container as the OCI configuration has them, at its start and when they are changed while it runs. */
 import type { ResourceChange } from "../../backend/containers.ts";
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
-import { type Limits, memorySwapOf, swappinessOf } from "../../model/resources.ts";
+import { type Limits, memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
 import type { OciSpec, OciThrottle } from "../../wire/oci.ts";
 import type { HostParts } from "./host-resources.ts";
 
@@ -23,7 +23,7 @@ export function startResourcesOf(
     memoryBytes,
     memoryReservationBytes: orNull(host?.memoryReservationBytes),
     // Without an own number, swap may double the memory (moby daemon adaptContainerSettings).
-    memorySwapBytes: swap ?? (limits && orNull(memorySwapOf(limits))),
+    memorySwapBytes: swap ?? (limits && orNull(memorySwapLimit(limits))),
     nanoCpus: orNull(limits?.nanoCpus),
     cpuShares: orNull(host?.cpuShares),
     cpuQuota: orNull(host?.cpuQuota),
@@ -32,7 +32,7 @@ export function startResourcesOf(
     pids: orNull(limits?.pids),
     ...(host === null ? {} : furtherCpu(host)),
   });
-  const swappiness = limits && swappinessOf(limits);
+  const swappiness = limits && requestedSwappiness(limits);
   const own =
     swappiness === null
       ? base

@@ -10,7 +10,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { CertificateAuthority, Identity, NodeKey } from "../../manager/ca/authority.ts";
 import { backdateMs } from "../../manager/ca/renewal.ts";
-import type { HeldCertificate, NodeRole } from "../../model/node.ts";
+import type { CertificateDigests, NodeRole } from "../../model/node.ts";
 import {
   authorityKeyId,
   certificatesIn,
@@ -199,7 +199,7 @@ export function certifies(rootPem: string, certificatePem: string, keyPem: strin
 }
 
 /** The certificate of a node in the digests by which managers know it. */
-export function heldCertificate(caPem: string, certificatePem: string): HeldCertificate {
+export function heldCertificate(caPem: string, certificatePem: string): CertificateDigests {
   const [leaf, ...bridges] = parsed(certificatePem);
   assert(leaf !== undefined, "a node has a certificate");
   const issuer = [new X509Certificate(caPem), ...bridges].find((one) => leaf.verify(one.publicKey));

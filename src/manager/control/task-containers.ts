@@ -2,7 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import { compareCreation } from "../../model/stored.ts";
-import { placeText, type Task, taskName } from "../../model/task.ts";
+import { formatSlot, type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 
@@ -20,7 +20,7 @@ export function taskOfContainer(view: View, reference: string): Task | null {
   }
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
-  const inSlot = tasks.filter((task) => `${task.serviceName}.${placeText(task)}` === name);
+  const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
   if (inSlot.length > 0) return currentOf(inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;
   const [only, another] = tasks.filter((task) => task.status.containerId?.startsWith(name));

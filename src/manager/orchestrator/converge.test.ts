@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import { isSuspended } from "../../model/task.ts";
-import { rankOf } from "../../model/task-state.ts";
+import { stateRank } from "../../model/task-state.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
@@ -104,9 +104,9 @@ function watchDesired(world: World): string[] {
   world.store.watch(({ changes }) => {
     for (const { table, before, after } of changes) {
       if (table !== "tasks" || before === null || after === null) continue;
-      if (rankOf(after.desired) < rankOf(before.desired) && !isSuspended(before))
+      if (stateRank(after.desired) < stateRank(before.desired) && !isSuspended(before))
         wrong.push(`${after.id}: ${before.desired} to ${after.desired}`);
-      if (rankOf(after.status.state) < rankOf(before.status.state))
+      if (stateRank(after.status.state) < stateRank(before.status.state))
         wrong.push(`${after.id} went back`);
     }
   });

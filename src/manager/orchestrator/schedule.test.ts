@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { scheduleOf } from "../../model/schedule.ts";
+import { parseSchedule } from "../../model/schedule.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
@@ -23,7 +23,10 @@ describe("the next run of a job that is due at each full hour", () => {
     ["is a little late", { missed: "skip" }, at(1), at(1, 10), instant(at(2) + 9_000), "now"],
   ] as const)("%s", (_what, options, since, endedAt, now, next) => {
     const labels = Object.entries(options).map(([name, word]) => [`shoal.schedule.${name}`, word]);
-    const schedule = scheduleOf({ "shoal.schedule": "0 * * * *", ...Object.fromEntries(labels) });
+    const schedule = parseSchedule({
+      "shoal.schedule": "0 * * * *",
+      ...Object.fromEntries(labels),
+    });
     if (schedule === null) throw new Error("no schedule");
     expect(nextRunOf(schedule, since, endedAt, now)).toBe(next);
   });

@@ -1,6 +1,6 @@
 /** Controller of schedules: begins the next run of a job when its labels say so. */
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
-import { firstDue, type Schedule, scheduleOf } from "../../model/schedule.ts";
+import { nextDueTime, parseSchedule, type Schedule } from "../../model/schedule.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
@@ -29,7 +29,7 @@ export const scheduleController: Controller = {
     const service = view.table("services").get(key);
     const job = service?.job;
     if (service === undefined || job?.scheduledAt === undefined) return noChange;
-    const schedule = scheduleOf(service.spec.labels);
+    const schedule = parseSchedule(service.spec.labels);
     if (schedule === null) return noChange;
     const since = laterInstant(job.scheduledAt, job.startedAt ?? job.scheduledAt);
     const isWrong = (at: InstantMs | null): boolean =>
@@ -67,7 +67,7 @@ export function nextRunOf(
     from = laterInstant(from, endedAt);
   }
   if (schedule.missed === "skip") from = laterInstant(from, after(now, -lateRunMsMax));
-  if (firstDue(schedule, from, now) !== null) return "now";
+  if (nextDueTime(schedule, from, now) !== null) return "now";
   const ahead = after(now, scheduleAheadMs);
-  return firstDue(schedule, now, ahead) ?? ahead;
+  return nextDueTime(schedule, now, ahead) ?? ahead;
 }

@@ -4,7 +4,11 @@ import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
 import { isShuttingDown } from "../../model/node.ts";
-import { isSticky, leavesStartFirst, startsFirstAtShutdown } from "../../model/placement-labels.ts";
+import {
+  isSticky,
+  startsFirstAtDrain,
+  startsFirstAtShutdown,
+} from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
@@ -102,7 +106,7 @@ export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | "shu
   if (isBefore(task.status.state, "assigned") && isAtHome(task, view)) return null;
   if (node.state === "down") return "down";
   if (node.spec.availability === "drain") {
-    return servesUntilReplaced(task, view, leavesStartFirst) ? null : "drain";
+    return servesUntilReplaced(task, view, startsFirstAtDrain) ? null : "drain";
   }
   if (!isShuttingDown(node)) return null;
   return servesUntilReplaced(task, view, startsFirstAtShutdown) ? null : "shutdown";

@@ -4,7 +4,7 @@ import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { isSuspended, shownSlot, type Task } from "../../model/task.ts";
+import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
 import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupies } from "../../scheduler/node-view.ts";
@@ -56,7 +56,7 @@ function holdForData(
   const node = view.table("nodes").get(task.data.nodeId);
   if (node === undefined || !isEligible(task, node, predecessors.some(isSuspended))) return null;
   const name = nameOf(node);
-  const volumes = describeVolumes(task.data.volumes, shownSlot(task));
+  const volumes = describeVolumes(task.data.volumes, displaySlot(task));
   if (node.state === "down") {
     const waitMs = dataWaitMs(spec, node, view);
     if (isDownFor(node, waitMs)) return null;

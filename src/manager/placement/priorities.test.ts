@@ -2,7 +2,7 @@
 // two services push each other. Method: the real controllers with simulated nodes of 4 processors.
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { priorityOf } from "../../model/placement-labels.ts";
+import { servicePriority } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { allocatorController } from "../allocator/allocator.ts";
@@ -123,7 +123,7 @@ test("services of any priorities and sizes come to rest, and none pushes one tha
         for (const { table, before, after } of changes) {
           if (table !== "tasks" || after?.madeRoomFor === undefined) continue;
           if (before?.madeRoomFor !== undefined) continue;
-          const own = priorityOf(after.serviceLabels);
+          const own = servicePriority(after.serviceLabels);
           if (after.madeRoomFor.priority <= own) pushed.push(`${after.id} of ${own}`);
         }
       });

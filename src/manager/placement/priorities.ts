@@ -2,9 +2,9 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { priorityOf } from "../../model/placement-labels.ts";
+import { servicePriority } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
-import { placeText, type Task } from "../../model/task.ts";
+import { formatSlot, type Task } from "../../model/task.ts";
 import type { NodeView } from "../../scheduler/node-view.ts";
 import {
   type Eviction,
@@ -57,7 +57,7 @@ export function stopVictims(view: View, { task, victims }: Eviction): readonly A
 
 /** `web.2`, or `agent` for the task of a global service. */
 export function nameOf(task: Task): string {
-  return task.slot > 0 ? `${task.serviceName}.${placeText(task)}` : task.serviceName;
+  return task.slot > 0 ? `${task.serviceName}.${formatSlot(task)}` : task.serviceName;
 }
 
 /** The present label counts, also for tasks that were made before it changed. */
@@ -66,7 +66,7 @@ function rankOfTask(view: View, task: Task): number {
 }
 
 function rankOf(service: Service | null): number {
-  return service === null ? 0 : priorityOf(service.spec.labels);
+  return service === null ? 0 : servicePriority(service.spec.labels);
 }
 
 /** Tasks without address yet, and those that ended and are about to be replaced: nobody of a lower priority takes their room meanwhile. */

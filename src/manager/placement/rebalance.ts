@@ -3,7 +3,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
-import { companyOf, isSticky, rebalanceMode } from "../../model/placement-labels.ts";
+import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { failureMemoryMs } from "../../scheduler/node-view.ts";
@@ -112,7 +112,7 @@ function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): 
   const node = view.table("nodes").get(task.nodeId ?? "");
   // Tasks on a drained node move by themselves.
   if (node?.state !== "ready" || node.spec.availability === "drain") return null;
-  if (companyOf(service.spec.labels).isPacked || isSticky(service.spec)) return null;
+  if (parseAffinityRules(service.spec.labels).isPacked || isSticky(service.spec)) return null;
   if (!runs || isDirty(task, service, view) || keepsData(task)) return null;
   // A move that came to nothing is not tried again at once.
   const failedOfLate = slot.tasks.some(

@@ -1,10 +1,10 @@
-/** Options of a user's container for tests: those of `docker run` without any. */
+/** Test builders for host configs, based on the defaults of `docker run`. */
 import { type HostConfig, type HostResources, plainHostConfig } from "../host-config.ts";
 
-export function someHostResources(over: Partial<HostResources> = {}): HostResources {
-  return { ...plainHostConfig.resources, ...over };
+export function someHostResources(overrides: Partial<HostResources> = {}): HostResources {
+  return { ...plainHostConfig.resources, ...overrides };
 }
 
-export function aHostConfig(over: Partial<HostConfig> = {}): HostConfig {
-  return { ...plainHostConfig, ...over };
+export function aHostConfig(overrides: Partial<HostConfig> = {}): HostConfig {
+  return { ...plainHostConfig, ...overrides };
 }

@@ -1,4 +1,6 @@
-/** Rows for tests: each builder fills what the test does not care for. */
+/**
+ * Test builders for rows. Each builder uses defaults for the fields that a test does not override.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Cluster } from "../cluster.ts";
 import {
@@ -17,7 +19,7 @@ export function instant(ms: number): InstantMs {
 }
 const meta = { version: 1, createdAt: instant(0), updatedAt: instant(0) };
 
-export function aTaskSpec(over: Partial<TaskSpec> = {}): TaskSpec {
+export function aTaskSpec(overrides: Partial<TaskSpec> = {}): TaskSpec {
   return {
     container: {
       image: "busybox:latest",
@@ -59,11 +61,11 @@ export function aTaskSpec(over: Partial<TaskSpec> = {}): TaskSpec {
     networks: [],
     logDriver: null,
     forceUpdate: 0,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aMount(over: Partial<Mount> = {}): Mount {
+export function aMount(overrides: Partial<Mount> = {}): Mount {
   return {
     kind: "bind",
     source: "/srv",
@@ -75,11 +77,11 @@ export function aMount(over: Partial<Mount> = {}): Mount {
     createSource: false,
     nonRecursive: false,
     volume: null,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aStatus(over: Partial<TaskStatus> = {}): TaskStatus {
+export function aStatus(overrides: Partial<TaskStatus> = {}): TaskStatus {
   return {
     state: "new",
     message: "created",
@@ -89,11 +91,11 @@ export function aStatus(over: Partial<TaskStatus> = {}): TaskStatus {
     pid: 0,
     at: instant(0),
     appliedAt: null,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aTask(id: string, over: Partial<Task> = {}): Task {
+export function aTask(id: string, overrides: Partial<Task> = {}): Task {
   return {
     id,
     meta,
@@ -111,11 +113,11 @@ export function aTask(id: string, over: Partial<Task> = {}): Task {
     attachments: [],
     hostPorts: [],
     genericResources: [],
-    ...over,
+    ...overrides,
   };
 }
 
-export function aServiceSpec(name: string, over: Partial<ServiceSpec> = {}): ServiceSpec {
+export function aServiceSpec(name: string, overrides: Partial<ServiceSpec> = {}): ServiceSpec {
   return {
     name,
     labels: {},
@@ -125,11 +127,11 @@ export function aServiceSpec(name: string, over: Partial<ServiceSpec> = {}): Ser
     rollback: null,
     endpointMode: null,
     ports: [],
-    ...over,
+    ...overrides,
   };
 }
 
-export function aService(id: string, over: Partial<Service> = {}): Service {
+export function aService(id: string, overrides: Partial<Service> = {}): Service {
   return {
     id,
     meta,
@@ -139,11 +141,11 @@ export function aService(id: string, over: Partial<Service> = {}): Service {
     previousSpecVersion: null,
     updateStatus: null,
     endpoint: null,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aDescription(over: Partial<NodeDescription> = {}): NodeDescription {
+export function aDescription(overrides: Partial<NodeDescription> = {}): NodeDescription {
   return {
     hostname: "host",
     os: "linux",
@@ -155,11 +157,11 @@ export function aDescription(over: Partial<NodeDescription> = {}): NodeDescripti
     dataPathAddress: "192.0.2.1",
     underlayMtu: 1500,
     routes: [],
-    ...over,
+    ...overrides,
   };
 }
 
-export function aNode(id: string, over: Partial<Node> = {}): Node {
+export function aNode(id: string, overrides: Partial<Node> = {}): Node {
   return {
     id,
     meta,
@@ -173,11 +175,11 @@ export function aNode(id: string, over: Partial<Node> = {}): Node {
     manager: null,
     ingressAddress: null,
     changedVersion: 0,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aNetwork(id: string, over: Partial<Network> = {}): Network {
+export function aNetwork(id: string, overrides: Partial<Network> = {}): Network {
   return {
     id,
     meta,
@@ -200,11 +202,11 @@ export function aNetwork(id: string, over: Partial<Network> = {}): Network {
     mtu: 1450,
     cursor: "10.0.1.1",
     removed: false,
-    ...over,
+    ...overrides,
   };
 }
 
-export function aCluster(over: Partial<Cluster> = {}): Cluster {
+export function aCluster(overrides: Partial<Cluster> = {}): Cluster {
   return {
     id: "cluster",
     meta,
@@ -215,6 +217,6 @@ export function aCluster(over: Partial<Cluster> = {}): Cluster {
     subnetSize: defaultSubnetSize,
     dataPathPort: defaultDataPathPort,
     removedNodes: [],
-    ...over,
+    ...overrides,
   };
 }
