@@ -1,26 +1,29 @@
-/** Validation of secrets, configs and references to them before they are stored, in swarmkit's words (swarmkit manager/controlapi). */
+/**
+ * Validates secrets, configs and references to them before they are stored. The messages match
+ * swarmkit's (manager/controlapi).
+ */
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import { validateLabelValues } from "./labels.ts";
 import type { SecretSpec } from "./secret.ts";
 import type { FileReference } from "./task.ts";
 
-/** The word for one in messages. */
+/** The noun that error messages use for the object. */
 export type FileNoun = "secret" | "config";
 
-/** Longest name, in characters. */
+/** Maximum name length, in characters. */
 const nameLengthMax = 64;
 const namePattern = /^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$/;
-/** The data must be smaller than so many bytes. */
+/** The data must be smaller than this number of bytes. */
 const dataBytesLimit: Readonly<Record<FileNoun, number>> = {
   secret: 500 * 1024,
   config: 1000 * 1024,
 };
 
-/** Throws ShoalError("invalid") with the first thing that is wrong. */
+/** Throws ShoalError("invalid") for the first validation error. */
 export function validateFileSpec(noun: FileNoun, spec: SecretSpec): void {
   const { name } = spec;
   if (name === "") throw invalid("name must be provided");
-  // The length comes first, so that the pattern never sees a long text.
+  // Check the length first, so that the pattern never runs on long input.
   if (name.length > nameLengthMax || !namePattern.test(name)) {
     throw invalid(
       "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
@@ -31,14 +34,17 @@ export function validateFileSpec(noun: FileNoun, spec: SecretSpec): void {
   } catch (error) {
     throw invalid(errorMessage(error));
   }
-  const bytes = bytesOf(spec.data);
+  const bytes = decodedLength(spec.data);
   const limit = dataBytesLimit[noun];
   if (bytes === 0 || bytes >= limit) {
     throw invalid(`${noun} data must be larger than 0 and less than ${limit} bytes`);
   }
 }
 
-/** References of one container: each complete, no two at the same target. Throws ShoalError("invalid"). */
+/**
+ * Checks that a container's references are complete and have distinct targets. Throws
+ * ShoalError("invalid").
+ */
 export function validateFileReferences(noun: FileNoun, references: readonly FileReference[]): void {
   const targets = new Map<string, string>();
   for (const { id, name, file } of references) {
@@ -54,22 +60,26 @@ export function validateFileReferences(noun: FileNoun, references: readonly File
       );
     }
     targets.set(file.name, name);
-    for (const [what, owner] of [
+    for (const [field, owner] of [
       ["UID", file.uid],
       ["GID", file.gid],
     ] as const) {
       if (!/^\d{1,10}$/.test(owner) || Number(owner) >= 2 ** 32) {
-        throw invalid(`${noun} ${name}: invalid ${what} "${owner}": a number from 0 to 4294967294`);
+        throw invalid(
+          `${noun} ${name}: invalid ${field} "${owner}": expected a number from 0 to 4294967294`,
+        );
       }
     }
     if (file.mode > 0o7777) {
-      throw invalid(`${noun} ${name}: invalid mode ${file.mode}: permission bits, up to 0o7777`);
+      throw invalid(
+        `${noun} ${name}: invalid mode ${file.mode}: expected permission bits up to 0o7777`,
+      );
     }
   }
 }
 
-/** Bytes that a base64 text stands for. */
-function bytesOf(base64: string): number {
+/** Returns the decoded size of a base64 string, in bytes. */
+function decodedLength(base64: string): number {
   const padding = base64.endsWith("==") ? 2 : base64.endsWith("=") ? 1 : 0;
   return (base64.length / 4) * 3 - padding;
 }

@@ -1,4 +1,7 @@
-/** Goal: bad specs are refused in swarmkit's words, good ones pass. How: one row a rule, around one good spec. */
+/**
+ * Checks that invalid specs are rejected with swarmkit's messages and that valid ones pass. Each
+ * case changes one field of a valid spec.
+ */
 import { expect, test } from "vitest";
 import { defaultClusterSpec, defaultUpdate } from "./defaults.ts";
 import type { ContainerSpec, TaskSpec } from "./task.ts";
@@ -59,7 +62,7 @@ const good = [
   }),
   task({ limits: { nanoCpus: 0, memoryBytes: 4_194_304, pids: 0 } }),
 ];
-test.each(good.map((spec) => [spec]))("passes: %j", (spec) => {
+test.each(good.map((spec) => [spec]))("accepts %j", (spec) => {
   expect(() => validateServiceSpec(spec)).not.toThrow();
 });
 
@@ -68,7 +71,7 @@ const bad = [
   [aServiceSpec(""), "meta: name must be provided"],
   [aServiceSpec("a.b"), "name must be valid as a DNS name component"],
   [aServiceSpec("-a"), "name must be valid as a DNS name component"],
-  // A pattern that backtracks takes years for this name.
+  // A backtracking pattern would take years to reject this name.
   [aServiceSpec(`${"a".repeat(61)}.b`), "name must be valid as a DNS name component"],
   [aServiceSpec("é"), "name must be valid as a DNS name component"],
   [aServiceSpec("a".repeat(64)), "name must be 63 characters or fewer"],
@@ -89,7 +92,7 @@ const bad = [
   ],
   [
     aServiceSpec("w", { mode: job, labels: { "shoal.schedule": "daily" } }),
-    "invalid label shoal.schedule=daily: it has five fields",
+    "invalid label shoal.schedule=daily: expected five fields",
   ],
   [
     aServiceSpec("w", { mode: { ...job, maxConcurrent: -1 } }),
@@ -113,7 +116,7 @@ const bad = [
   [container({ stopSignal: "FOO" }), "invalid stop signal: FOO"],
   [
     aServiceSpec("web", { mode: { kind: "replicated", replicas: 100_001 } }),
-    "100001 replicas are too many: a service has at most 100000",
+    "too many replicas (100001): a service can have at most 100000",
   ],
   [container({ stopSignal: "!" }), "invalid stop signal: !"],
   [container({ hostname: "a b" }), "invalid hostname: a b"],
@@ -196,12 +199,12 @@ const bad = [
     "rollback-maxfailureratio cannot be",
   ],
 ] as const;
-test.each(bad)("refuses %#: %j", (spec, message) => {
+test.each(bad)("rejects %#: %j", (spec, message) => {
   expect(() => validateServiceSpec(spec)).toThrow(message);
   expect(() => validateServiceSpec(spec)).toThrow("rpc error: code = InvalidArgument desc = ");
 });
 
-test("networks: a name, and a gateway that lies in a subnet", () => {
+test("a network needs a valid name, and its gateway needs a subnet", () => {
   const { spec } = aNetwork("n");
   const network = { ...spec, name: "net" };
   expect(() => validateNetworkSpec(network)).not.toThrow();
@@ -214,7 +217,7 @@ test("networks: a name, and a gateway that lies in a subnet", () => {
   );
 });
 
-test("nodes: labels have names", () => {
+test("a node label needs a name", () => {
   const spec = { name: "", labels: {}, role: "worker", availability: "active" } as const;
   expect(() => validateNodeSpec(spec)).not.toThrow();
   expect(() => validateNodeSpec({ ...spec, labels: { "": "x" } })).toThrow("must have a name");
@@ -228,7 +231,7 @@ const badClusters = [
   [{ electionTick: 1 }, "election tick must be greater than the heartbeat tick"],
   [{ snapshotInterval: 0 }, "snapshot interval must be at least 1"],
 ] as const;
-test.each(badClusters)("clusters: %j is refused", (over, message) => {
+test.each(badClusters)("rejects the cluster spec %j", (over, message) => {
   expect(() => validateClusterSpec(defaultClusterSpec)).not.toThrow();
   expect(() => validateClusterSpec({ ...defaultClusterSpec, ...over })).toThrow(message);
 });
@@ -246,7 +249,7 @@ test.each([
   [{ memoryBytes: 0, swapBytes: 0 }, "memory swap provided, but no memory-limit was set"],
   [{ swapBytes: -2 }, "invalid SwapBytes -2"],
   [{ swappiness: 101 }, "invalid MemorySwappiness 101"],
-])("refuses the limits %j", (given, message) => {
+])("rejects the limits %j", (given, message) => {
   const spec = aServiceSpec("w", {});
   const limits = { nanoCpus: 0, memoryBytes: 2 ** 26, pids: 0, ...given };
   expect(() => validateServiceSpec({ ...spec, task: { ...spec.task, limits } })).toThrow(message);

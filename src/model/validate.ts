@@ -1,4 +1,7 @@
-/** Validation of specs before they are stored, in swarmkit's words (swarmkit manager/controlapi). Shapes were checked before. */
+/**
+ * Validates specs before they are stored, with swarmkit's messages (manager/controlapi). Their
+ * structure has already been checked.
+ */
 
 import { nsPerMs } from "../lib/clock.ts";
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
@@ -28,30 +31,33 @@ import type {
   TaskSpec,
 } from "./task.ts";
 import { parseTaskDevices } from "./task-devices.ts";
-import { validateMountedVolume, volumeOfMount } from "./volume.ts";
+import { validateMountedVolume, volumeSpecForMount } from "./volume.ts";
 
-/** Longest name of a service or a network, in characters: it becomes a DNS label. */
+/** Maximum length of a service or network name, which is used as a DNS label. */
 export const nameLengthMax = 63;
-/** Longest host name of Linux, in bytes (HOST_NAME_MAX). */
+/** Maximum length of a Linux host name, in bytes (HOST_NAME_MAX). */
 export const hostnameBytesMax = 64;
-/** Most tasks of one service: one digit too many must not fill the memory of every manager. */
+/**
+ * Maximum number of tasks in one service, so that a typo cannot exhaust the memory of every
+ * manager.
+ */
 const replicasMax = 100_000;
-/** Smallest CPU share that may be asked for, in billionths of a CPU. */
+/** Minimum CPU limit or reservation, in billionths of a CPU. */
 const nanoCpusMin = 1_000_000;
-/** Least memory that may be asked for, in bytes: 4 MiB. */
+/** Minimum memory limit or reservation, in bytes (4 MiB). */
 export const memoryBytesMin: number = 4 * 1024 * 1024;
-/** Shortest life of a node's certificate, in nanoseconds: one hour. */
+/** Minimum lifetime of a node certificate, in nanoseconds (one hour). */
 const certificateLifeMinNs: number = 3600 * nsPerSecond;
 
-/** Throws ShoalError("invalid") with the first thing that is wrong. */
+/** Throws ShoalError("invalid") for the first validation error. */
 export function validateServiceSpec(spec: ServiceSpec): void {
   requireName(spec.name);
   checkServiceLimits(spec);
-  validateTaskSpec({ ...spec.task, container: expanded(spec) });
+  validateTaskSpec({ ...spec.task, container: expandForValidation(spec) });
   validateMode(spec);
   validateLabels(spec);
   if (isJob(spec)) {
-    // Nothing of a job runs on that an update could replace step by step.
+    // Jobs have no long-running tasks that a rolling update could replace.
     if (spec.update !== null) throw invalid("Jobs may not have an update config");
     if (spec.rollback !== null) throw invalid("Jobs may not have a rollback config");
   }
@@ -80,7 +86,7 @@ function validateMode({ mode }: ServiceSpec): void {
       }
       if (mode.replicas > replicasMax) {
         throw invalid(
-          `${mode.replicas} replicas are too many: a service has at most ${replicasMax}`,
+          `too many replicas (${mode.replicas}): a service can have at most ${replicasMax}`,
         );
       }
       return;
@@ -93,7 +99,7 @@ function validateMode({ mode }: ServiceSpec): void {
       }
       if (mode.totalCompletions > replicasMax) {
         throw invalid(
-          `${mode.totalCompletions} completions are too many: a job has at most ${replicasMax}`,
+          `too many completions (${mode.totalCompletions}): a job can have at most ${replicasMax}`,
         );
       }
       return;
@@ -109,7 +115,10 @@ function isCount(value: number): boolean {
   return Number.isInteger(value) && value >= 0;
 }
 
-/** Throws ShoalError("invalid") with the first thing that is wrong. The subnet itself is checked where it is allocated. */
+/**
+ * Throws ShoalError("invalid") for the first validation error. The subnet is validated when it is
+ * allocated.
+ */
 export function validateNetworkSpec(spec: NetworkSpec): void {
   requireName(spec.name);
   if (spec.ingress && spec.attachable)
@@ -118,7 +127,7 @@ export function validateNetworkSpec(spec: NetworkSpec): void {
   if (parseIpv4(spec.gateway) === null) {
     throw failure(
       "invalid",
-      `invalid network config:\ninvalid gateway ${spec.gateway}: it is no IPv4 address`,
+      `invalid network config:\ninvalid gateway ${spec.gateway}: not a valid IPv4 address`,
     );
   }
   const subnet = spec.subnet === null ? null : parseCidr(spec.subnet);
@@ -130,7 +139,7 @@ export function validateNetworkSpec(spec: NetworkSpec): void {
   }
 }
 
-/** Throws ShoalError("invalid") with the first thing that is wrong. */
+/** Throws ShoalError("invalid") for the first validation error. */
 export function validateNodeSpec(spec: NodeSpec): void {
   if (spec.name !== "") requireName(spec.name);
   for (const key of Object.keys(spec.labels)) {
@@ -138,7 +147,7 @@ export function validateNodeSpec(spec: NodeSpec): void {
   }
 }
 
-/** Throws ShoalError("invalid") with the first thing that is wrong. */
+/** Throws ShoalError("invalid") for the first validation error. */
 export function validateClusterSpec(spec: ClusterSpec): void {
   if (spec.name !== "default") throw invalid('swarm spec must be named "default"');
   if (spec.nodeCertExpiryNs < certificateLifeMinNs) {
@@ -159,7 +168,7 @@ export function validateClusterSpec(spec: ClusterSpec): void {
   }
 }
 
-function expanded(spec: ServiceSpec): ContainerSpec {
+function expandForValidation(spec: ServiceSpec): ContainerSpec {
   try {
     return sampleContainerSpec(spec);
   } catch (error) {
@@ -184,7 +193,7 @@ function validateTaskSpec(task: TaskSpec): void {
   for (const { target } of task.networks) {
     if (target === "") throw invalid("a network attachment must name its network");
     if (seen.has(target))
-      throw invalid(`network ${target} is given twice: a task joins a network once`);
+      throw invalid(`network ${target} is given twice: a task can join each network only once`);
     seen.add(target);
   }
 }
@@ -228,12 +237,12 @@ function validateRestartPolicy(policy: RestartPolicy | null): void {
   if ((policy?.windowNs ?? 0) < 0) throw invalid("TaskSpec: restart-window cannot be negative");
 }
 
-function validateUpdateConfig(config: UpdateConfig | null, word: "update" | "rollback"): void {
+function validateUpdateConfig(config: UpdateConfig | null, operation: "update" | "rollback"): void {
   if (config === null) return;
-  if (config.delayNs < 0) throw invalid(`TaskSpec: ${word}-delay cannot be negative`);
-  if (config.monitorNs < 0) throw invalid(`TaskSpec: ${word}-monitor cannot be negative`);
+  if (config.delayNs < 0) throw invalid(`TaskSpec: ${operation}-delay cannot be negative`);
+  if (config.monitorNs < 0) throw invalid(`TaskSpec: ${operation}-monitor cannot be negative`);
   if (!(config.maxFailureRatio >= 0 && config.maxFailureRatio <= 1)) {
-    throw invalid(`TaskSpec: ${word}-maxfailureratio cannot be less than 0 or bigger than 1`);
+    throw invalid(`TaskSpec: ${operation}-maxfailureratio cannot be less than 0 or bigger than 1`);
   }
 }
 
@@ -278,7 +287,7 @@ function validateContainerSpec(spec: ContainerSpec): void {
   }
   if (spec.health !== null) validateHealth(spec.health);
   for (const name of Object.keys(spec.sysctls)) {
-    if (!ownSysctls.test(name.replaceAll("/", "."))) {
+    if (!namespacedSysctls.test(name.replaceAll("/", "."))) {
       throw invalid(`ContainerSpec: sysctl "${name}" is not in a separate kernel namespace`);
     }
   }
@@ -288,8 +297,10 @@ function validateContainerSpec(spec: ContainerSpec): void {
   validateMounts(spec.mounts);
 }
 
-/** Sysctls that a container can have for itself (runc libcontainer/configs/validate). */
-const ownSysctls =
+/**
+ * Matches the namespaced sysctls, which a container may set (runc libcontainer/configs/validate).
+ */
+const namespacedSysctls =
   /^(?:net\.|fs\.mqueue\.|kernel\.(?:msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced|domainname)$)/;
 
 function validateHealth(health: HealthConfig): void {
@@ -308,24 +319,26 @@ function validateHealth(health: HealthConfig): void {
     throw invalid("ContainerSpec: Retries in HealthConfig cannot be negative");
   }
   const [kind, ...words] = health.test;
-  const known = kind === undefined || kind === "NONE" || ["CMD", "CMD-SHELL"].includes(kind);
-  if (!known || (kind !== undefined && kind !== "NONE" && words.length === 0)) {
+  const isKnownKind = kind === undefined || kind === "NONE" || ["CMD", "CMD-SHELL"].includes(kind);
+  if (!isKnownKind || (kind !== undefined && kind !== "NONE" && words.length === 0)) {
     throw invalid(
       `ContainerSpec: Test in HealthConfig must be ["NONE"], ["CMD", ARG...] or ["CMD-SHELL", COMMAND], not ${JSON.stringify(health.test)}`,
     );
   }
 }
 
-/** As the kernel takes it, without what would break a line of /etc/hosts. */
+/**
+ * Accepts host names that the kernel allows, except those that would corrupt a line of /etc/hosts.
+ */
 function validateHostname(hostname: string): void {
   if (hostname !== "" && !/^[\w.-]+$/.test(hostname)) {
     throw invalid(
-      `ContainerSpec: invalid hostname: ${hostname}: it is made of letters, digits, _, . and -`,
+      `ContainerSpec: invalid hostname: ${hostname}: only letters, digits, '_', '.' and '-' are allowed`,
     );
   }
   if (hostname.length > hostnameBytesMax) {
     throw invalid(
-      `ContainerSpec: invalid hostname: ${hostname}: it has ${hostname.length} bytes, at most ${hostnameBytesMax} are possible`,
+      `ContainerSpec: invalid hostname: ${hostname}: it has ${hostname.length} bytes, but the maximum is ${hostnameBytesMax}`,
     );
   }
 }
@@ -344,7 +357,7 @@ function validateUlimits(ulimits: ContainerSpec["ulimits"]): void {
 function validateDns(dns: ContainerSpec["dns"]): void {
   for (const server of dns?.nameservers ?? []) {
     if (parseIpv4(server) === null && !/^[0-9a-f.]*:[0-9a-f:.]*$/i.test(server)) {
-      throw invalid(`ContainerSpec: invalid nameserver ${server}: it is no IP address`);
+      throw invalid(`ContainerSpec: invalid nameserver ${server}: not a valid IP address`);
     }
   }
 }
@@ -397,9 +410,12 @@ function validateMountSource(mount: Mount): void {
   }
 }
 
-/** A volume that no node could make is refused now; one without a name gets a good one. */
+/**
+ * Rejects a volume that no node could create. An anonymous volume is validated with a placeholder
+ * name.
+ */
 function requireVolume({ source, volume }: Mount): void {
-  const { driver, spec } = volumeOfMount(source ?? "anonymous", volume);
+  const { driver, spec } = volumeSpecForMount(source ?? "anonymous", volume);
   try {
     validateMountedVolume(driver, spec);
   } catch (error) {
@@ -409,7 +425,10 @@ function requireVolume({ source, volume }: Mount): void {
 
 const namePattern = /^[a-zA-Z0-9](?:[\w-]*[a-zA-Z0-9])?$/;
 
-/** Swarmkit's validateAnnotations. The length comes first, so that the pattern never sees a long text. */
+/**
+ * Corresponds to swarmkit's validateAnnotations. The length is checked first, so that the pattern
+ * never runs on long input.
+ */
 function requireName(name: string): void {
   if (name === "") throw invalid("meta: name must be provided");
   if (name.length > nameLengthMax)
@@ -422,18 +441,21 @@ const domainPattern =
 const pathPartPattern = /^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$/;
 const tagPattern = /^\w[\w.-]{0,127}$/;
 const digestPattern = /^sha256:[0-9a-f]{64}$/;
-/** Longest name of an image, in characters (distribution/reference). */
+/** Maximum length of an image name, in characters (distribution/reference). */
 const imageNameLengthMax = 255;
 
-/** `[domain/]path[:tag][@digest]` (distribution/reference grammar). */
+/**
+ * Returns whether the text has the form `[domain/]path[:tag][@digest]` (distribution/reference
+ * grammar).
+ */
 function isImageReference(text: string): boolean {
   if (/^[0-9a-f]{64}$/.test(text)) return false;
-  const [named = "", digest, more] = text.split("@");
-  if (more !== undefined || (digest !== undefined && !digestPattern.test(digest))) return false;
-  const colon = named.lastIndexOf(":");
-  const hasTag = colon > named.lastIndexOf("/");
-  if (hasTag && !tagPattern.test(named.slice(colon + 1))) return false;
-  const name = hasTag ? named.slice(0, colon) : named;
+  const [nameAndTag = "", digest, extra] = text.split("@");
+  if (extra !== undefined || (digest !== undefined && !digestPattern.test(digest))) return false;
+  const colon = nameAndTag.lastIndexOf(":");
+  const hasTag = colon > nameAndTag.lastIndexOf("/");
+  if (hasTag && !tagPattern.test(nameAndTag.slice(colon + 1))) return false;
+  const name = hasTag ? nameAndTag.slice(0, colon) : nameAndTag;
   if (name.length > imageNameLengthMax) return false;
   const parts = name.split("/");
   const [first = ""] = parts;
@@ -444,7 +466,7 @@ function isImageReference(text: string): boolean {
   return (hasDomain ? parts.slice(1) : parts).every((part) => pathPartPattern.test(part));
 }
 
-/** capabilities(7), and docker's ALL. */
+/** The names from capabilities(7), and Docker's ALL. */
 const capabilities = new Set(
   (
     "ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID " +
@@ -453,19 +475,25 @@ const capabilities = new Set(
     "SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG WAKE_ALARM"
   ).split(" "),
 );
-/** Names of the resource limits of a process, as docker writes them. */
+/** The ulimit names that Docker accepts. */
 export const ulimitNames: ReadonlySet<string> = new Set(
   "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack".split(
     " ",
   ),
 );
 
-/** With `CAP_` or without, in any case; `ALL` too. */
+/**
+ * Returns whether the text is a capability or `ALL`. The check is case-insensitive, and the `CAP_`
+ * prefix is optional.
+ */
 export function isCapability(text: string): boolean {
   return capabilities.has(text.toUpperCase().replace(/^CAP_/, ""));
 }
 
-/** Without doubled, leading-dot and trailing slashes, so that one target has one spelling. */
+/**
+ * Normalizes a path by resolving `.` and `..` and removing extra slashes, so that mount targets can
+ * be compared.
+ */
 function cleanPath(path: string): string {
   const parts: string[] = [];
   for (const part of path.split("/")) {

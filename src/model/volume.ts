@@ -1,4 +1,4 @@
-/** Volumes: directories of one node that outlive its containers. */
+/** Volumes, which are directories on one node that outlive containers. */
 
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -8,26 +8,32 @@ import type { VolumeOptions } from "./task.ts";
 export interface VolumeSpec {
   readonly name: string;
   readonly labels: Labels;
-  /** `type`, `device` and `o`, as mount(8) takes them; none: a plain directory. */
+  /**
+   * The mount(8) options `type`, `device` and `o`. Without options, the volume is a plain
+   * directory.
+   */
   readonly options: Readonly<Record<string, string>>;
 }
 export interface Volume extends VolumeSpec {
   readonly createdAt: InstantMs;
-  /** Its content's path on the node. */
+  /** The path of the volume's data on the node. */
   readonly mountpoint: string;
-  /** The container that it was made for and goes with; null: it stays until it is removed. */
+  /**
+   * The container that the volume was created for and is removed with. Null if the volume must be
+   * removed explicitly.
+   */
   readonly containerId: string | null;
 }
 
-/** The label by which `docker volume ls` and prune know a volume without a name of its own. */
+/** The label that identifies anonymous volumes for `docker volume ls` and `docker volume prune`. */
 export const anonymousLabel = "com.docker.volume.anonymous";
 
 const namePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/;
-/** Longest name, in characters: it is that of a directory. */
+/** Maximum name length, in characters. The name is used as a directory name. */
 const nameLengthMax = 255;
 const knownOptions = ["type", "device", "o", "size"];
-/** Options that make no sense without others (moby volume/local). */
-const neededBy: Readonly<Record<string, readonly string[]>> = {
+/** Maps each option to the other options that it requires (moby volume/local). */
+const requiredOptions: Readonly<Record<string, readonly string[]>> = {
   device: ["type"],
   type: ["device"],
   o: ["device", "type"],
@@ -37,7 +43,10 @@ export function isVolumeName(name: string): boolean {
   return name.length <= nameLengthMax && namePattern.test(name);
 }
 
-/** Throws ShoalError in docker's words: unknown drivers are "not-found", everything else "invalid". */
+/**
+ * Throws ShoalError with Docker's message. The code is "not-found" for an unknown driver and
+ * "invalid" otherwise.
+ */
 export function validateVolume(driver: string, spec: VolumeSpec): void {
   if (spec.name.length < 2) {
     throw failure(
@@ -48,7 +57,10 @@ export function validateVolume(driver: string, spec: VolumeSpec): void {
   validateMountedVolume(driver, spec);
 }
 
-/** Checks a volume that a service's mount names, whose name may have one letter in swarm. Throws as `validateVolume`. */
+/**
+ * Validates a volume in a service's mount, where single-letter names are allowed. Throws like
+ * `validateVolume`.
+ */
 export function validateMountedVolume(driver: string, { name, options }: VolumeSpec): void {
   if (!["", "local", "default"].includes(driver)) {
     throw failure(
@@ -66,7 +78,7 @@ export function validateMountedVolume(driver: string, { name, options }: VolumeS
     if (!knownOptions.includes(option)) {
       throw failure("invalid", `create ${name}: invalid option: "${option}"`);
     }
-    for (const needed of neededBy[option] ?? []) {
+    for (const needed of requiredOptions[option] ?? []) {
       if (!options[needed]) {
         throw failure("invalid", `create ${name}: missing required option: "${needed}"`);
       }
@@ -77,8 +89,8 @@ export function validateMountedVolume(driver: string, { name, options }: VolumeS
   }
 }
 
-/** The volume that a mount asks for where there is none of its name. */
-export function volumeOfMount(
+/** Returns the driver and spec with which a mount's volume is created if it does not exist. */
+export function volumeSpecForMount(
   name: string,
   options: VolumeOptions | null,
 ): { readonly driver: string; readonly spec: VolumeSpec } {

@@ -8,7 +8,10 @@ import { isPattern, matchingValues } from "./patterns.ts";
 /** How long a stored pattern in JavaScript's syntax may run, in milliseconds. */
 const storedPatternMsMax = 200;
 
-/** Checks the patterns of a request, except those that the `stored` driver has already. Throws ShoalError("invalid"). */
+/**
+ * Validates the patterns of a request, except those that are unchanged from the `stored` driver.
+ * Throws ShoalError("invalid").
+ */
 export async function checkLogPatterns(
   driver: TaskSpec["logDriver"],
   stored: TaskSpec["logDriver"] = null,
@@ -22,7 +25,7 @@ export async function checkLogPatterns(
 /** Checks the daemon's default log options, which may have been written for an earlier release. */
 export async function checkDefaultLogPatterns(driver: TaskSpec["logDriver"]): Promise<void> {
   for (const [option, text] of getLogPatterns(driver)) {
-    if (!(await isPattern(option, text).catch(() => false))) matchStored(option, text, []);
+    if (!(await isPattern(option, text).catch(() => false))) matchLegacyPattern(option, text, []);
   }
 }
 
@@ -37,10 +40,10 @@ export async function logDetails(
       option === "labels-regex"
         ? Object.keys(container.labels)
         : container.env.map((entry) => entry.slice(0, entry.indexOf("=")));
-    const isCurrent = await isPattern(option, text).catch(() => false);
+    const isRe2 = await isPattern(option, text).catch(() => false);
     matched.set(
       option,
-      isCurrent ? await matchingValues(option, [text], names) : matchStored(option, text, names),
+      isRe2 ? await matchingValues(option, [text], names) : matchLegacyPattern(option, text, names),
     );
   }
   return selectLogDetails(
@@ -51,7 +54,11 @@ export async function logDetails(
 }
 
 /** Earlier releases accepted JavaScript's syntax, such as lookaheads. Their containers must still start. */
-function matchStored(option: string, text: string, names: readonly string[]): ReadonlySet<string> {
+function matchLegacyPattern(
+  option: string,
+  text: string,
+  names: readonly string[],
+): ReadonlySet<string> {
   const code = "const pattern = new RegExp(text); names.filter((name) => pattern.test(name))";
   try {
     return new Set(runInNewContext(code, { text, names }, { timeout: storedPatternMsMax }));

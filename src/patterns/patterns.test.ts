@@ -1,4 +1,7 @@
-/** Goal: users' regular expressions match as in Go, in bounded time, and each limit is named when it is exceeded. */
+/**
+ * Checks that users' regular expressions match as in Go and in bounded time, and that errors name
+ * the exceeded limit.
+ */
 import { expect, test } from "vitest";
 import { checkDefaultLogPatterns, checkLogPatterns, logDetails } from "./log-patterns.ts";
 import { matchingValues } from "./patterns.ts";
@@ -27,14 +30,14 @@ test.each([
   ["a large program", ".{1000}".repeat(5), names, "4000 instructions"],
   ["a long value", "[ab]*a[ab]{900}", ["a".repeat(5_000)], "4000000 steps for the value"],
   ["many values", ".{999}x", many, "200000000 steps in total"],
-])("%s is refused", async (_, pattern, values, message) => {
+])("%s is rejected", async (_, pattern, values, message) => {
   await expect(matchingValues("filter", [pattern], values)).rejects.toThrow(message);
 });
 
 const driverWith = (pattern: string) => ({ name: "json-file", options: { "env-regex": pattern } });
 const container = { id: "", name: "", imageId: "", imageRef: "", labels: {}, env: ["A=1", "B=2"] };
 
-test("a log pattern selects variables, and an invalid one is refused", async () => {
+test("a log pattern selects variables, and an invalid one is rejected", async () => {
   expect(await logDetails(driverWith("(?i)^a$"), container)).toEqual({ A: "1" });
   await expect(checkLogPatterns(driverWith("("))).rejects.toThrow("invalid env-regex");
   await expect(checkDefaultLogPatterns(driverWith("("))).rejects.toThrow("invalid env-regex");

@@ -1,28 +1,31 @@
-/** Matches users' regular expressions in linear time. The syntax is that of Go (RE2), as in dockerd. */
+/** Matches users' regular expressions in linear time. They use Go's RE2 syntax, as in dockerd. */
 import type { RE2JS } from "re2js";
 import { abbreviate } from "../lib/abbreviate.ts";
 import { failure } from "../lib/errors.ts";
 import { TimeSlices } from "../lib/time-slices.ts";
 
-/** Longest regular expression, in characters. Literal text has no limit. */
+/** Maximum length of a regular expression, in characters. Literal text has no limit. */
 export const patternLengthMax = 1_024;
-/** Most instructions of a compiled pattern. A counted repetition such as `a{100}` is written out. */
+/**
+ * Maximum number of instructions in a compiled pattern. A counted repetition such as `a{100}` is
+ * expanded.
+ */
 export const patternInstructionsMax = 4_000;
-/** Most steps (instructions times characters) for one pattern and one value. */
+/** Maximum number of steps (instructions times characters) for one pattern and one value. */
 export const valueStepsMax = 4_000_000;
-/** Most steps for all patterns and values of one call. */
+/** Maximum number of steps for all patterns and values in one call. */
 export const matchStepsMax = 200_000_000;
-/** Largest estimate of a pattern's size for which the pattern is compiled at all. */
+/** A pattern whose estimated size exceeds this limit is rejected without being compiled. */
 const estimateMax = 100_000;
-/** The steps that compiling counts as, for each character and instruction of the pattern. */
+/** The cost of compiling, in steps per character and instruction of the pattern. */
 const compileSteps = 1_000;
 
 /**
- * Returns those of `values` in which at least one pattern is found. An invalid pattern matches nothing.
- * Throws ShoalError("invalid") past a limit; `what` names the option in the message.
+ * Returns the values that match at least one pattern. An invalid pattern matches nothing. Throws
+ * ShoalError("invalid") if a limit is exceeded. `option` names the option in the error.
  */
 export async function matchingValues(
-  what: string,
+  option: string,
   patterns: Iterable<string>,
   values: Iterable<string>,
 ): Promise<ReadonlySet<string>> {
@@ -33,14 +36,14 @@ export async function matchingValues(
   // Only one pattern is compiled at a time, because each may cache megabytes of states.
   for (const text of new Set(patterns)) {
     if (slices.isOver()) await slices.next();
-    const pattern = await compile(what, text);
+    const pattern = await compile(option, text);
     steps += (text.length + (pattern?.instructions ?? 0)) * compileSteps;
     const instructions = pattern?.instructions ?? 0;
     for (const value of unmatched) steps += instructions * (value.length + 1);
-    if (steps > matchStepsMax) throw tooManySteps(what, matchStepsMax, "in total");
+    if (steps > matchStepsMax) throw tooManySteps(option, matchStepsMax, "in total");
     for (const value of pattern === null ? [] : unmatched) {
       if (instructions * value.length > valueStepsMax) {
-        throw tooManySteps(what, valueStepsMax, `for the value ${abbreviate(value, 64)}`);
+        throw tooManySteps(option, valueStepsMax, `for the value ${abbreviate(value, 64)}`);
       }
       if (slices.isOver()) await slices.next();
       if (!pattern?.test(value)) continue;
@@ -52,25 +55,29 @@ export async function matchingValues(
 }
 
 /** Returns whether `text` is a regular expression. Throws ShoalError("invalid") if it is too large. */
-export async function isPattern(what: string, text: string): Promise<boolean> {
-  return (await compile(what, text)) !== null;
+export async function isPattern(option: string, text: string): Promise<boolean> {
+  return (await compile(option, text)) !== null;
 }
 
 interface Pattern {
-  /** The most steps that one character of a value takes. */
+  /** The maximum number of steps per character of a value. */
   readonly instructions: number;
   test(value: string): boolean;
 }
 
 /** Returns null if the text is not a regular expression. */
-async function compile(what: string, text: string): Promise<Pattern | null> {
+async function compile(option: string, text: string): Promise<Pattern | null> {
   const literal = literalPattern(text);
   if (literal !== null) return literal;
-  const refusal = (why: string) =>
-    failure("invalid", `invalid ${what} '${abbreviate(text, 64)}': the regular expression ${why}`);
-  if (text.length > patternLengthMax) throw refusal(`has more than ${patternLengthMax} characters`);
+  const limitError = (reason: string) =>
+    failure(
+      "invalid",
+      `invalid ${option} '${abbreviate(text, 64)}': the regular expression ${reason}`,
+    );
+  if (text.length > patternLengthMax)
+    throw limitError(`has more than ${patternLengthMax} characters`);
   const tooLarge = `is too large; the limit is ${patternInstructionsMax} instructions, so use smaller repeat counts`;
-  if (estimatedSize(text) > estimateMax) throw refusal(tooLarge);
+  if (estimatedSize(text) > estimateMax) throw limitError(tooLarge);
   const re2 = await import("re2js");
   let compiled: RE2JS;
   try {
@@ -80,7 +87,7 @@ async function compile(what: string, text: string): Promise<Pattern | null> {
     throw error;
   }
   const instructions = compiled.programSize();
-  if (instructions > patternInstructionsMax) throw refusal(tooLarge);
+  if (instructions > patternInstructionsMax) throw limitError(tooLarge);
   return { instructions, test: (value) => compiled.test(value) };
 }
 
@@ -95,18 +102,21 @@ function literalPattern(text: string): Pattern | null {
   return { instructions: 1, test };
 }
 
-/** An upper bound that needs no parsing. RE2 itself refuses nested repetitions whose product exceeds 1,000. */
+/**
+ * Estimates an upper bound for a pattern's size without parsing it. RE2 itself rejects nested
+ * repetitions whose product exceeds 1,000.
+ */
 function estimatedSize(text: string): number {
   let repeats = 1;
-  for (const [, least, most] of text.matchAll(/\{(\d+)(?:,(\d*))?\}/g)) {
-    repeats = Math.min(1_000, repeats * Math.max(1, Number(most || least)));
+  for (const [, min, max] of text.matchAll(/\{(\d+)(?:,(\d*))?\}/g)) {
+    repeats = Math.min(1_000, repeats * Math.max(1, Number(max || min)));
   }
   return text.length * repeats;
 }
 
-function tooManySteps(what: string, limit: number, scope: string): Error {
+function tooManySteps(option: string, limit: number, scope: string): Error {
   return failure(
     "invalid",
-    `invalid ${what}: matching takes more than ${limit} steps ${scope}; use fewer or simpler regular expressions`,
+    `invalid ${option}: matching takes more than ${limit} steps ${scope}; use fewer or simpler regular expressions`,
   );
 }

@@ -1,4 +1,7 @@
-/** Goal: members come and go without a moment of two leaders or none. Method: small clusters, step by step. */
+/**
+ * Checks that membership changes never leave a cluster with two leaders or none. The tests drive
+ * small clusters step by step.
+ */
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
@@ -9,7 +12,7 @@ import type { MembershipChange } from "./types.ts";
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
 describe("membership", () => {
-  test("a learner gets the log and counts in no quorum; promoted, it counts", () => {
+  test("a learner receives the log but counts toward the quorum only after its promotion", () => {
     const cluster = Cluster.of(["a", "b"]);
     cluster.add("c", EMPTY_STATE);
     cluster.elect("a");
@@ -33,7 +36,7 @@ describe("membership", () => {
     expect(cluster.peer("c").applied).toEqual(["x", "y", "z"]);
   });
 
-  test("several at once go through a joint membership and leave it by themselves", () => {
+  test("several changes at once enter a joint configuration and leave it automatically", () => {
     const cluster = Cluster.of(ABC);
     for (const id of ["d", "e"]) cluster.add(id, EMPTY_STATE);
     cluster.elect("a");
@@ -58,7 +61,7 @@ describe("membership", () => {
     expect(seen).toEqual(["abc||", "ade|abc|", "ade||c"]);
   });
 
-  test("an explicit joint membership waits to be left, and both halves must agree meanwhile", () => {
+  test("an explicit joint configuration remains until it is left, and requires both majorities", () => {
     const cluster = Cluster.of(["a"]);
     cluster.add("b", EMPTY_STATE);
     cluster.elect("a");
@@ -83,7 +86,7 @@ describe("membership", () => {
     });
   });
 
-  test("a change is refused with its reason", () => {
+  test("a rejected change reports the reason", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     const core = cluster.core("a");
@@ -109,7 +112,7 @@ describe("membership", () => {
     expect(core.proposeMembership(one("remove", "c"))).toEqual(refused);
   });
 
-  test("a forwarded change that may not be becomes an empty entry", () => {
+  test("an invalid forwarded change becomes an empty entry", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.core("b").proposeMembership(one("remove", "c"));
@@ -119,7 +122,7 @@ describe("membership", () => {
     expect(cluster.peer("a").disk.state.entries.at(-1)?.kind).toBe("empty");
   });
 
-  test("a leader that removed itself steps down, and the others go on without it", () => {
+  test("a leader that removed itself steps down, and the others continue without it", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.core("a").proposeMembership(one("remove", "a"));
@@ -134,7 +137,7 @@ describe("membership", () => {
     expect(cluster.core("b").status().membership.voters).toEqual(["b", "c"]);
   });
 
-  test("a voter that missed the removal of its leader learns of it when that one refuses its vote", () => {
+  test("a voter that missed the leader's removal learns of it from the old leader's vote rejection", () => {
     const cluster = Cluster.of(["a", "b"]);
     cluster.elect("a");
     cluster.core("a").proposeMembership(one("remove", "a"));
@@ -143,7 +146,7 @@ describe("membership", () => {
     cluster.deliver();
     cluster.work("b");
     cluster.deliver();
-    // Everything a says after it knew of the commit is lost.
+    // Drop every message that peer a sends after it learns of the commit.
     while (cluster.core("a").hasReady()) cluster.work("a");
     cluster.network = [];
     expect(cluster.core("a").status().role).toBe("follower");
@@ -154,7 +157,7 @@ describe("membership", () => {
     expect(cluster.core("b").status().membership.voters).toEqual(["b"]);
   });
 
-  test("a learner votes when asked: it may have been promoted without knowing", () => {
+  test("a learner answers vote requests, because it may have been promoted without knowing", () => {
     const core = lone("c", EMPTY_STATE);
     core.step({
       kind: "vote",

@@ -1,4 +1,7 @@
-/** Applies committed changes of membership (etcd's ApplyConfChange), on every member when it applies the entry. */
+/**
+ * Applies committed membership changes (etcd's ApplyConfChange). Every member does this when it
+ * applies the entry.
+ */
 import { assert, present } from "../lib/assert.ts";
 import { acceptProposals } from "./leader.ts";
 import {
@@ -13,23 +16,27 @@ import { becomeFollower, eventState, type RaftState, rebuildPeers } from "./stat
 import { traceMembership } from "./trace-emit.ts";
 import type { Entry } from "./types.ts";
 
-/** Applies the change in `entry`. It was checked when it was proposed, against the membership that holds now. */
+/**
+ * Applies the change in `entry`. It was validated against the current membership when it was
+ * proposed.
+ */
 export function applyConfChange(r: RaftState, entry: Entry): void {
   assert(entry.kind === "membership", "only membership entries change the membership");
   const change = present(decodeMembershipChange(entry.data), "the change of a membership entry");
   const result = changeMembership(r.membership, change);
-  assert(result.ok, `membership change ${entry.index} holds: ${result.ok ? "" : result.why}`);
+  assert(result.ok, `membership change ${entry.index} is valid: ${result.ok ? "" : result.why}`);
   if (r.config.trace !== undefined) traceMembership(r, result.membership);
   r.membership = result.membership;
   rebuildPeers(r);
   r.config.onEvent?.({ kind: "membership-in-effect", membership: r.membership }, eventState(r));
   if (r.role !== "leader") return;
   if (!isVoter(r.membership, r.id)) {
-    // Removed or demoted: the others elect one of themselves.
+    // This leader was removed or demoted, so the remaining voters must elect a new one.
     if (r.config.stepDownOnRemoval) becomeFollower(r, r.term, null);
     return;
   }
-  // A smaller quorum may already have uncommitted entries; a new member should hear from its leader now.
+  // A smaller quorum may be enough to commit more entries. Otherwise, contact new members
+  // immediately.
   if (commitByQuorum(r)) oweAppends(r);
   else {
     for (const peer of r.peers.values()) if (peer.id !== r.id) sendAppend(r, peer, false);
@@ -37,12 +44,16 @@ export function applyConfChange(r: RaftState, entry: Entry): void {
   if (r.transferee !== null && !isVoter(r.membership, r.transferee)) r.transferee = null;
 }
 
-/** The leader proposes to leave a joint membership by itself, once that membership is in effect. */
+/**
+ * Makes the leader propose to leave an auto-leave joint configuration once that configuration is in
+ * effect.
+ */
 export function leaveJointWhenDue(r: RaftState): void {
   if (r.role !== "leader" || !r.membership.autoLeave) return;
   if (r.log.applied < r.membershipPendingIndex) return;
-  assert(r.membership.outgoing.length > 0, "only a joint membership is left");
-  // Refused while leadership moves: the next leader, or the next applied entry, asks again.
+  assert(r.membership.outgoing.length > 0, "autoLeave implies a joint configuration");
+  // The proposal is rejected during a leadership transfer. It is retried by the next leader or
+  // after the next applied entry.
   const refusal = acceptProposals(r, [
     { kind: "membership", data: encodeMembershipChange(LEAVE_JOINT) },
   ]);

@@ -1,4 +1,7 @@
-/** Goal: several saves and applications under way at once break no promise. Method: one core, driven by hand, save by save. */
+/**
+ * Checks that Raft's guarantees hold while several storage writes and applies are in flight. The
+ * tests drive one core manually.
+ */
 import { expect, test } from "vitest";
 import { present } from "../lib/assert.ts";
 import type { RaftConfig } from "./config.ts";
@@ -18,7 +21,10 @@ function finish(core: RaftCore, ready: Ready): void {
   core.storageAcked(present(ready.save, "the save of this Ready"));
 }
 
-/** An append of entries of `entryTerm` behind (prevIndex, prevTerm), from `from`, which leads `term`. */
+/**
+ * Builds an append with entries of `entryTerm` after (prevIndex, prevTerm), sent by `from` as the
+ * leader of `term`.
+ */
 function append(
   [from, term]: readonly [PeerId, number],
   [prevIndex, prevTerm]: readonly [number, number],
@@ -43,7 +49,7 @@ function lead(core: RaftCore): number {
   return 2;
 }
 
-test("each entry is given once to save, and several saves may be under way", () => {
+test("each entry is returned for saving once, and several saves can be in flight", () => {
   const core = asyncCore("a");
   core.step(append(["b", 1], [1, 1], [1, 2]));
   const first = core.ready();
@@ -55,7 +61,7 @@ test("each entry is given once to save, and several saves may be under way", () 
   expect(() => finish(core, second)).toThrow("in order");
 });
 
-test("an acknowledgement waits for the save, a leader's append does not", () => {
+test("an acknowledgement waits for the save, but a leader's append does not", () => {
   const core = asyncCore("a");
   core.step(append(["b", 1], [1, 1], [1, 1]));
   const ready = core.ready();
@@ -85,11 +91,11 @@ test("the leader's own disk counts only when the save is done, and nothing is ap
   expect(core.ready().committed.map((entry) => entry.index)).toEqual([2]);
 });
 
-test("append ABA: a late acknowledgement does not mark a replaced entry durable that came back", () => {
+test("append ABA: a late acknowledgement does not mark an entry durable that was replaced and restored", () => {
   const core = asyncCore("a");
   core.step(append(["b", 1], [1, 1], [1, 1]));
   const first = core.ready();
-  // A leader of term 2 replaces entry 2, one of term 3 brings the entry of term 1 back.
+  // The leader of term 2 replaces entry 2, and the leader of term 3 restores the entry from term 1.
   core.step(append(["c", 2], [1, 1], [2, 1]));
   const second = core.ready();
   core.step(append(["b", 3], [1, 1], [1, 1]));
@@ -103,7 +109,7 @@ test("append ABA: a late acknowledgement does not mark a replaced entry durable 
   expect(core.ready().committed.map((entry) => entry.index)).toEqual([2]);
 });
 
-test("a save of a commit index alone needs no sync and is not waited for", () => {
+test("saving only a commit index needs no sync and blocks nothing", () => {
   const core = asyncCore("a");
   core.step(append(["b", 1], [1, 1], [1, 1]));
   finish(core, core.ready());
@@ -114,7 +120,7 @@ test("a save of a commit index alone needs no sync and is not waited for", () =>
   expect(ready.committed).toHaveLength(1);
 });
 
-test("applications may lag: pages are bounded by what is given and not applied yet", () => {
+test("the size of committed batches is limited by the entries that are not applied yet", () => {
   const core = asyncCore("a", { committedBytesPerReadyMax: 70 });
   core.step(append(["b", 1], [1, 1], [1, 5]));
   finish(core, core.ready());
@@ -130,7 +136,7 @@ test("applications may lag: pages are bounded by what is given and not applied y
   expect(page()).toEqual([6]);
 });
 
-test("a snapshot is given once, blocks applying, and counts when its save is done", () => {
+test("a snapshot is returned once, blocks applying, and takes effect when it is saved", () => {
   const core = asyncCore("a");
   const snapshot = { ...present(startedWith(ABC).snapshot, "a snapshot"), index: 9, term: 2 };
   core.step({ kind: "snapshot", from: "b", to: "a", term: 2, snapshot });
@@ -146,7 +152,7 @@ test("a snapshot is given once, blocks applying, and counts when its save is don
   expect(core.ready().committed.map((entry) => entry.index)).toEqual([10]);
 });
 
-test("vote requests wait for this disk: a grant may outlive a crash that takes back the log it was given to", () => {
+test("vote requests wait for the local save, because a granted vote can outlive a crash that loses log entries", () => {
   for (const voteRequestsAtOnce of [false, true]) {
     const core = asyncCore("a", { voteRequestsAtOnce });
     core.campaign();
@@ -159,7 +165,7 @@ test("vote requests wait for this disk: a grant may outlive a crash that takes b
   }
 });
 
-test("saves under way are bounded: a hanging disk is waited for", () => {
+test("the number of saves in flight is limited while the disk hangs", () => {
   const core = asyncCore("a");
   let drawn = 0;
   for (let i = 0; i < 2 * SAVES_UNDER_WAY_MAX; i += 1) {
@@ -171,7 +177,7 @@ test("saves under way are bounded: a hanging disk is waited for", () => {
   expect(drawn).toBe(SAVES_UNDER_WAY_MAX);
 });
 
-test("a leader acknowledges many proposals of one turn to itself at once", () => {
+test("a leader sends itself one acknowledgement for a batch of proposals", () => {
   const core = asyncCore("a");
   lead(core);
   finish(core, core.ready());
@@ -181,7 +187,7 @@ test("a leader acknowledges many proposals of one turn to itself at once", () =>
   expect(toSelf).toMatchObject([{ kind: "append-reply", index: 52 }]);
 });
 
-test("forgetLeader() lets a follower grant another's vote at once", () => {
+test("forgetLeader() lets a follower grant a vote immediately", () => {
   const core = asyncCore("a");
   core.step(append(["b", 1], [1, 1], [1, 1]));
   const ask = { from: "c", to: "a", term: 2, lastIndex: 9, lastTerm: 1, transfer: false } as const;

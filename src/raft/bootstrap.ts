@@ -1,10 +1,13 @@
-/** The first saved state of a peer: as founder of a cluster, or empty. */
+/** The initial saved state of a peer that creates or joins a cluster. */
 import { assert } from "../lib/assert.ts";
 import { isPeerId } from "./limits.ts";
 import { encodeMembershipChange } from "./membership.ts";
 import type { PeerId, SavedState } from "./types.ts";
 
-/** A manager that joins: no log, no membership. It votes and campaigns only after the leader has made it a voter. */
+/**
+ * The state of a joining manager, which has no log and no membership. It votes and campaigns only
+ * after the leader has made it a voter.
+ */
 export const EMPTY_STATE: SavedState = {
   hardState: { term: 0, vote: null, commit: 0 },
   snapshot: null,
@@ -12,8 +15,9 @@ export const EMPTY_STATE: SavedState = {
 };
 
 /**
- * The first manager of a new cluster: a log whose only entry, committed, makes `id` the one voter. Save it
- * (hardState and entries) before the first createRaft; peers that join later get that entry like any other.
+ * Returns the state of a new cluster's first manager: a log with one committed entry that makes
+ * `id` the only voter. Save the hard state and the entries before calling createRaft. Peers that
+ * join later receive this entry through normal replication.
  */
 export function bootstrap(id: PeerId): SavedState {
   assert(isPeerId(id), "the first manager has a PeerId");

@@ -1,4 +1,7 @@
-/** Goal: each switch of RaftConfig does what its docstring says. Method: the same few steps with it on and off. */
+/**
+ * Checks that each RaftConfig flag behaves as documented, by running the same steps with the flag
+ * on and off.
+ */
 import { expect, test } from "vitest";
 import type { RaftConfig } from "./config.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
@@ -13,48 +16,57 @@ function led(options: Partial<RaftConfig>): Cluster {
   return cluster;
 }
 
-test.each([true, false])("appendsAtOnce %s: proposals are sent one by one, or together", (on) => {
-  const cluster = led({ appendsAtOnce: on });
-  for (const text of ["x", "y", "z"]) cluster.propose("a", text);
-  const sizes = cluster
-    .core("a")
-    .ready()
-    .messages.map((message) => (message.kind === "append" ? message.entries.length : 0));
-  expect(sizes).toEqual(on ? [1, 1, 1, 1, 1, 1] : [3, 3]);
-});
-
 test.each([true, false])(
-  "preVote %s: a peer that is cut off keeps its term, or raises it",
+  "appendsAtOnce %s: controls whether proposals are sent individually or batched",
   (on) => {
-    const cluster = led({ preVote: on });
-    const { term } = cluster.core("c").status();
-    cluster.isolate("c");
-    cluster.tick(10 * TICKS);
-    expect(cluster.core("c").status().term > term).toBe(!on);
+    const cluster = led({ appendsAtOnce: on });
+    for (const text of ["x", "y", "z"]) cluster.propose("a", text);
+    const sizes = cluster
+      .core("a")
+      .ready()
+      .messages.map((message) => (message.kind === "append" ? message.entries.length : 0));
+    expect(sizes).toEqual(on ? [1, 1, 1, 1, 1, 1] : [3, 3]);
   },
 );
 
-test.each([true, false])("checkQuorum %s: a leader without a quorum steps down, or stays", (on) => {
-  const cluster = led({ checkQuorum: on });
-  cluster.isolate("a");
-  cluster.tick(3 * TICKS);
-  expect(cluster.core("a").status().role === "leader").toBe(!on);
+test.each([true, false])("preVote %s: controls whether a partitioned peer keeps its term", (on) => {
+  const cluster = led({ preVote: on });
+  const { term } = cluster.core("c").status();
+  cluster.isolate("c");
+  cluster.tick(10 * TICKS);
+  expect(cluster.core("c").status().term > term).toBe(!on);
 });
 
-test.each([true, false])("stepDownOnRemoval %s: a removed leader follows, or leads on", (on) => {
-  const cluster = led({ stepDownOnRemoval: on });
-  cluster.core("a").proposeMembership(one("remove", "a"));
-  cluster.settle();
-  expect(cluster.core("a").status().role).toBe(on ? "follower" : "leader");
-  expect(cluster.propose("a", "x")).toMatchObject({ ok: false, reason: "removed" });
-});
+test.each([true, false])(
+  "checkQuorum %s: controls whether a leader without a quorum steps down",
+  (on) => {
+    const cluster = led({ checkQuorum: on });
+    cluster.isolate("a");
+    cluster.tick(3 * TICKS);
+    expect(cluster.core("a").status().role === "leader").toBe(!on);
+  },
+);
 
-test.each([true, false])("disableProposalForwarding %s: a follower refuses, or hands on", (on) => {
-  const cluster = led({ disableProposalForwarding: on });
-  expect(cluster.propose("b", "x").ok).toBe(!on);
-  cluster.tick(1);
-  expect(cluster.peer("a").applied).toEqual(on ? [] : ["x"]);
-});
+test.each([true, false])(
+  "stepDownOnRemoval %s: controls whether a removed leader steps down",
+  (on) => {
+    const cluster = led({ stepDownOnRemoval: on });
+    cluster.core("a").proposeMembership(one("remove", "a"));
+    cluster.settle();
+    expect(cluster.core("a").status().role).toBe(on ? "follower" : "leader");
+    expect(cluster.propose("a", "x")).toMatchObject({ ok: false, reason: "removed" });
+  },
+);
+
+test.each([true, false])(
+  "disableProposalForwarding %s: controls whether a follower rejects or forwards proposals",
+  (on) => {
+    const cluster = led({ disableProposalForwarding: on });
+    expect(cluster.propose("b", "x").ok).toBe(!on);
+    cluster.tick(1);
+    expect(cluster.peer("a").applied).toEqual(on ? [] : ["x"]);
+  },
+);
 
 test.each(["told", "empty-entry"] as const)("refusedMembership %s", (refusedMembership) => {
   const cluster = led({ refusedMembership });
@@ -83,7 +95,7 @@ test.each([true, false])("refusalsTellCommitted %s", (on) => {
   expect(reply !== undefined && "committed" in reply).toBe(on);
 });
 
-test("trace tells of steps under etcd's names", () => {
+test("trace reports steps with etcd's event names", () => {
   const names: string[] = [];
   const cluster = led({ trace: ({ name, nid }) => names.push(`${nid} ${name}`) });
   cluster.core("a").proposeMembership(one("remove", "c"));

@@ -4,89 +4,139 @@ import type { EventState, RaftEvent } from "./events.ts";
 import type { TraceEvent } from "./trace-events.ts";
 import type { PeerId, RaftCore, SavedState } from "./types.ts";
 
-/** The clock of lease reads: monotonic, and running on while the process is stopped. */
+/**
+ * The clock for lease reads. It must be monotonic and keep running while the process is suspended.
+ */
 export interface LeaseClock {
-  /** Milliseconds since any fixed moment. */
+  /** Returns the milliseconds since an arbitrary fixed time. */
   now(): number;
   /** The shortest time between two calls of tick() on any peer, in milliseconds. */
   readonly tickMs: number;
 }
 export interface RaftConfig {
-  /** Name of this peer, 1 to 64 characters, unique for ever: a wiped peer that came back under its old name could vote twice. */
+  /**
+   * The ID of this peer, 1 to 64 characters. It must never be reused, because a wiped peer with its
+   * old ID could vote twice.
+   */
   readonly id: PeerId;
   /**
-   * Election timeout in ticks: a follower that hears no leader for so long, and for up to twice as long at random, stands
-   * for election. Smaller: a lost leader is replaced sooner, but a slow network or disk costs good ones their lead. Ten
-   * times heartbeatTicks is usual.
+   * The election timeout in ticks. A follower starts an election after a random time between one
+   * and two timeouts without contact from a leader. A smaller value replaces a failed leader
+   * sooner, but a slow network or disk then causes unnecessary elections. A typical value is ten
+   * times `heartbeatTicks`.
    */
   readonly electionTicks: number;
-  /** Ticks between two heartbeats of a leader; below electionTicks, or followers would lose it between two heartbeats. */
+  /**
+   * The number of ticks between a leader's heartbeats. It must be less than `electionTicks`, or
+   * followers would time out between heartbeats.
+   */
   readonly heartbeatTicks: number;
   /**
-   * Most bytes of entries in one append; a single larger entry still goes alone. Smaller: a lagging peer needs more round
-   * trips. Larger: one message keeps the connection busy for longer, and heartbeats wait behind it.
+   * The maximum size of the entries in one append. A single larger entry is sent alone. With a
+   * smaller value, a lagging peer needs more round trips. With a larger value, one message occupies
+   * the connection for longer and delays heartbeats.
    */
   readonly appendBytesMax: number;
-  /** Most appends under way to one peer in state "replicate". Smaller: throughput falls on connections with a long round trip. */
+  /**
+   * The maximum number of appends in flight to one peer in the "replicate" state. A small value
+   * reduces throughput on high-latency connections.
+   */
   readonly inflightMessagesMax: number;
-  /** Most bytes of entries under way to one peer; at least appendBytesMax. It bounds the memory that a slow peer costs its leader. */
+  /**
+   * The maximum size of the entries in flight to one peer. It must be at least `appendBytesMax`. It
+   * limits the leader's memory use for a slow peer.
+   */
   readonly inflightBytesMax: number;
-  /** Most payload bytes proposed and not yet applied on a leader; beyond it proposals fail with "log-full", so that memory is bounded while no quorum answers. */
+  /**
+   * The maximum size of the payloads that a leader has accepted but not yet applied. Further
+   * proposals fail with "log-full", which limits memory use while no quorum is reachable.
+   */
   readonly uncommittedBytesMax: number;
-  /** Most bytes of committed entries given out and not yet applied; at least one entry always goes. It bounds how long one application takes. */
+  /**
+   * The maximum size of the committed entries that have been returned but not yet applied. At least
+   * one entry is always returned. It limits the time to apply one batch.
+   */
   readonly committedBytesPerReadyMax: number;
   /**
-   * True: several Readys may be under way; each save is acknowledged by storageAcked(), each application by applied().
-   * False: one at a time, acknowledged by advance().
+   * If true, several Readys can be in flight. The driver calls storageAcked() after each save and
+   * applied() after applying entries. If false, the driver handles one Ready at a time and then
+   * calls advance().
    */
   readonly asyncStorageWrites: boolean;
   /**
-   * True: a candidate asks for votes while its own term, vote and log are still being saved, as etcd does. Not safe when
-   * a reply may outlive a restart of the candidate: a vote granted to a log end that the crash took back would then count
-   * for the shorter log. False: requests wait in Ready.messagesAfterAppend.
+   * If true, a candidate requests votes while its term, vote and log are still being saved, as in
+   * etcd. This is unsafe if a reply can arrive after the candidate restarts, because a vote granted
+   * for entries lost in the crash would count for the shorter log. If false, the requests wait in
+   * Ready.messagesAfterAppend.
    */
   readonly voteRequestsAtOnce: boolean;
   /**
-   * True: each proposal and each commit is sent to every member at once, as etcd does. False: when the next Ready is
-   * drawn, in one message for all that came since.
+   * If true, each proposal and commit is sent to every member immediately, as in etcd. If false,
+   * they are batched into one message per member in the next Ready.
    */
   readonly appendsAtOnce: boolean;
   /**
-   * Most new entries that go to a minimal quorum first, when all before them are committed; the others get them when
-   * sendDeferred() is called, or with the next tick. It saves work on the other peers. 0: to all at once, as in etcd.
+   * The maximum number of new entries that are first sent only to a minimal quorum, provided that
+   * all earlier entries are committed. The other peers receive them on sendDeferred() or the next
+   * tick, which reduces their load. With 0, entries are sent to all peers immediately, as in etcd.
    */
   readonly deferEntriesMax: number;
-  /** A peer asks whether it would win before it stands for election, so that one that was cut off does not disturb a live leader (thesis 9.6). */
+  /**
+   * If true, a peer checks whether it could win before it starts an election, so that a partitioned
+   * peer does not disrupt a healthy leader (Raft thesis 9.6).
+   */
   readonly preVote: boolean;
-  /** A leader that hears no quorum for an election timeout steps down, and a follower that hears its leader ignores votes. */
+  /**
+   * If true, a leader steps down after an election timeout without contact from a quorum, and a
+   * follower with a live leader ignores vote requests.
+   */
   readonly checkQuorum: boolean;
-  /** A leader that is no voter any more follows from then on. False: it leads until another peer is elected, as in etcd. */
+  /**
+   * If true, a leader steps down when it is no longer a voter. If false, it leads until another
+   * peer is elected, as in etcd.
+   */
   readonly stepDownOnRemoval: boolean;
-  /** A follower refuses proposals instead of forwarding them to its leader. */
+  /** If true, a follower rejects proposals instead of forwarding them to the leader. */
   readonly disableProposalForwarding: boolean;
-  /** A leader accepts changes of membership that its rules refuse. For tests of those rules only: not safe. */
+  /**
+   * If true, a leader accepts invalid membership changes. This is unsafe and only for tests of the
+   * validation rules.
+   */
   readonly disableMembershipValidation: boolean;
   /**
-   * "told": a leader's proposeMembership() says why it refuses, appends nothing, and waits for a commit in its own term.
-   * "empty-entry": an empty entry stands in for what is refused, and the pending index alone guards the term, as in etcd.
+   * How a leader handles a membership change that it rejects.
+   * - "told": proposeMembership() returns the reason and appends nothing. Changes are rejected
+   *   until the leader has committed an entry in its term.
+   * - "empty-entry": an empty entry replaces the change, and only the pending index is checked, as
+   *   in etcd.
    */
   readonly refusedMembership: "told" | "empty-entry";
-  /** A refused vote names a committed entry, which the candidate may then commit (see Message). False: as in etcd. */
+  /**
+   * If true, a vote rejection includes a committed entry, which the candidate can then commit too
+   * (see Message). etcd does not do this.
+   */
   readonly refusalsTellCommitted: boolean;
   /**
-   * Confirmation of reads. "quorum": a round of heartbeats. "lease": none while a lease lasts, see raft/lease.ts for
-   * what that asks of clocks; otherwise a round. "lease" needs checkQuorum and leaseClock on every peer of the cluster.
+   * How reads are confirmed. "quorum" uses a round of heartbeats. "lease" skips that round while
+   * the leader holds a lease (see raft/lease.ts for the clock requirements). "lease" requires
+   * `checkQuorum` and `leaseClock` on every peer.
    */
   readonly readMode: "quorum" | "lease";
-  /** Ticks by which a lease is shorter than the election timeout: one for the phase of ticks, the rest for clock rates. */
+  /**
+   * The number of ticks by which a lease is shorter than the election timeout. One tick covers the
+   * offset between peers' ticks, and the rest covers clock drift.
+   */
   readonly leaseMarginTicks: number;
-  /** Clock of leases; needed with readMode "lease" only. */
+  /** The clock for leases. It is required only if `readMode` is "lease". */
   readonly leaseClock?: LeaseClock;
-  /** Called with each decision, for an operator's log. Costs nothing when absent. */
+  /** Called for each decision, for logging. There is no overhead if it is absent. */
   readonly onEvent?: (event: RaftEvent, at: EventState) => void;
-  /** Called with each step, for a checker outside. Costs nothing when absent. */
+  /** Called for each step, for an external trace checker. There is no overhead if it is absent. */
   readonly trace?: (event: TraceEvent) => void;
-  /** Source of the random part of election timeouts. Peers must draw different values, or votes split again and again. */
+  /**
+   * The source of election timeout jitter. Peers must get different values, or elections keep
+   * ending in split votes.
+   */
   readonly random: Random;
 }
 export type CreateRaft = (config: RaftConfig, saved: SavedState) => RaftCore;

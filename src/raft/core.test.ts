@@ -1,4 +1,7 @@
-/** Goal: elections, replication and snapshots do what Raft promises. Method: small clusters in one synchronous world, step by step. */
+/**
+ * Checks Raft's guarantees for elections, replication and snapshots. The tests drive small
+ * in-memory clusters step by step.
+ */
 import { describe, expect, test } from "vitest";
 import { bootstrap, EMPTY_STATE } from "./bootstrap.ts";
 import { createRaft } from "./core.ts";
@@ -44,7 +47,7 @@ describe("a single manager", () => {
     expect(core.status().role).toBe("leader");
   });
 
-  test("grows from bootstrap to three: joiners start with nothing and never campaign", () => {
+  test("grows to three members, and joining peers start empty and never campaign", () => {
     const cluster = new Cluster();
     cluster.add("a", bootstrap("a"));
     cluster.settle();
@@ -68,7 +71,7 @@ describe("a single manager", () => {
 });
 
 describe("election", () => {
-  test("happens by itself, and the leader stays", () => {
+  test("starts automatically and yields a stable leader", () => {
     const cluster = Cluster.of(ABC);
     cluster.tick(3 * TICKS);
     const leader = cluster.leader();
@@ -79,7 +82,7 @@ describe("election", () => {
     expect(cluster.core("a").status().term).toBe(term);
   });
 
-  test("a vote is remembered over a restart", () => {
+  test("a vote survives a restart", () => {
     const ask = (from: PeerId): Message => ({
       kind: "vote",
       from,
@@ -107,7 +110,7 @@ describe("election", () => {
     expect(drain(second)).toMatchObject([{ kind: "vote-reply", to: "b", granted: true }]);
   });
 
-  test("nobody votes for a shorter log", () => {
+  test("no peer votes for a candidate with a shorter log", () => {
     const core = lone("a", withLog([1, 2, 2]));
     const ask = { kind: "vote", from: "b", to: "a", term: 7, transfer: false } as const;
     core.step({ ...ask, lastIndex: 9, lastTerm: 1 });
@@ -117,7 +120,7 @@ describe("election", () => {
     expect(drain(core)).toMatchObject([{ granted: true }]);
   });
 
-  test("pre-vote: a peer that was cut off comes back without disturbing anybody", () => {
+  test("pre-vote: a partitioned peer rejoins without disrupting the cluster", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     const { term } = cluster.core("a").status();
@@ -131,7 +134,7 @@ describe("election", () => {
     expect(cluster.core("c").status().leader).toBe("a");
   });
 
-  test("check-quorum: a leader that hears nobody steps down, and refuses nothing it cannot keep", () => {
+  test("check-quorum: an isolated leader steps down", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.isolate("a");
@@ -140,7 +143,7 @@ describe("election", () => {
     expect(cluster.propose("a", "lost")).toEqual({ ok: false, reason: "no-leader", leader: null });
   });
 
-  test("a leader is believed while it is heard: votes without transfer are ignored", () => {
+  test("peers with a live leader ignore vote requests, except for a transfer", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     const { term } = cluster.core("a").status();
@@ -172,7 +175,7 @@ describe("election", () => {
     }
   });
 
-  test("one closed connection replaces no leader that the others hear", () => {
+  test("one closed connection does not replace a leader that the other peers can reach", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("c");
     const { term } = cluster.core("c").status();
@@ -185,7 +188,7 @@ describe("election", () => {
   test("a majority that is bridged by one peer keeps working when a link between two is cut", () => {
     const cluster = Cluster.of(["a", "b", "c", "d", "e"]);
     cluster.elect("a");
-    // c hears all; {a, b} and {d, e} do not hear each other.
+    // c can reach all peers, but {a, b} and {d, e} cannot reach each other.
     for (const x of ["a", "b"]) {
       for (const y of ["d", "e"]) {
         cluster.cut.add(`${x}>${y}`);
@@ -203,7 +206,7 @@ describe("election", () => {
 });
 
 describe("replication", () => {
-  test("a proposal is applied everywhere, also one made at a follower", () => {
+  test("a proposal is applied on every peer, even if it was submitted to a follower", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     expect(cluster.propose("a", "one")).toEqual({ ok: true, index: 3, term: 2 });
@@ -212,7 +215,7 @@ describe("replication", () => {
     for (const id of ABC) expect(cluster.peer(id).applied).toEqual(["one", "two"]);
   });
 
-  test("proposals of one turn go out in one message a peer", () => {
+  test("a batch of proposals is sent in one message per peer", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     for (let i = 0; i < 50; i += 1) cluster.propose("a", `${i}`);
@@ -220,7 +223,7 @@ describe("replication", () => {
     expect(messages.map((m) => (m.kind === "append" ? m.entries.length : 0))).toEqual([50, 50]);
   });
 
-  test("Figure 8: entries of an earlier term are not committed by counting", () => {
+  test("Figure 8: entries of an earlier term are not committed by counting replicas", () => {
     const core = lone("a", withLog([2]));
     electByHand(core);
     drain(core);
@@ -242,7 +245,7 @@ describe("replication", () => {
     expect(core.status().commit).toBe(3);
   });
 
-  // Figure 7 of the Raft paper: what a follower may lack, and what it may have too much of.
+  // Figure 7 of the Raft paper: a follower can have missing entries, extra entries, or both.
   test.each([
     { name: "lacks the end", terms: [1, 1, 1, 4, 4, 5, 5, 6, 6] },
     { name: "lacks much", terms: [1, 1, 1, 4] },
@@ -284,7 +287,7 @@ describe("replication", () => {
     expect(refused).toBeLessThanOrEqual(3);
   });
 
-  test("what is under way to a silent peer is bounded by messages and by bytes", () => {
+  test("appends in flight to an unresponsive peer are limited by count and by size", () => {
     const bounds = { appendBytesMax: 100, inflightMessagesMax: 4, inflightBytesMax: 300 };
     const cluster = Cluster.of(ABC, 1, bounds);
     cluster.elect("a");
@@ -311,7 +314,7 @@ describe("replication", () => {
     expect(cluster.peer("c").applied).toHaveLength(40);
   });
 
-  test("the uncommitted tail is bounded while no quorum answers", () => {
+  test("uncommitted entries are limited while no quorum responds", () => {
     const cluster = Cluster.of(ABC, 1, { uncommittedBytesMax: 100 });
     cluster.elect("a");
     cluster.isolate("a");
@@ -323,7 +326,7 @@ describe("replication", () => {
     expect(cluster.propose("a", "x".repeat(99)).ok).toBe(true);
   });
 
-  test("committed entries are handed out in pages", () => {
+  test("committed entries are returned in batches", () => {
     const cluster = Cluster.of(["a"], 1, { committedBytesPerReadyMax: 100 });
     cluster.elect("a");
     for (let i = 0; i < 10; i += 1) cluster.propose("a", "x".repeat(40));
@@ -337,14 +340,14 @@ describe("replication", () => {
     expect(pages.reduce((sum, page) => sum + page, 0)).toBe(10);
   });
 
-  test("an entry above the limit is refused", () => {
+  test("an entry above the size limit is rejected", () => {
     const cluster = Cluster.of(["a"]);
     cluster.elect("a");
     const result = cluster.core("a").propose(new Uint8Array(ENTRY_BYTES_MAX + 1));
     expect(result).toEqual({ ok: false, reason: "invalid", leader: "a" });
   });
 
-  test("messages from strangers and for others change nothing", () => {
+  test("messages from unknown peers or for other peers are ignored", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     const before = cluster.core("a").status();
@@ -381,7 +384,7 @@ describe("snapshots", () => {
     return cluster;
   }
 
-  test("bring a follower back that is behind the log", () => {
+  test("catch up a follower that needs compacted entries", () => {
     const cluster = behind();
     cluster.heal();
     cluster.tick(3);
@@ -418,7 +421,7 @@ describe("snapshots", () => {
     expect(cluster.peer("c").applied).toEqual(cluster.peer("a").applied);
   });
 
-  test("that nobody reports on are given up after a while", () => {
+  test("time out if no result is reported", () => {
     const cluster = behind();
     cluster.heal();
     const core = cluster.core("a");
@@ -434,7 +437,7 @@ describe("snapshots", () => {
     expect(cluster.peer("c").applied).toEqual(cluster.peer("a").applied);
   });
 
-  test("that are older than the log keep its end", () => {
+  test("that match the log preserve its later entries", () => {
     const core = lone("a", withLog([1, 1, 1, 1]));
     const snapshot = { ...(startedWith(ABC).snapshot as NonNullable<Ready["snapshot"]>), index: 3 };
     core.step({ kind: "snapshot", from: "b", to: "a", term: 1, snapshot });
@@ -466,7 +469,7 @@ test.each([
   { appendBytesMax: 10, inflightBytesMax: 5 },
   { uncommittedBytesMax: Number.NaN },
   { id: "" },
-])("a configuration that cannot work is refused: %j", (wrong) => {
+])("an invalid configuration is rejected: %j", (wrong) => {
   const config = { ...RAFT_DEFAULTS, id: "a", random: seededRandom(1), ...wrong };
   expect(() => createRaft(config, EMPTY_STATE)).toThrow("must hold");
 });

@@ -1,4 +1,7 @@
-/** The consensus state machine: takes ticks, messages and requests, gives work to its driver. Pure: see RaftCore. */
+/**
+ * The consensus state machine. It takes ticks, messages and requests, and returns work for its
+ * driver. It performs no I/O (see RaftCore).
+ */
 import { assert, present } from "../lib/assert.ts";
 import { applyConfChange, leaveJointWhenDue } from "./apply-conf-change.ts";
 import type { CreateRaft, RaftConfig } from "./config.ts";
@@ -38,25 +41,29 @@ import type {
 } from "./types.ts";
 
 /**
- * A core that goes on where `saved` ends; empty saved state is a manager that waits to be contacted, see
- * raft/bootstrap.ts for the first one of a cluster. Asserts that the configuration can work and that `saved` is whole.
+ * Creates a core that resumes from `saved`. With empty state, it waits for a leader to contact it.
+ * See raft/bootstrap.ts for the first manager of a cluster. Asserts that the configuration is valid
+ * and that `saved` is consistent.
  */
 export const createRaft: CreateRaft = (config, saved) => new Core(config, saved);
 
-/** A save under way, and the peer's messages to itself that are due when it is durable. */
-interface Saving {
+/** A save in flight, with the self-addressed messages to deliver once it is durable. */
+interface PendingSave {
   readonly token: StorageAck | null;
   readonly toSelf: readonly Message[];
 }
 
 class Core implements RaftCore {
   readonly #r: RaftState;
-  /** In the order of their Readys; with at most one at a time without async storage writes. */
-  #saving: Saving[] = [];
-  /** Without async storage writes: the last entry that the Ready not yet advanced gave to apply. */
+  /** The saves in flight, in Ready order. There is at most one without async storage writes. */
+  #pendingSaves: PendingSave[] = [];
+  /**
+   * The last index that the outstanding Ready asked to apply. Only used without async storage
+   * writes.
+   */
   #applyThrough = 0;
   #advanced = true;
-  /** As last handed to the driver. */
+  /** The hard state that was last returned to the driver. */
   #hardState: HardState;
   #leader: PeerId | null = null;
   #role: Role = "follower";
@@ -67,11 +74,11 @@ class Core implements RaftCore {
     this.#r = new RaftState(config, saved);
     this.#hardState = this.#currentHardState();
     if (config.trace !== undefined) traceStep(this.#r, "InitState");
-    this.#noteStart();
+    this.#emitStartEvents();
     checkInvariants(this.#r);
   }
 
-  #noteStart(): void {
+  #emitStartEvents(): void {
     const r = this.#r;
     r.config.onEvent?.({ kind: "membership-in-effect", membership: r.membership }, eventState(r));
     r.config.onEvent?.({ kind: "became", role: r.role }, eventState(r));
@@ -89,10 +96,10 @@ class Core implements RaftCore {
   }
 
   step(message: Message): void {
-    // Drop messages for another id, and messages that claim to come from this peer.
+    // Drop messages that are addressed to another peer or that claim to come from this peer.
     if (message.to !== this.#r.id || message.from === this.#r.id) return;
-    // Drop replies of peers that are no members: their term must not count here. (A joining peer knows no members yet, but
-    // its leader may answer its reads.)
+    // Drop replies from non-members, because their term must not affect this peer. The leader is an
+    // exception, because it can answer the reads of a joining peer that knows no members yet.
     const { peers, leader } = this.#r;
     if (isReply(message) && !peers.has(message.from) && message.from !== leader) return;
     step(this.#r, message);
@@ -113,7 +120,8 @@ class Core implements RaftCore {
     const r = this.#r;
     const data = encodeMembershipChange(change);
     if (r.role === "leader" && r.config.refusedMembership === "told") {
-      // Stricter than for forwarded changes: none is accepted before this leader has committed an entry of its own term.
+      // This is stricter than for forwarded changes: the leader must first commit an entry of its
+      // own term.
       if (!r.committedInTerm()) return this.#refuse("membership-pending");
       const refusal = membershipRefusal(r, data);
       if (refusal !== null) return this.#refuse(refusal);
@@ -162,7 +170,8 @@ class Core implements RaftCore {
       const peer = r.peers.get(id);
       if (peer?.state === "replicate" && id !== r.id) peer.becomeProbe();
       else if (peer?.state === "snapshot") endSnapshot(peer, false);
-      // The lost peer may be in the minimal quorum: send the deferred entries to all now.
+      // The unreachable peer may be in the minimal quorum, so send the deferred entries to all
+      // peers now.
       sendDeferred(r);
       if (peer !== undefined) {
         r.config.onEvent?.({ kind: "peer-unreachable", progress: progressOf(peer) }, eventState(r));
@@ -186,7 +195,7 @@ class Core implements RaftCore {
 
   forgetLeader(): void {
     const r = this.#r;
-    // A lease counts on every follower that answered its leader.
+    // The leader's lease relies on every follower that acknowledged it.
     if (r.role === "follower" && r.config.readMode === "lease") {
       r.config.onEvent?.({ kind: "forgetting-refused" }, eventState(r));
     } else if (r.role === "follower" && r.leader !== null) {
@@ -206,7 +215,7 @@ class Core implements RaftCore {
   }
 
   hasReady(): boolean {
-    if (!this.#advanced || this.#saving.length >= SAVES_UNDER_WAY_MAX) return false;
+    if (!this.#advanced || this.#pendingSaves.length >= SAVES_UNDER_WAY_MAX) return false;
     const r = this.#r;
     return (
       r.messages.length > 0 ||
@@ -226,13 +235,13 @@ class Core implements RaftCore {
 
   ready(): Ready {
     const r = this.#r;
-    assert(this.#advanced, "the last Ready was advanced before the next is drawn");
+    assert(this.#advanced, "the last Ready was advanced before the next one is requested");
     flushAppends(r);
     flushSelfAck(r);
     flushReads(r);
-    const before = this.#hardState;
+    const previous = this.#hardState;
     const hardState = this.#currentHardState();
-    const changed = !sameHardState(hardState, before);
+    const changed = !sameHardState(hardState, previous);
     const snapshot = r.log.nextUnstableSnapshot();
     const entries = r.log.nextUnstable();
     const committed = r.log.takeCommitted(
@@ -242,9 +251,9 @@ class Core implements RaftCore {
     const mustSync =
       entries.length > 0 ||
       snapshot !== null ||
-      hardState.term !== before.term ||
-      hardState.vote !== before.vote;
-    const awaited =
+      hardState.term !== previous.term ||
+      hardState.vote !== previous.vote;
+    const needsAck =
       mustSync || r.messagesAfterAppend.length > 0 || (changed && r.log.hasUndurable());
     const toSelf = messagesToSelf(r);
     const ready: Ready = {
@@ -259,13 +268,13 @@ class Core implements RaftCore {
           ? r.messagesAfterAppend
           : r.messagesAfterAppend.filter((message) => message.to !== r.id),
       toSelf,
-      save: awaited ? this.#storageAck() : null,
+      save: needsAck ? this.#storageAck() : null,
       mustSync,
       committed,
       reads: r.readsDone,
     };
     if (ready.save !== null || !r.config.asyncStorageWrites) {
-      this.#saving.push({ token: ready.save, toSelf });
+      this.#pendingSaves.push({ token: ready.save, toSelf });
     }
     this.#applyThrough = committed.at(-1)?.index ?? 0;
     this.#advanced = r.config.asyncStorageWrites;
@@ -281,16 +290,17 @@ class Core implements RaftCore {
   }
 
   /**
-   * Names all of the log that waits for storage, not only what this Ready adds: after a change of term the
-   * acknowledgements of earlier saves count no more, and this one must make up for them.
+   * Returns a token that covers all entries that are not durable yet, not only those in this Ready.
+   * Acknowledgements of earlier saves are ignored after a term change, so this token must cover
+   * them too.
    */
   #storageAck(): StorageAck {
     const { term, log } = this.#r;
-    const entriesWait = log.lastIndex > log.durable;
+    const hasUndurableEntries = log.lastIndex > log.durable;
     return {
       term,
-      lastIndex: entriesWait ? log.lastIndex : null,
-      lastTerm: entriesWait ? log.lastTerm : null,
+      lastIndex: hasUndurableEntries ? log.lastIndex : null,
+      lastTerm: hasUndurableEntries ? log.lastTerm : null,
       snapshotIndex: log.pendingSnapshot?.index ?? null,
     };
   }
@@ -299,51 +309,54 @@ class Core implements RaftCore {
     const r = this.#r;
     assert(
       !r.config.asyncStorageWrites,
-      "with asyncStorageWrites, storageAcked() and applied() replace it",
+      "asyncStorageWrites is disabled; otherwise use storageAcked() and applied()",
     );
     assert(!this.#advanced, "advance follows ready");
     this.#advanced = true;
-    // Etcd's order: the membership first, then messages to itself, then the durable index, then the applied index.
+    // Follow etcd's order: the membership, the self-addressed messages, the durable index, and then
+    // the applied index.
     const through = this.#applyThrough;
     this.#applyMembership(through);
-    const saving = present(this.#saving.shift(), "the save of a Ready");
-    this.#saveDone(saving);
+    const pendingSave = present(this.#pendingSaves.shift(), "the save of a Ready");
+    this.#saveDone(pendingSave);
     this.#applyDone(through);
     checkInvariants(r);
   }
 
   storageAcked(token: StorageAck): void {
     const r = this.#r;
-    assert(r.config.asyncStorageWrites, "without asyncStorageWrites, advance() says it");
-    const saving = present(this.#saving.shift(), "a save under way");
-    assert(saving.token === token, "saves are acknowledged in order, each once");
-    this.#saveDone(saving);
+    assert(r.config.asyncStorageWrites, "asyncStorageWrites is enabled; otherwise use advance()");
+    const pendingSave = present(this.#pendingSaves.shift(), "a save in flight");
+    assert(pendingSave.token === token, "saves are acknowledged in order, each once");
+    this.#saveDone(pendingSave);
     checkInvariants(r);
   }
 
-  #saveDone({ token, toSelf }: Saving): void {
+  #saveDone({ token, toSelf }: PendingSave): void {
     const r = this.#r;
-    // Messages to itself count now that the save is durable. Old terms are ignored as from any peer.
+    // Deliver the self-addressed messages now that the save is durable. Those from old terms are
+    // ignored as usual.
     for (const message of toSelf) step(this.#r, message);
     if (token === null) return;
-    // In a later term the entry may have been replaced and come back, so this save does not prove that it is durable.
+    // After a term change, the entry may have been replaced and restored, so this save does not
+    // prove that it is durable.
     if (token.lastIndex !== null && token.lastTerm !== null) {
       if (token.term !== r.term) {
         r.config.onEvent?.({ kind: "save-of-earlier-term", savedTerm: token.term }, eventState(r));
       } else {
-        if (r.config.onEvent !== undefined) noteOutlivedSave(r, token.lastIndex, token.lastTerm);
+        if (r.config.onEvent !== undefined) emitIfSaveIsStale(r, token.lastIndex, token.lastTerm);
         r.log.durableThrough(token.lastIndex, token.lastTerm);
       }
     }
-    // A snapshot is of committed entries, whatever the term.
+    // A snapshot contains only committed entries, so it is valid in any term.
     if (token.snapshotIndex !== null) r.log.installed(token.snapshotIndex);
   }
 
   applied(index: number): void {
     const r = this.#r;
-    assert(r.config.asyncStorageWrites, "without asyncStorageWrites, advance() says it");
+    assert(r.config.asyncStorageWrites, "asyncStorageWrites is enabled; otherwise use advance()");
     assert(Number.isSafeInteger(index), "an index is a safe integer");
-    assert(index <= r.log.applying, "only what was given to apply is applied");
+    assert(index <= r.log.applying, "only entries returned in a Ready are applied");
     this.#applyMembership(index);
     this.#applyDone(index);
     checkInvariants(r);
@@ -351,7 +364,7 @@ class Core implements RaftCore {
 
   #applyMembership(through: number): void {
     const r = this.#r;
-    // A snapshot that came meanwhile covers these entries, and its membership is newer than theirs.
+    // A snapshot that arrived in the meantime covers these entries and has a newer membership.
     if (r.log.pendingSnapshot !== null) return;
     for (let index = r.log.applied + 1; index <= through; index += 1) {
       const entry = r.log.at(index);
@@ -394,10 +407,10 @@ class Core implements RaftCore {
   }
 }
 
-/** Notes that what was saved is durable already, or was replaced meanwhile. */
-function noteOutlivedSave(r: RaftState, index: number, savedTerm: number): void {
-  const waits = index > r.log.durable && index <= r.log.lastIndex;
-  const ownTerm = waits ? r.log.term(index) : null;
+/** Emits an event if the saved entry is already durable or has been replaced since. */
+function emitIfSaveIsStale(r: RaftState, index: number, savedTerm: number): void {
+  const isUndurable = index > r.log.durable && index <= r.log.lastIndex;
+  const ownTerm = isUndurable ? r.log.term(index) : null;
   if (ownTerm === savedTerm) return;
   r.config.onEvent?.({ kind: "save-outlived", index, savedTerm, ownTerm }, eventState(r));
 }

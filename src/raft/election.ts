@@ -22,8 +22,9 @@ type VoteRequest = Extract<Message, { kind: "vote" | "prevote" }>;
 type VoteReply = Extract<Message, { kind: "vote-reply" | "prevote-reply" }>;
 
 /**
- * Stands for election if this peer may. With pre-vote it first asks whether it would win, which changes no term and
- * so does not disturb a leader; a transfer of leadership goes straight to the vote, which is granted despite a live leader.
+ * Starts an election if this peer is eligible. With pre-vote, it first checks whether it could win,
+ * which changes no term and so does not disrupt a leader. A leadership transfer skips the pre-vote,
+ * and its votes are granted even if the leader is alive.
  */
 export function campaign(r: RaftState, start: "timeout" | "transfer"): void {
   r.campaignInTicks = null;
@@ -32,7 +33,7 @@ export function campaign(r: RaftState, start: "timeout" | "transfer"): void {
     r.config.onEvent?.({ kind: "campaign-refused", why: "not-electable" }, eventState(r));
     return;
   }
-  // A committed change of membership that is not applied yet might mean that this peer is no voter any more.
+  // A committed membership change that is not applied yet might remove this peer from the voters.
   if (r.log.membershipUnapplied()) {
     r.config.onEvent?.({ kind: "campaign-refused", why: "change-unapplied" }, eventState(r));
     return;
@@ -67,7 +68,7 @@ function requestVotes(r: RaftState, kind: "vote" | "prevote", transfer: boolean)
   for (const id of r.peers.keys()) {
     if (!isVoter(r.membership, id)) continue;
     if (id === r.id) {
-      // Its own vote counts like any other: when it is durable.
+      // The peer's own vote counts only once it is durable, like any other vote.
       const reply = kind === "prevote" ? "prevote-reply" : "vote-reply";
       sendAfterAppend(r, { kind: reply, from: r.id, to: r.id, term, granted: true });
       continue;
@@ -80,10 +81,14 @@ function requestVotes(r: RaftState, kind: "vote" | "prevote", transfer: boolean)
   }
 }
 
-/** Whether a vote request is ignored because this peer heard its leader lately; the other half of checkQuorum. */
+/**
+ * Returns whether a vote request must be ignored because this peer recently had contact with its
+ * leader. This is the follower's part of checkQuorum.
+ */
 export function inLeaderLease(r: RaftState, request: VoteRequest): boolean {
   if (request.transfer || !r.config.checkQuorum) return false;
-  // The leader's lease relies on this peer even after it forgot the leader, stood for election or restarted.
+  // The leader's lease relies on this peer even after the peer has forgotten the leader, campaigned
+  // or restarted.
   if (r.config.readMode === "lease") {
     return r.role !== "leader"
       ? r.leaderSilentTicks < r.config.electionTicks
@@ -92,24 +97,28 @@ export function inLeaderLease(r: RaftState, request: VoteRequest): boolean {
   return r.leader !== null && r.electionElapsed < r.config.electionTicks;
 }
 
-/** Answers a request of this term or, for a pre-vote, of a later one. */
+/**
+ * Responds to a vote request for the current term, or to a pre-vote request for the current or a
+ * later term.
+ */
 export function answerVoteRequest(r: RaftState, request: VoteRequest): void {
-  const pre = request.kind === "prevote";
+  const isPreVote = request.kind === "prevote";
   assert(
-    pre ? request.term >= r.term : request.term === r.term,
+    isPreVote ? request.term >= r.term : request.term === r.term,
     "old requests were answered before",
   );
-  const free =
+  const canVote =
     r.vote === request.from ||
     (r.vote === null && r.leader === null) ||
-    (pre && request.term > r.term);
-  const granted = free && r.log.upToDate(request.lastIndex, request.lastTerm);
-  const kind = pre ? "prevote-reply" : "vote-reply";
+    (isPreVote && request.term > r.term);
+  const granted = canVote && r.log.upToDate(request.lastIndex, request.lastTerm);
+  const kind = isPreVote ? "prevote-reply" : "vote-reply";
   r.config.onEvent?.(
     { kind: granted ? "vote-cast" : "vote-refused", message: request },
     eventState(r),
   );
-  // A grant carries the term that was asked about, which for a pre-vote is not ours; a refusal carries our own.
+  // A grant carries the requested term, which for a pre-vote differs from the local term. A
+  // rejection carries the local term.
   const term = granted ? request.term : r.term;
   const reply = { kind, from: r.id, to: request.from, term, granted } as const;
   const commitTerm = r.config.refusalsTellCommitted ? r.log.term(r.log.committed) : null;
@@ -117,9 +126,10 @@ export function answerVoteRequest(r: RaftState, request: VoteRequest): void {
   else {
     sendAfterAppend(r, { ...reply, committed: { index: r.log.committed, term: commitTerm } });
   }
-  // The candidate's log is behind ours, so it cannot win: campaign now.
-  if (pre && !granted && r.campaignInTicks !== null && r.leader === null) campaign(r, "timeout");
-  if (granted && !pre) {
+  // The candidate's log is behind this peer's log, so it cannot win. Campaign immediately.
+  if (isPreVote && !granted && r.campaignInTicks !== null && r.leader === null)
+    campaign(r, "timeout");
+  if (granted && !isPreVote) {
     r.electionElapsed = 0;
     r.campaignInTicks = null;
     r.vote = request.from;
@@ -128,11 +138,11 @@ export function answerVoteRequest(r: RaftState, request: VoteRequest): void {
 
 /** Counts a vote. Returns true when this peer has just become leader. */
 export function countVote(r: RaftState, reply: VoteReply): boolean {
-  const wanted = r.role === "precandidate" ? "prevote-reply" : "vote-reply";
-  if (reply.kind !== wanted) return false;
+  const expectedKind = r.role === "precandidate" ? "prevote-reply" : "vote-reply";
+  if (reply.kind !== expectedKind) return false;
   assert(r.role === "precandidate" || r.role === "candidate", "only a candidate counts votes");
   if (!r.votes.has(reply.from)) r.votes.set(reply.from, reply.granted);
-  noteVote(r, reply);
+  emitVoteCounted(r, reply);
   const result = jointVote(r.membership, (id) => r.votes.get(id) ?? null);
   if (result === "lost") becomeFollower(r, r.term, null);
   if (result !== "won") return false;
@@ -144,7 +154,7 @@ export function countVote(r: RaftState, reply: VoteReply): boolean {
   return true;
 }
 
-function noteVote(r: RaftState, { kind, from, granted }: VoteReply): void {
+function emitVoteCounted(r: RaftState, { kind, from, granted }: VoteReply): void {
   if (r.config.onEvent === undefined) return;
   let grants = 0;
   let refusals = 0;
@@ -161,8 +171,9 @@ function noteVote(r: RaftState, { kind, from, granted }: VoteReply): void {
 }
 
 /**
- * Commits what a refusal says is committed, if it is here. Without it, a leader that was removed and stepped down before
- * its last voter heard of that could refuse this voter for ever: the voter thinks it needs that vote. (raft-rs does the same.)
+ * Advances the commit index to the entry named in a vote rejection, if this log has it. A removed
+ * leader may step down before the last voter learns of the removal. Without this step, that voter
+ * would wait forever for the old leader's vote. raft-rs does the same.
  */
 export function learnCommitFromRefusal(r: RaftState, reply: VoteReply): void {
   const { committed } = reply;
@@ -170,8 +181,8 @@ export function learnCommitFromRefusal(r: RaftState, reply: VoteReply): void {
   assert(Number.isSafeInteger(committed.index), "a commit index is a safe integer");
   if (!r.log.matches(committed.index, committed.term)) return;
   r.log.commitThrough(committed.index);
-  assert(r.role !== "leader", "a leader learns of no commit from others");
-  // The membership is about to change: these votes were requested under the old one.
+  assert(r.role !== "leader", "a leader does not learn commits from other peers");
+  // The membership is about to change, and the votes were requested under the old one.
   if (r.role !== "follower" && r.log.membershipUnapplied()) becomeFollower(r, r.term, null);
 }
 
@@ -187,26 +198,28 @@ function becomeLeader(r: RaftState): void {
   assert(self !== undefined, "a leader is a member");
   self.becomeReplicate();
   self.active = true;
-  // Changes of membership in the log it inherited may be uncommitted: it waits until all of them are applied.
+  // The inherited log may contain uncommitted membership changes. Accept no new change until the
+  // whole log is applied.
   r.membershipPendingIndex = r.log.lastIndex;
   if (r.config.trace !== undefined) traceStep(r, "BecomeLeader");
   const { leaseClock, electionTicks, leaseMarginTicks } = r.config;
   if (r.config.readMode === "lease" && leaseClock !== undefined) {
     r.lease = new Lease((electionTicks - leaseMarginTicks) * leaseClock.tickMs);
   }
-  // An entry of its own term lets it commit what it inherited.
+  // Committing an entry of the new term also commits the inherited entries.
   appendAsLeader(r, [{ kind: "empty", data: NO_BYTES }]);
   r.config.onEvent?.({ kind: "became", role: "leader" }, eventState(r));
 }
 
 /**
- * The connection to the leader closed: forget it, so that a peer that saw the same may get our pre-vote, and stand
- * for election soon. Voters wait by their rank, so that the first one has won before the next one asks: no split vote.
+ * Handles a closed connection to the leader. The peer forgets the leader, so that it can grant
+ * pre-votes, and campaigns soon. Each voter's delay depends on its rank, so that the first can win
+ * before the next starts. This avoids split votes.
  */
 export function loseLeader(r: RaftState): void {
   const lost = r.leader;
-  assert(lost !== null && r.role !== "leader", "a follower loses the leader it had");
-  // With lease reads a follower keeps to its leader until that one's lease is over for certain.
+  assert(lost !== null && r.role !== "leader", "only a follower with a leader can lose it");
+  // With lease reads, a follower keeps its leader until the lease has certainly expired.
   if (r.config.readMode === "lease") return;
   r.leader = null;
   if (!r.electable()) return;

@@ -1,4 +1,7 @@
-/** Events that a core reports of its decisions, for an operator's log: why it voted, why it stepped down, what it waits for. */
+/**
+ * Events that explain a core's decisions in the log, such as why it voted, stepped down or is
+ * waiting.
+ */
 import type {
   Membership,
   MembershipChange,
@@ -9,14 +12,14 @@ import type {
   Snapshot,
 } from "./types.ts";
 
-/** One decision, reported when it is made, and before its effect unless the name says otherwise. */
+/** One decision. It is reported before it takes effect, unless its name implies otherwise. */
 export type RaftEvent =
-  /** Life cycle: "started" comes once, after the first membership and role. */
+  /** Lifecycle events. "started" is emitted once, after the initial membership and role. */
   | { readonly kind: "started" }
   | { readonly kind: "became"; readonly role: Role }
   | { readonly kind: "membership-in-effect"; readonly membership: Membership }
   | { readonly kind: "quorum-lost" }
-  /** Elections. */
+  /** Election events. */
   | { readonly kind: "campaigns" }
   | { readonly kind: "campaign-refused"; readonly why: "not-electable" | "change-unapplied" }
   | { readonly kind: "vote-requested"; readonly request: "vote" | "prevote"; readonly to: PeerId }
@@ -36,7 +39,7 @@ export type RaftEvent =
   | { readonly kind: "transfer-starts"; readonly to: PeerId }
   | { readonly kind: "transfer-sent"; readonly to: PeerId; readonly atOnce: boolean }
   | { readonly kind: "transfer-received"; readonly from: PeerId }
-  /** Proposals. */
+  /** Proposal events. */
   | { readonly kind: "proposal-dropped"; readonly leader: PeerId | null }
   | {
       readonly kind: "change-refused";
@@ -46,7 +49,7 @@ export type RaftEvent =
       readonly membership: Membership;
     }
   | { readonly kind: "joint-left-by-itself"; readonly membership: Membership }
-  /** Replication. */
+  /** Replication events. */
   | { readonly kind: "append-refused"; readonly message: AppendMessage; readonly ownTerm: number }
   | {
       readonly kind: "append-conflict";
@@ -68,7 +71,7 @@ export type RaftEvent =
       readonly firstIndex: number;
     }
   | { readonly kind: "replication-paused"; readonly progress: PeerProgress }
-  /** Snapshots received. */
+  /** Events for received snapshots. */
   | {
       readonly kind: "snapshot-restores";
       readonly snapshot: Snapshot;

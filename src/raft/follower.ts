@@ -11,15 +11,15 @@ import {
 import { traceMembership } from "./trace-emit.ts";
 import type { Message } from "./types.ts";
 
-/** Appends the leader's entries, or says where the two logs may still agree. */
+/** Appends the leader's entries, or rejects them with a hint about where the two logs may match. */
 export function onAppend(r: RaftState, message: Extract<Message, { kind: "append" }>): void {
   hearLeader(r, message.from);
-  // Entries committed here are in the leader's log too: tell it to go on from there.
+  // The leader also has all entries that are committed here, so ask it to continue after them.
   if (message.prevIndex < r.log.committed) {
     acknowledge(r, message.from, r.log.committed);
     return;
   }
-  if (r.config.onEvent !== undefined) noteConflict(r, message);
+  if (r.config.onEvent !== undefined) emitConflictEvents(r, message);
   const last = r.log.appendAfter(
     message.prevIndex,
     message.prevTerm,
@@ -47,8 +47,8 @@ export function onAppend(r: RaftState, message: Extract<Message, { kind: "append
   });
 }
 
-/** Notes which entries of `message` replace others here. */
-function noteConflict(r: RaftState, message: Extract<Message, { kind: "append" }>): void {
+/** Emits events if entries of `message` replace entries in the local log. */
+function emitConflictEvents(r: RaftState, message: Extract<Message, { kind: "append" }>): void {
   if (!r.log.matches(message.prevIndex, message.prevTerm)) return;
   const first = message.entries.find(({ index, term }) => !r.log.matches(index, term));
   if (first === undefined || first.index > r.log.lastIndex) return;
@@ -61,24 +61,28 @@ function noteConflict(r: RaftState, message: Extract<Message, { kind: "append" }
   );
 }
 
-/** The leader is alive and knows what is committed. */
+/** Records that the leader is alive and advances the commit index. */
 export function onHeartbeat(r: RaftState, message: Extract<Message, { kind: "heartbeat" }>): void {
   hearLeader(r, message.from);
   r.log.commitThrough(message.commit);
   const reply = { from: r.id, to: message.from, term: r.term, readId: message.readId };
-  // The reply names the leader now, which needs no disk. With lease reads it also promises not to vote for a while, and
-  // after a restart only a saved term shows that there may be such a promise.
+  // A heartbeat reply only confirms the current leader, so it need not wait for the disk. With
+  // lease reads, it also promises not to vote for a while. After a restart, only a saved term shows
+  // that such a promise may exist.
   if (r.config.readMode === "lease") sendAfterAppend(r, { kind: "heartbeat-reply", ...reply });
   else send(r, { kind: "heartbeat-reply", ...reply });
 }
 
-/** Takes a snapshot if it is news; a log that already has its last entry keeps what comes after it. */
+/**
+ * Installs a snapshot if it is ahead of the log. If the log already has the snapshot's last entry,
+ * the log is kept.
+ */
 export function onSnapshot(r: RaftState, message: Extract<Message, { kind: "snapshot" }>): void {
   hearLeader(r, message.from);
   const { snapshot } = message;
   if (!installSnapshot(r, snapshot))
     r.config.onEvent?.({ kind: "snapshot-ignored", snapshot }, eventState(r));
-  // Installed, known or refused: both logs certainly agree through this peer's commit index.
+  // Whether or not the snapshot was installed, both logs match up to this peer's commit index.
   acknowledge(r, message.from, r.log.committed);
 }
 
@@ -88,7 +92,8 @@ function installSnapshot(
 ): boolean {
   assert(r.role === "follower", "only a follower takes a snapshot");
   if (snapshot.index <= r.log.committed) return false;
-  // The snapshot's membership may lack this peer: the entry that adds a new learner follows right behind it.
+  // The snapshot's membership may not include this peer, because the entry that adds a new learner
+  // can come after the snapshot.
   if (r.log.matches(snapshot.index, snapshot.term)) {
     r.config.onEvent?.({ kind: "snapshot-known", snapshot }, eventState(r));
     r.log.commitThrough(snapshot.index);

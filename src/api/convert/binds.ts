@@ -5,7 +5,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { mountsMax, requireAtMost } from "../../model/spec-limits.ts";
 import type { Mount, VolumeOptions } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
-import { validateVolume, volumeOfMount } from "../../model/volume.ts";
+import { validateVolume, volumeSpecForMount } from "../../model/volume.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { propagations, readMount } from "./mount.ts";
 import { refuseAny } from "./refusals.ts";
@@ -191,7 +191,7 @@ function checked(mount: Mount): Mount {
 
 function requireVolume({ kind, source, volume }: Mount): void {
   if (kind !== "volume") return;
-  const { driver, spec } = volumeOfMount(source ?? "anonymous", volume);
+  const { driver, spec } = volumeSpecForMount(source ?? "anonymous", volume);
   validateVolume(driver, spec);
 }
 

@@ -10,7 +10,7 @@ import {
   type VolumeSpec,
   validateMountedVolume,
   validateVolume,
-  volumeOfMount,
+  volumeSpecForMount,
 } from "../../model/volume.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
@@ -201,7 +201,7 @@ export class Volumes {
   }
 
   async #makeFor(containerId: string, mount: MountPoint): Promise<Volume> {
-    const { driver, spec } = volumeOfMount(mount.source ?? "", mount.volume);
+    const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
     return await this.#make({ ...spec, labels }, mount.isAnonymous ? containerId : null);
