@@ -7,7 +7,9 @@ import type { Finding, HostFacts } from "./types.ts";
 
 /** The ranges from which a replacement pool is proposed. They avoid the default pools of bridge networks. */
 const spareRanges = ["10.192.0.0/10", "172.16.0.0/16", "198.18.0.0/15"];
-/** Cloud networks are commonly a /16, of which a host has a route to its own subnet only. */
+/**
+ * A cloud network is commonly a /16, although a host has a route only to its own subnet within it.
+ */
 const sitePrefixLength = 16;
 
 interface Blocks {
@@ -15,14 +17,15 @@ interface Blocks {
   readonly own: readonly Cidr[];
   /** The other routes, without the default route. */
   readonly routes: readonly Cidr[];
-  /** The name servers that only the default route leads to. */
+  /** The name servers that are reachable only through the default route. */
   readonly servers: readonly Cidr[];
 }
 
-const blocksOf = (texts: readonly string[]) => texts.flatMap((one) => parseCidr(one)?.block ?? []);
-const within = (blocks: readonly Cidr[], others: readonly Cidr[]) =>
+const parseBlocks = (texts: readonly string[]) =>
+  texts.flatMap((text) => parseCidr(text)?.block ?? []);
+const overlapping = (blocks: readonly Cidr[], others: readonly Cidr[]) =>
   blocks.filter((block) => others.some((other) => overlaps(block, other)));
-const listOf = (blocks: readonly Cidr[]) =>
+const formatBlocks = (blocks: readonly Cidr[]) =>
   blocks.map((block) => formatCidr(block).replace("/32", "")).join(", ");
 
 export function addressFindings(
@@ -30,7 +33,7 @@ export function addressFindings(
 ): readonly Finding[] {
   const { namedDevices, nameServers } = facts.network;
   const destinations = (isOwn: boolean) =>
-    blocksOf(
+    parseBlocks(
       facts.network.routes
         .filter(
           ({ device }) =>
@@ -39,8 +42,8 @@ export function addressFindings(
         .map(({ destination }) => destination),
     ).filter(({ prefixLength }) => prefixLength > 0);
   const routes = destinations(false);
-  const servers = blocksOf(nameServers.map((address) => `${address}/32`)).filter(
-    (server) => within([server], routes).length === 0,
+  const servers = parseBlocks(nameServers.map((address) => `${address}/32`)).filter(
+    (server) => overlapping([server], routes).length === 0,
   );
   const blocks = { own: destinations(true), routes, servers };
   return [
@@ -51,40 +54,43 @@ export function addressFindings(
   ];
 }
 
-function sparePool({ own, routes, servers }: Blocks): string {
+function suggestPool({ own, routes, servers }: Blocks): string {
   const taken = [...own, ...routes, ...servers];
-  const free = firstFreeSubnet(blocksOf(spareRanges), sitePrefixLength, taken);
+  const free = firstFreeSubnet(parseBlocks(spareRanges), sitePrefixLength, taken);
   return free === null ? "UNUSED_RANGE" : formatCidr(free);
 }
 
 function nameServerFinding(blocks: Blocks): Finding {
   const check = "name servers";
-  const hidden = within(blocks.servers, blocks.own);
+  const hidden = overlapping(blocks.servers, blocks.own);
   if (hidden.length === 0) {
     return { check, status: "ok", message: "No Shoal network on this host hides a name server." };
   }
   return {
     check,
     status: "failed",
-    message: `The host routes ${listOf(hidden)} into Shoal's network ${listOf(within(blocks.own, hidden))}.`,
+    message: `The host routes ${formatBlocks(hidden)} into Shoal's network ${formatBlocks(overlapping(blocks.own, hidden))}.`,
     advice: `Recreate that network with another --subnet, or set "bip" if it is the default bridge network.`,
   };
 }
 
 function swarmPoolFinding(blocks: Blocks): Finding {
   const check = "swarm address pool";
-  const clashes = within([...blocks.routes, ...blocks.servers], blocksOf([defaultAddressPool]));
+  const clashes = overlapping(
+    [...blocks.routes, ...blocks.servers],
+    parseBlocks([defaultAddressPool]),
+  );
   if (clashes.length === 0) {
     const message = `The host's routes and name servers are outside ${defaultAddressPool}.`;
     return { check, status: "ok", message };
   }
   const risk =
     "Shoal avoids the nodes' routes, but containers on an overlay network cannot reach other hosts that have addresses in its subnet.";
-  const spare = sparePool(blocks);
+  const spare = suggestPool(blocks);
   return {
     check,
     status: "warning",
-    message: `The host uses ${listOf(clashes)}, which overlaps the default pool ${defaultAddressPool}.`,
+    message: `The host uses ${formatBlocks(clashes)}, which overlaps the default pool ${defaultAddressPool}.`,
     advice: `${risk} Create the swarm with a pool that your network does not use, for example:`,
     commands: [`shoal swarm init --default-addr-pool ${spare}`],
   };
@@ -92,10 +98,10 @@ function swarmPoolFinding(blocks: Blocks): Finding {
 
 function bridgePoolFinding(blocks: Blocks, pools: HostFacts["settings"]["bridgePools"]): Finding {
   const check = "bridge address pools";
-  const advice = `Set a range that your network does not use in daemon.json, for example "default-address-pools": [{"base": "${sparePool(blocks)}", "size": 24}], and restart the daemon.`;
+  const advice = `Set a range that your network does not use in daemon.json, for example "default-address-pools": [{"base": "${suggestPool(blocks)}", "size": 24}], and restart the daemon.`;
   const hasRoom = pools.some(
     ({ base, size }) =>
-      firstFreeSubnet(blocksOf([base]), size, [...blocks.routes, ...blocks.servers]) !== null,
+      firstFreeSubnet(parseBlocks([base]), size, [...blocks.routes, ...blocks.servers]) !== null,
   );
   if (!hasRoom) {
     const message = "The host's routes overlap every subnet of the pools.";

@@ -190,7 +190,7 @@ test.each<[string, string, string, Partial<HostFacts>]>([
   );
 });
 
-test("fails if a network of Shoal hides a name server", () => {
+test("fails if a Shoal network overlaps the address of a name server", () => {
   const routes = routed(["eth0 10.0.5.0/24", "shoal001000 10.0.0.0/24"], "10.0.0.2");
   expect(problemsOf({ inSwarm: true, ...routes })[0]).toMatchObject({
     check: "name servers",

@@ -7,7 +7,7 @@ import { type Finding, type HostFacts, type StorageFacts, skipped } from "./type
 
 const gibibyte = 1024 ** 3;
 const freeBytesMin = gibibyte;
-const freeBytesAdvised = 5 * gibibyte;
+const freeBytesRecommended = 5 * gibibyte;
 const freeInodesMin = 10_000;
 
 export function diagnoseHost(facts: HostFacts): readonly Finding[] {
@@ -74,7 +74,7 @@ function cgroupFinding({ cgroups }: HostFacts): Finding {
   };
 }
 
-/** The types that overlayfs refuses as its upper layer. */
+/** The file system types that overlayfs rejects as its upper layer. */
 const unsupportedTypes = /^(nfs4?|cifs|smb3|9p|ceph|overlay|aufs|ecryptfs|vfat|exfat|squashfs)$/;
 
 function fileSystemFinding({ dataRoot, readOnly, type, xfsFileTypes }: StorageFacts): Finding {
@@ -111,7 +111,7 @@ function spaceFinding({ dataRoot, freeBytes, freeInodes }: StorageFacts): Findin
     };
   }
   const message = `${dataRoot} has ${(freeBytes / gibibyte).toFixed(1)} GiB free.`;
-  if (freeBytes >= freeBytesAdvised) return { check, status: "ok", message };
+  if (freeBytes >= freeBytesRecommended) return { check, status: "ok", message };
   return { check, status: freeBytes < freeBytesMin ? "failed" : "warning", message, advice };
 }
 

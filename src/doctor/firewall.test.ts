@@ -4,7 +4,7 @@ import { type NftListing, parseIptables, parseNft } from "./parse-rules.ts";
 import type { Ruleset } from "./ruleset.ts";
 
 /** Returns `CHECK STATUS` and the commands of each problem. */
-function problemsOf(ruleset: Ruleset, iptables = true, daemonPid: number | null = 1) {
+function summarizeProblems(ruleset: Ruleset, iptables = true, daemonPid: number | null = 1) {
   return firewallFindings({
     daemonPid,
     firewall: [ruleset],
@@ -74,8 +74,8 @@ test.each([
       "iptables -I INPUT -s NODE_SUBNET -p udp --dport 4789 -j ACCEPT",
     ],
   ],
-])('judges the rules %s with "iptables": false', (rules, expected) => {
-  expect(problemsOf(iptables(rules), false)).toEqual(expected);
+])('evaluates the rules %s with "iptables": false', (rules, expected) => {
+  expect(summarizeProblems(iptables(rules), false)).toEqual(expected);
 });
 
 const ownRules =
@@ -86,8 +86,8 @@ test.each([
   [dockerUser, null, []],
   ["-P FORWARD DROP", 1, ["firewall forward failed"]],
   [`${dockerUser}; ${ownRules}; -A FORWARD -j REJECT`, 1, []],
-])("judges the rules %s that the daemon with PID %s manages", (rules, pid, expected) => {
-  expect(problemsOf(iptables(rules), true, pid)).toEqual(expected);
+])("evaluates the rules %s that the daemon with PID %s manages", (rules, pid, expected) => {
+  expect(summarizeProblems(iptables(rules), true, pid)).toEqual(expected);
 });
 
 const accept = { accept: null };
@@ -126,10 +126,12 @@ test.each([
     ],
   ],
   ["filter", "input", [toPort("tcp", 2377), toPort("udp", "@ports")], []],
-])("judges the nftables table %s at the %s hook (%#)", (table, hook, rules, expected) => {
+])("evaluates the nftables table %s at the %s hook (%#)", (table, hook, rules, expected) => {
   const nftables = [
     { chain: { family: "inet", table, name: "base", hook, policy: "drop" } },
     ...rules.map((expr) => ({ rule: { chain: "base", expr } })),
   ];
-  expect(problemsOf(parseNft(`inet ${table}`, { nftables } as NftListing))).toEqual(expected);
+  expect(summarizeProblems(parseNft(`inet ${table}`, { nftables } as NftListing))).toEqual(
+    expected,
+  );
 });

@@ -1,13 +1,13 @@
-/** Checks that the host's firewall passes the traffic of containers and of other nodes. */
+/** Checks that the host's firewall allows traffic from containers and from other nodes. */
 import {
+  describeFilter,
+  detectFirewallManager,
   type Filter,
-  filtersOf,
+  findFilters,
   forwardingProblems,
-  managerOf,
-  nameOf,
   saveAdvice,
 } from "./forwarding.ts";
-import { type Ruleset, verdictOf } from "./ruleset.ts";
+import { computeVerdict, type Ruleset } from "./ruleset.ts";
 import { type Finding, type HostFacts, skipped } from "./types.ts";
 
 type Facts = Pick<HostFacts, "daemonPid" | "firewall" | "network" | "settings">;
@@ -16,21 +16,21 @@ type Facts = Pick<HostFacts, "daemonPid" | "firewall" | "network" | "settings">;
 const defaultInterfaces = ["docker0", "docker_gwbridge"];
 
 export function firewallFindings(facts: Facts): readonly Finding[] {
-  const rulesets = facts.firewall.filter((one) => "chains" in one);
-  const unread = facts.firewall.filter((one) => "unavailable" in one);
-  const orPassed = (found: readonly Finding[], check: string, message: string) =>
-    found.length > 0 || unread.length > 0 ? found : [{ check, status: "ok", message } as const];
+  const rulesets = facts.firewall.filter((ruleset) => "chains" in ruleset);
+  const unreadable = facts.firewall.filter((ruleset) => "unavailable" in ruleset);
+  const findingsOrOk = (found: readonly Finding[], check: string, message: string) =>
+    found.length > 0 || unreadable.length > 0 ? found : [{ check, status: "ok", message } as const];
   return [
-    ...unread.map((reason) => skipped("firewall", reason)),
-    ...orPassed(
+    ...unreadable.map((reason) => skipped("firewall", reason)),
+    ...findingsOrOk(
       forwardFindings(rulesets, facts),
       "firewall forward",
       facts.daemonPid === null && facts.settings.iptables
         ? "The firewall will forward the traffic of containers once the daemon has added its rules."
         : "The firewall forwards the traffic of containers.",
     ),
-    ...orPassed(
-      filtersOf(rulesets, "input").flatMap((filter) => inputFindings(filter, facts)),
+    ...findingsOrOk(
+      findFilters(rulesets, "input").flatMap((filter) => inputFindings(filter, facts)),
       "firewall input",
       "The firewall does not block the swarm's ports for all sources.",
     ),
@@ -39,12 +39,12 @@ export function firewallFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-function forwardFindings(all: readonly Ruleset[], facts: Facts): readonly Finding[] {
+function forwardFindings(allRulesets: readonly Ruleset[], facts: Facts): readonly Finding[] {
   const { daemonPid, network, settings } = facts;
   const hasInterfaces = network.ownDevices.length > 0;
   // The daemon adds its rules to iptables and firewalld when it starts or creates its first interface.
   const addsRulesLater = settings.iptables && (daemonPid === null || !hasInterfaces);
-  const rulesets = all.filter(
+  const rulesets = allRulesets.filter(
     ({ table, tool }) => !addsRulesLater || (tool === "nft" && !table.endsWith(" firewalld")),
   );
   return forwardingProblems({
@@ -68,10 +68,10 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
   ] as const;
   const closed = ports.filter((port) => {
     const packet = { ...port, in: network.uplink ?? "", out: "", states: ["new"] };
-    return verdictOf(ruleset, chain, packet) === "dropped";
+    return computeVerdict(ruleset, chain, packet) === "dropped";
   });
   if (closed.length === 0) return [];
-  const manager = managerOf(filter);
+  const manager = detectFirewallManager(filter);
   const commands = closed.map(({ port, protocol }) => {
     if (manager === "ufw")
       return `ufw allow from NODE_SUBNET to any port ${port} proto ${protocol}`;
@@ -89,7 +89,7 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
     {
       check: "firewall input",
       status: "warning",
-      message: `${nameOf(filter)} blocks ${names} on ${network.uplink ?? "the host"}.`,
+      message: `${describeFilter(filter)} blocks ${names} on ${network.uplink ?? "the host"}.`,
       advice: manager === null ? `${advice} ${saveAdvice}` : advice,
       commands: manager === "firewalld" ? [...commands, "firewall-cmd --reload"] : commands,
     },

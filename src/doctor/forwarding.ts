@@ -1,5 +1,5 @@
 /** Predicts how the host's firewall treats forwarded packets. `shoal doctor` and `docker info` report the result. */
-import { type Chain, type Packet, type Rule, type Ruleset, verdictOf } from "./ruleset.ts";
+import { type Chain, computeVerdict, type Packet, type Rule, type Ruleset } from "./ruleset.ts";
 
 /** The device group of Shoal's host interfaces: "shoa" as a number. */
 export const deviceGroup = 0x73686f61;
@@ -34,13 +34,13 @@ export interface Filter {
   readonly chain: Chain;
 }
 
-export function filtersOf(rulesets: readonly Ruleset[], hook: string): readonly Filter[] {
+export function findFilters(rulesets: readonly Ruleset[], hook: string): readonly Filter[] {
   return rulesets.flatMap((ruleset) =>
     ruleset.chains.filter((chain) => chain.hook === hook).map((chain) => ({ ruleset, chain })),
   );
 }
 
-export function managerOf({ chain, ruleset }: Filter): "ufw" | "firewalld" | null {
+export function detectFirewallManager({ chain, ruleset }: Filter): "ufw" | "firewalld" | null {
   const targets = chain.rules.map(({ target }) => target ?? "");
   if (targets.some((name) => /^ufw6?-/.test(name))) return "ufw";
   const isFirewalld =
@@ -48,20 +48,20 @@ export function managerOf({ chain, ruleset }: Filter): "ufw" | "firewalld" | nul
   return isFirewalld ? "firewalld" : null;
 }
 
-export function nameOf(filter: Filter): string {
+export function describeFilter(filter: Filter): string {
   const { chain, ruleset } = filter;
   const owner = ruleset.tool === "nft" ? `nftables table ${ruleset.table}` : ruleset.tool;
-  return managerOf(filter) ?? `The ${chain.name} chain of ${owner}`;
+  return detectFirewallManager(filter) ?? `The ${chain.name} chain of ${owner}`;
 }
 
 const connection = { protocol: "tcp", port: null, states: ["new"] } as const;
-const outgoing = (device: string, uplink: string | null): Packet => ({
+const outgoingPacket = (device: string, uplink: string | null): Packet => ({
   ...connection,
   in: device,
   out: uplink ?? "",
   inGroup: String(deviceGroup),
 });
-const published = (device: string, uplink: string | null): Packet => ({
+const publishedPortPacket = (device: string, uplink: string | null): Packet => ({
   ...connection,
   in: uplink ?? "",
   out: device,
@@ -69,26 +69,30 @@ const published = (device: string, uplink: string | null): Packet => ({
   states: ["new", "dnat"],
 });
 
-/** Whether no forward chain drops the packet unless an exception applies. */
+/**
+ * Returns true if every forward chain accepts the packet, ignoring rules with matches that the
+ * model does not evaluate.
+ */
 function passesByDefault(rulesets: readonly Ruleset[], packet: Packet): boolean {
-  return filtersOf(rulesets, "forward").every(
-    ({ chain, ruleset }) => verdictOf(ruleset, chain, { ...packet, typical: true }) === "accepted",
+  return findFilters(rulesets, "forward").every(
+    ({ chain, ruleset }) =>
+      computeVerdict(ruleset, chain, { ...packet, typical: true }) === "accepted",
   );
 }
 
-/** Whether the firewall forwards packets between interfaces that it has no rules for. */
-export function routesForOthers(rulesets: readonly Ruleset[]): boolean {
+/** Returns true if the firewall forwards packets between interfaces that it has no rules for. */
+export function forwardsUnrelatedTraffic(rulesets: readonly Ruleset[]): boolean {
   return passesByDefault(rulesets, { ...connection, in: "", out: "" });
 }
 
 export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
-  // Drops in DOCKER-USER are meant for containers, so they are not a problem.
+  // Drop rules in DOCKER-USER deliberately target containers, so they are not reported.
   const rulesets = facts.rulesets.map((ruleset) => ({
     ...ruleset,
     chains: ruleset.chains.filter(({ name }) => name !== "DOCKER-USER"),
   }));
   return [
-    ...filtersOf(rulesets, "forward").flatMap((filter) => dropProblems(filter, facts)),
+    ...findFilters(rulesets, "forward").flatMap((filter) => dropProblems(filter, facts)),
     ...bypassProblems(facts),
   ];
 }
@@ -96,9 +100,9 @@ export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
 function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[] {
   const { interfaces, managed, uplink } = facts;
   // With "iptables": false, the operator decides which published ports are reachable.
-  const packets = managed ? [outgoing, published] : [outgoing];
+  const packets = managed ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
   const verdicts = (device: string, chain = filter.chain) =>
-    packets.map((packet) => verdictOf(filter.ruleset, chain, packet(device, uplink)));
+    packets.map((packet) => computeVerdict(filter.ruleset, chain, packet(device, uplink)));
   const affected = interfaces
     .slice(0, interfacesMax)
     .filter((device) => verdicts(device).some((verdict) => verdict !== "accepted"));
@@ -111,7 +115,7 @@ function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[
       {
         kind: "dropped",
         certain: false,
-        message: `${nameOf(filter)} can drop some of the traffic of containers (${affected.join(", ")}).`,
+        message: `${describeFilter(filter)} can drop some of the traffic of containers (${affected.join(", ")}).`,
         advice:
           "The verdict depends on addresses, ports or other matches. Verify that containers can connect out and that published ports answer.",
         commands: [],
@@ -122,20 +126,25 @@ function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[
   // Appended rules leave the operator's own restrictions in effect, so they are preferred where they suffice.
   const canAppend =
     droppedBy({ ...filter.chain, rules: [...filter.chain.rules, acceptAll] }).length === 0;
-  const message = `${nameOf(filter)} drops the traffic of containers (${dropped.join(", ")}).`;
+  const message = `${describeFilter(filter)} drops the traffic of containers (${dropped.join(", ")}).`;
   return [
-    { kind: "dropped", certain: true, message, ...remedyOf(filter, dropped, canAppend, facts) },
+    {
+      kind: "dropped",
+      certain: true,
+      message,
+      ...suggestRemedy(filter, dropped, canAppend, facts),
+    },
   ];
 }
 
-function remedyOf(
+function suggestRemedy(
   filter: Filter,
   devices: readonly string[],
   canAppend: boolean,
   { key, managed }: ForwardingFacts,
 ): Pick<Problem, "advice" | "commands"> {
   const { chain, ruleset } = filter;
-  const manager = managerOf(filter);
+  const manager = detectFirewallManager(filter);
   if (ruleset.tool === "nft" && manager === null) {
     const rule = (match: string) =>
       `nft '${canAppend ? "add" : "insert"} rule ${ruleset.table} ${chain.name} ${match} accept'`;
@@ -172,26 +181,31 @@ function remedyOf(
   };
 }
 
-/** Under dockerd, "iptables": false subjects published ports to the rules for incoming traffic. Shoal forwards them instead. */
+/**
+ * Reports published ports that bypass the input rules. With "iptables": false, dockerd subjects
+ * published ports to the rules for incoming traffic, but Shoal forwards those connections.
+ */
 function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
   const { interfaces, key, managed, rulesets, uplink } = facts;
   if (managed) return [];
   const incoming = { ...connection, in: uplink ?? "", out: "" };
-  const input = filtersOf(rulesets, "input").find(
-    ({ chain, ruleset }) => verdictOf(ruleset, chain, incoming) !== "accepted",
+  const input = findFilters(rulesets, "input").find(
+    ({ chain, ruleset }) => computeVerdict(ruleset, chain, incoming) !== "accepted",
   );
-  // The empty name stands for the interface of a future network.
+  // The empty name represents the interface of a network that is created later.
   const devices = ["", ...interfaces.slice(0, interfacesMax)];
-  const isOpen = devices.some((device) => passesByDefault(rulesets, published(device, uplink)));
+  const isOpen = devices.some((device) =>
+    passesByDefault(rulesets, publishedPortPacket(device, uplink)),
+  );
   if (input === undefined || !isOpen) return [];
   return [
     {
       kind: "bypassed",
       certain: true,
-      message: `${nameOf(input)} does not protect published ports, although "${key}" is false.`,
+      message: `${describeFilter(input)} does not protect published ports, although "${key}" is false.`,
       advice:
         "Shoal has no userland proxy, so connections to published ports are forwarded, and rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
-      commands: managerOf(input) === "ufw" ? ["ufw default deny routed"] : [],
+      commands: detectFirewallManager(input) === "ufw" ? ["ufw default deny routed"] : [],
     },
   ];
 }

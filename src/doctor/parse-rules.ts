@@ -44,8 +44,8 @@ export function parseIptables(tool: string, listing: string): Ruleset {
 
 function iptablesRule(words: readonly string[]): readonly Rule[] {
   const conditions: Condition[] = [];
-  for (const [at, word] of words.entries()) {
-    const value = words[at + 1] ?? "";
+  for (const [index, word] of words.entries()) {
+    const value = words[index + 1] ?? "";
     if (word === "-j" || word === "-g") {
       const action = iptablesActions.get(value) ?? (word === "-j" ? "jump" : "goto");
       return [{ conditions, action, target: value }];
@@ -53,7 +53,7 @@ function iptablesRule(words: readonly string[]): readonly Rule[] {
     if (!word.startsWith("-") || word === "-m" || word === "--comment") continue;
     const field = iptablesFields.get(word) ?? "other";
     const values = (field === "state" ? value.toLowerCase() : value).split(",");
-    conditions.push({ field, values, negated: words[at - 1] === "!" });
+    conditions.push({ field, values, negated: words[index - 1] === "!" });
   }
   return [];
 }
@@ -124,9 +124,15 @@ export function parseNft(table: string, { nftables }: NftListing): Ruleset {
   return { tool: "nft", table, chains };
 }
 
-/** Returns no rule for one without a verdict, and one rule for each entry of a verdict map. */
-function nftRule(statements: readonly NftStatement[], before: readonly Condition[]): Rule[] {
-  const conditions = [...before];
+/**
+ * Converts one nft rule. A rule without a verdict yields nothing, and a verdict map yields one rule
+ * for each entry.
+ */
+function nftRule(
+  statements: readonly NftStatement[],
+  initialConditions: readonly Condition[],
+): Rule[] {
+  const conditions = [...initialConditions];
   for (const statement of statements) {
     const { goto, jump, match, vmap } = statement;
     if (match) conditions.push(...nftConditions(match.left, match.op, match.right));
@@ -151,18 +157,22 @@ function nftRule(statements: readonly NftStatement[], before: readonly Condition
 
 function nftConditions({ ct, meta, payload }: NftKey, op: string, right: NftValue): Condition[] {
   const protocol = payload?.protocol ?? "";
-  // An IPv6 or ICMP header field implies its protocol, and so does a port.
+  // A match on a port, or on an IPv6 or ICMP header field, also implies a match on that protocol.
   const implied: Condition[] = ["", "ip", "th"].includes(protocol)
     ? []
     : [{ field: "protocol", values: [protocol], negated: false }];
   const field =
     meta?.key === "protocol" ? undefined : nftFields.get((meta ?? ct)?.key ?? payload?.field);
   const values = nftValues(right);
-  const isEvaluated = ["==", "!=", "in"].includes(op) && !values.some((one) => one.startsWith("@"));
+  const isEvaluated =
+    ["==", "!=", "in"].includes(op) && !values.some((value) => value.startsWith("@"));
   return [...implied, field && isEvaluated ? { field, values, negated: op === "!=" } : unevaluated];
 }
 
-/** A value that cannot be converted becomes `@`, like the name of a set. */
+/**
+ * Converts a value to a list of alternatives. An unsupported value becomes `@`, so it is treated
+ * like a named set and is not evaluated.
+ */
 function nftValues(value: NftValue): readonly string[] {
   if (typeof value !== "object") return [String(value).replace(/\*$/, "+")];
   if ("length" in value) return value.flatMap(nftValues);

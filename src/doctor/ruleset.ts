@@ -4,9 +4,15 @@
 const depthMax = 32;
 
 export interface Condition {
-  /** `other` stands for every match that the model does not evaluate, such as a source address. */
+  /**
+   * The packet field to match. `other` represents every match that the model does not evaluate,
+   * such as a source address.
+   */
   readonly field: "in" | "out" | "inGroup" | "outGroup" | "protocol" | "port" | "state" | "other";
-  /** Alternatives. An interface name can end in `+`, and a port can be a range `FROM:TO`. */
+  /**
+   * The values, of which one must match. An interface name can end in the wildcard `+`, and a port
+   * can be a range `FROM:TO`.
+   */
   readonly values: readonly string[];
   readonly negated: boolean;
 }
@@ -14,13 +20,15 @@ export interface Condition {
 export interface Rule {
   readonly conditions: readonly Condition[];
   readonly action: "accept" | "drop" | "return" | "jump" | "goto";
-  /** The chain of a jump or goto. */
+  /** The target chain of a jump or goto. */
   readonly target?: string;
 }
 
 export interface Chain {
   readonly name: string;
-  /** Null for a chain that only other chains reach. */
+  /**
+   * The netfilter hook of a base chain. Null for a chain that is only reachable from other chains.
+   */
   readonly hook: string | null;
   readonly policy: "accept" | "drop";
   readonly rules: readonly Rule[];
@@ -29,7 +37,7 @@ export interface Chain {
 export interface Ruleset {
   /** The command that edits the rules: `nft`, `iptables`, `iptables-legacy` or `iptables-nft`. */
   readonly tool: string;
-  /** For nft, the family and the name, such as `inet filter`. */
+  /** The table name. For nft it includes the family, such as `inet filter`. */
   readonly table: string;
   readonly chains: readonly Chain[];
 }
@@ -41,11 +49,14 @@ export interface Packet {
   readonly inGroup?: string;
   readonly outGroup?: string;
   readonly protocol: "tcp" | "udp";
-  /** Null stands for any port. */
+  /** The destination port. Null means any port. */
   readonly port: number | null;
   /** The connection tracking states, in lower case. */
   readonly states: readonly string[];
-  /** Assumes that no match which the model does not evaluate applies. The verdict is then never conditional. */
+  /**
+   * If true, the packet is assumed to fail every match that the model does not evaluate, so the
+   * verdict is never conditional.
+   */
   readonly typical?: boolean;
 }
 
@@ -54,20 +65,20 @@ export type Verdict = "accepted" | "dropped" | "conditional";
 
 type Outcome = "accept" | "drop" | "return";
 
-export function verdictOf({ chains }: Ruleset, base: Chain, packet: Packet): Verdict {
+export function computeVerdict({ chains }: Ruleset, base: Chain, packet: Packet): Verdict {
   const byName = new Map(chains.map((chain) => [chain.name, chain]));
-  const known = new Map<Chain, ReadonlySet<Outcome>>();
+  const outcomeCache = new Map<Chain, ReadonlySet<Outcome>>();
   const enter = (name: string | undefined, depth: number): ReadonlySet<Outcome> => {
     const chain = byName.get(name ?? "");
     if (chain === undefined || depth > depthMax) return new Set(["return"]);
-    const outcomes = known.get(chain) ?? walk(chain, depth);
-    known.set(chain, outcomes);
+    const outcomes = outcomeCache.get(chain) ?? walk(chain, depth);
+    outcomeCache.set(chain, outcomes);
     return outcomes;
   };
   const walk = ({ rules }: Chain, depth: number): ReadonlySet<Outcome> => {
     const outcomes = new Set<Outcome>();
     for (const { action, conditions, target } of rules) {
-      const matches = conditions.map((condition) => matchOf(condition, packet));
+      const matches = conditions.map((condition) => evaluateCondition(condition, packet));
       if (matches.includes(false)) continue;
       const isCall = action === "jump" || action === "goto";
       const results = new Set(isCall ? enter(target, depth + 1) : [action]);
@@ -77,13 +88,18 @@ export function verdictOf({ chains }: Ruleset, base: Chain, packet: Packet): Ver
     }
     return outcomes.add("return");
   };
-  const verdicts = [...walk(base, 0)].map((one) => (one === "return" ? base.policy : one));
+  const verdicts = [...walk(base, 0)].map((outcome) =>
+    outcome === "return" ? base.policy : outcome,
+  );
   if (!verdicts.includes("drop")) return "accepted";
   return verdicts.includes("accept") ? "conditional" : "dropped";
 }
 
-/** Returns null if the condition holds for only some of the packets that `packet` stands for. */
-function matchOf({ field, negated, values }: Condition, packet: Packet): boolean | null {
+/**
+ * Evaluates a condition. Returns null if it holds for only some of the packets that `packet`
+ * represents.
+ */
+function evaluateCondition({ field, negated, values }: Condition, packet: Packet): boolean | null {
   const { port } = packet;
   if (field === "other" || (field === "port" && port === null)) {
     return packet.typical ? negated : null;

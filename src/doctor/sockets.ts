@@ -6,7 +6,7 @@ type Facts = Pick<HostFacts, "daemonPid" | "inSwarm" | "isRoot" | "settings" | "
 export function socketFindings(facts: Facts): readonly Finding[] {
   const { settings, sockets } = facts;
   if ("unavailable" in sockets) return [skipped("ports", sockets)];
-  const leave =
+  const remedy =
     sockets.cluster?.owner?.name === "dockerd"
       ? "Move dockerd's workloads elsewhere and take it out of its swarm with `docker swarm leave`"
       : "Stop that program";
@@ -15,7 +15,7 @@ export function socketFindings(facts: Facts): readonly Finding[] {
       facts,
       `tcp ${settings.clusterPort}`,
       sockets.cluster,
-      `${leave}, or give Shoal another port with --listen-addr and --advertise-addr.`,
+      `${remedy}, or give Shoal another port with --listen-addr and --advertise-addr.`,
     ),
     dataPathFinding(facts, sockets.dataPath),
     ...sockets.api.map(({ address, listener }) =>
@@ -57,7 +57,7 @@ function dataPathFinding(facts: Facts, listener: Listener | null): Finding {
   if (listener === null || listener.owner !== null || !facts.isRoot) {
     return listenerFinding(facts, check, listener, `Stop that program, ${advice}`);
   }
-  // The socket of a VXLAN device belongs to the kernel, so no process identifies its user.
+  // The socket of a VXLAN device belongs to the kernel, so it has no owning process to identify.
   if (facts.inSwarm === true) {
     return { check, status: "ok", message: "The kernel holds the port, as expected in a swarm." };
   }
@@ -74,7 +74,7 @@ function dockerSocketFinding(facts: Facts, listener: Listener | "shoal" | null):
   if (listener === "shoal")
     return { check, status: "ok", message: "The path leads to Shoal's socket." };
   const advice =
-    "The docker command connects to that program by default. Select Shoal with DOCKER_HOST or `docker -H`.";
+    "The Docker CLI connects to that program by default. Select Shoal with DOCKER_HOST or `docker -H`.";
   const finding = listenerFinding(facts, check, listener, advice);
   // Shoal works without this path.
   return finding.status === "failed" ? { ...finding, status: "warning" } : finding;

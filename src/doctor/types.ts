@@ -8,11 +8,11 @@ export interface Finding {
   readonly status: "ok" | "note" | "skipped" | "warning" | "failed";
   readonly message: string;
   readonly advice?: string;
-  /** Shell commands that carry out the advice, to be run as root. */
+  /** Shell commands that implement the advice. They must be run as root. */
   readonly commands?: readonly string[];
 }
 
-/** A fact that could not be read, with the reason as a sentence. */
+/** A fact that could not be read. `unavailable` holds the reason as a sentence. */
 export interface Unavailable {
   readonly unavailable: string;
 }
@@ -44,7 +44,10 @@ export interface StorageFacts {
 }
 
 export interface Listener {
-  /** Null for a socket of the kernel, or of a process that this user cannot inspect. */
+  /**
+   * The owning process. Null if the socket belongs to the kernel or to a process that this user
+   * cannot inspect.
+   */
   readonly owner: { readonly pid: number; readonly name: string } | null;
 }
 
@@ -53,20 +56,26 @@ export interface SocketFacts {
   readonly dataPath: Listener | null;
   /** The API's addresses, each a path or `tcp PORT`. */
   readonly api: readonly { readonly address: string; readonly listener: Listener | null }[];
-  /** The listener at /var/run/docker.sock, or `shoal` if that path leads to one of the API's addresses. */
+  /**
+   * The listener at /var/run/docker.sock, or `shoal` if that path resolves to one of the API's
+   * addresses.
+   */
   readonly docker: Listener | "shoal" | null;
 }
 
 export interface Route {
   readonly device: string;
-  /** In CIDR notation. */
+  /** The destination in CIDR notation. */
   readonly destination: string;
 }
 
 export interface NetworkFacts {
   readonly routes: readonly Route[];
   readonly nameServers: readonly string[];
-  /** The interface of the default route or, without one, of the first route that is not Shoal's. */
+  /**
+   * The interface of the default route. If there is no default route, the interface of the first
+   * route that does not belong to Shoal.
+   */
   readonly uplink: string | null;
   readonly uplinkMtu: number | null;
   /** Shoal's interfaces whose names a user chose with a driver option. */

@@ -1,4 +1,7 @@
-/** Operations of users on containers, in docker's words. Tasks are run through the engine itself. */
+/**
+ * Implements the container operations of the Docker API, with Docker's error messages. Tasks use
+ * the engine directly.
+ */
 
 import type {
   AttachRequest,
@@ -29,10 +32,13 @@ import { checkNanoCpus, supportedChange } from "./containers/unsupported-limits.
 import type { UserContainers } from "./containers/user-containers.ts";
 import { isNative, type NativeCore } from "./native-core.ts";
 
-/** The longest that the end of an attached stream waits for the exit to be recorded, in milliseconds. */
+/**
+ * The maximum time that an attached stream stays open while waiting for the container's exit to be
+ * recorded.
+ */
 const exitRecordedMsMax = 30_000;
 
-export interface ControlsOptions {
+export interface ContainerOperationsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly records: ContainerRecords;
@@ -45,14 +51,14 @@ export interface ControlsOptions {
   };
   readonly creator: ContainerCreator;
   readonly endpoints: ContainerEndpoints;
-  readonly users: UserContainers;
+  readonly standalone: UserContainers;
   readonly attachments: PendingAttachments;
 }
 
-export class Controls implements ContainerControl {
-  readonly #options: ControlsOptions;
+export class ContainerOperations implements ContainerControl {
+  readonly #options: ContainerOperationsOptions;
 
-  constructor(options: ControlsOptions) {
+  constructor(options: ContainerOperationsOptions) {
     this.#options = options;
   }
 
@@ -84,11 +90,11 @@ export class Controls implements ContainerControl {
       throw failure("conflict", "cannot start a paused container, try unpause instead");
     }
     if (container.state === "running") return false;
-    if (container.host !== undefined) return await this.#options.users.start(container.id);
+    if (container.host !== undefined) return await this.#options.standalone.start(container.id);
     if (container.state !== "created") {
       throw failure(
         "not-implemented",
-        `container ${container.id} has ended, and starting it again is not supported; of a service's task the next one starts by itself`,
+        `container ${container.id} has exited and cannot be started again because it belongs to a service; the service starts a replacement task automatically`,
       );
     }
     await this.#options.engine.start(container.id);
@@ -100,7 +106,7 @@ export class Controls implements ContainerControl {
     const { id } = entry.container;
     if (!isActive(entry.container)) return false;
     const name = signal && signalName(signal);
-    if (await this.#letEnd(entry)) {
+    if (await this.#markStoppedByUser(entry)) {
       this.#publish(entry, "stop", {});
       return true;
     }
@@ -110,17 +116,19 @@ export class Controls implements ContainerControl {
     return true;
   }
 
-  async restart(reference: string, how: StopRequest): Promise<void> {
+  async restart(reference: string, request: StopRequest): Promise<void> {
     const { id, host } = this.#find(reference).container;
     if (host === undefined) {
-      if (!(await this.stop(reference, how))) await this.start(reference);
+      if (!(await this.stop(reference, request))) await this.start(reference);
       return;
     }
-    await this.#options.users.restart(id, () => this.stop(id, how));
+    await this.#options.standalone.restart(id, () => this.stop(id, request));
   }
 
   async kill(reference: string, signal: string): Promise<void> {
-    await this.#kill(reference, signal).catch(prefixed(`cannot kill container: ${reference}`));
+    await this.#kill(reference, signal).catch(
+      rethrowWithPrefix(`cannot kill container: ${reference}`),
+    );
   }
 
   async #kill(reference: string, signal: string): Promise<void> {
@@ -131,8 +139,8 @@ export class Controls implements ContainerControl {
       throw failure("conflict", `container ${container.id} is not running`);
     }
     const isKill = signalNumber(name) === signalNumber("SIGKILL");
-    const isEnd = isKill || signalNumber(name) === signalNumber(container.stopSignal);
-    if (isEnd && (await this.#letEnd(entry))) return;
+    const isStopSignal = isKill || signalNumber(name) === signalNumber(container.stopSignal);
+    if (isStopSignal && (await this.#markStoppedByUser(entry))) return;
     if (isKill) {
       await this.#options.engine.kill(container.id);
       return;
@@ -146,7 +154,7 @@ export class Controls implements ContainerControl {
   }
 
   async pause(reference: string): Promise<void> {
-    const entry = this.#running(reference);
+    const entry = this.#findRunning(reference);
     const { id, paused } = entry.container;
     if (paused) throw failure("conflict", `container ${id} is already paused`);
     await this.#options.native.call("pause", { containerId: id });
@@ -170,27 +178,29 @@ export class Controls implements ContainerControl {
   ): Promise<ContainerEnd> {
     const entry = this.#find(reference);
     const before = entry.exit;
-    const hasEnded = condition === "not-running" && !isActive(entry.container);
+    const hasExited = condition === "not-running" && !isActive(entry.container);
     try {
       await this.#options.table.until(entry.container.id, signal, ({ container, exit }) => {
         if (condition === "removed") return null;
-        if (hasEnded || (exit !== null && exit !== before)) return container;
-        // The start that it waited for does not come.
+        if (hasExited || (exit !== null && exit !== before)) return container;
+        // The pending restart was canceled, so there will be no further exit.
         return condition === "not-running" && !isActive(container) ? container : null;
       });
     } catch (error) {
       if (signal.aborted) throw error;
-      // Removed: that is the end, too, and no failure; why it did not start was told to who started it.
+      // The container was removed, which also ends the wait successfully. A start error has already
+      // been returned to the client that requested the start.
       return { exitCode: entry.container.exitCode, error: "" };
     }
     const { exitCode, error } = entry.container;
-    // As docker: the error of a start is told to who started it, and here only why a removal failed would be.
+    // As in Docker, a wait for removal does not report a start error. That error is returned to the
+    // client that requested the start.
     return { exitCode, error: condition === "removed" ? "" : error };
   }
 
-  async rename(reference: string, wanted: string): Promise<void> {
+  async rename(reference: string, requestedName: string): Promise<void> {
     const entry = this.#find(reference);
-    const name = wanted.replace(/^\//, "");
+    const name = requestedName.replace(/^\//, "");
     const oldName = entry.container.name;
     if (name === "") throw failure("invalid", "Neither old nor new names may be empty");
     if (name === oldName) {
@@ -200,22 +210,22 @@ export class Controls implements ContainerControl {
       checkName(name);
       checkNameIsFree(name, this.#options.table.containers());
     } catch (error) {
-      prefixed("Error when allocating new name")(error);
+      rethrowWithPrefix("Error when allocating new name")(error);
     }
-    await this.#change(entry, { name });
+    await this.#applyAndSave(entry, { name });
     this.#publish(entry, "rename", { oldName: `/${oldName}` });
     await this.#options.endpoints.renamed(entry.container.id, oldName);
   }
 
-  async update(reference: string, asked: ResourceChange): Promise<readonly string[]> {
+  async update(reference: string, requested: ResourceChange): Promise<readonly string[]> {
     const entry = this.#find(reference);
     const { id, state } = entry.container;
-    const weights = { blockWeight: asked.blockWeight ?? 0, blockWeightDevices: [] };
-    const possible = await withPossibleLimits(weights, this.#options.host);
+    const weights = { blockWeight: requested.blockWeight ?? 0, blockWeightDevices: [] };
+    const ioLimits = await withPossibleLimits(weights, this.#options.host);
     const support = this.#options.host.cgroupSupport();
-    checkNanoCpus(asked.nanoCpus, support);
-    const supported = supportedChange(asked, support);
-    const change = { ...supported.value, blockWeight: possible.resources.blockWeight || null };
+    checkNanoCpus(requested.nanoCpus, support);
+    const supported = supportedChange(requested, support);
+    const change = { ...supported.value, blockWeight: ioLimits.resources.blockWeight || null };
     const { container, resources } = resourceUpdateOf(entry.container, change);
     if (state === "running") {
       await this.#options.native
@@ -225,9 +235,9 @@ export class Controls implements ContainerControl {
           throw failure("internal", `Cannot update container ${id}: ${errorMessage(error)}`, error);
         });
     }
-    await this.#change(entry, container);
+    await this.#applyAndSave(entry, container);
     this.#publish(entry, "update", {});
-    return [...supported.warnings, ...possible.warnings];
+    return [...supported.warnings, ...ioLimits.warnings];
   }
 
   async remove(
@@ -239,13 +249,13 @@ export class Controls implements ContainerControl {
     if (isActive(container)) {
       if (!force) {
         const state = container.restarting ? "restarting" : "running";
-        const why = container.paused
+        const reason = container.paused
           ? "container is paused and must be unpaused first"
           : `container is ${state}: stop the container before removing or force remove`;
-        throw failure("conflict", `cannot remove container "/${container.name}": ${why}`);
+        throw failure("conflict", `cannot remove container "/${container.name}": ${reason}`);
       }
-      // So that who waits for it hears of its end, and not only that it is gone.
-      if (!(await this.#letEnd(entry))) await this.#options.engine.kill(container.id);
+      // Kill the container first, so that waiting clients see its exit before its removal.
+      if (!(await this.#markStoppedByUser(entry))) await this.#options.engine.kill(container.id);
     }
     await this.#options.engine.remove(container.id, force, !volumes);
   }
@@ -257,9 +267,11 @@ export class Controls implements ContainerControl {
       throw failure("internal", "Conflict, cannot remove the default link name of the container");
     }
     const parent = rest.length > 0 ? "" : name;
-    const known = this.#options.table.containers().find((one) => one.name === parent);
-    if (known === undefined) throw failure("not-found", `No such container: ${path}`);
-    await this.#options.endpoints.unlink(known.id, alias);
+    const parentContainer = this.#options.table
+      .containers()
+      .find((candidate) => candidate.name === parent);
+    if (parentContainer === undefined) throw failure("not-found", `No such container: ${path}`);
+    await this.#options.endpoints.unlink(parentContainer.id, alias);
   }
 
   async usage(reference: string): Promise<ContainerUsage | null> {
@@ -281,30 +293,35 @@ export class Controls implements ContainerControl {
         `container ${id} is restarting, wait until the container is running`,
       );
     }
-    const wanted = { ...request, stdin: request.stdin && spec.openStdin };
-    const program =
+    const attachRequest = { ...request, stdin: request.stdin && spec.openStdin };
+    const attachment =
       container.host !== undefined && container.state !== "running"
-        ? this.#options.attachments.add(id, spec.tty, wanted)
-        : await this.#attachNow(id, wanted);
+        ? this.#options.attachments.add(id, spec.tty, attachRequest)
+        : await this.#attachNow(id, attachRequest);
     this.#publish(entry, "attach", {});
-    return { ...program, untilRecorded: () => this.#untilExitRecorded(entry) };
+    return { ...attachment, untilRecorded: () => this.#untilExitRecorded(entry) };
   }
 
-  /** A stream also ends while the container runs, when its client's input ends or the client is too slow. */
+  /**
+   * Waits until the container's exit is recorded. Returns immediately if the container still has
+   * processes, because a stream also closes when the client's input ends or the client is too slow.
+   */
   async #untilExitRecorded(entry: Entry): Promise<void> {
     const { native, table } = this.#options;
     const containerId = entry.container.id;
     const isRecorded = () => entry.container.state !== "running";
     try {
       if (isRecorded()) return;
-      // The cgroup is empty before the stream ends, whereas the core's status may lag behind it.
+      // The cgroup is already empty when the stream closes, whereas the status that the core
+      // reports may lag behind.
       if ((await native.call("pids", { containerId })).pids.length > 0) return;
     } catch (error) {
       // The engine deletes a container from the core shortly before it publishes the exit.
       if (!isNative(error, "not-found") && !isNative(error, "conflict")) return;
     }
     const timeout = AbortSignal.timeout(exitRecordedMsMax);
-    // The wait is rejected when the container is removed or the time is over; the stream ends either way.
+    // The wait is rejected when the container is removed or the timeout expires. The stream closes
+    // in either case.
     await table.until(containerId, timeout, () => isRecorded() || null).catch(() => {});
   }
 
@@ -313,7 +330,7 @@ export class Controls implements ContainerControl {
   }
 
   async resize(reference: string, size: TerminalSize): Promise<void> {
-    const entry = this.#running(reference);
+    const entry = this.#findRunning(reference);
     await this.#options.native.call("resize", {
       containerId: entry.container.id,
       execId: null,
@@ -328,9 +345,12 @@ export class Controls implements ContainerControl {
     return { terminal: value.terminal, stream };
   }
 
-  /** Its user ends it. True: it waited for its next start, and nothing is left to end. */
-  async #letEnd({ container }: Entry): Promise<boolean> {
-    return container.host !== undefined && (await this.#options.users.letEnd(container.id));
+  /**
+   * Marks a standalone container as stopped by the user. Returns true if it was only waiting to
+   * restart, so there is no process to stop.
+   */
+  async #markStoppedByUser({ container }: Entry): Promise<boolean> {
+    return container.host !== undefined && (await this.#options.standalone.letEnd(container.id));
   }
 
   #find(reference: string): Entry {
@@ -338,14 +358,14 @@ export class Controls implements ContainerControl {
     return table.require(findByReference(table.containers(), reference).id);
   }
 
-  #running(reference: string): Entry {
+  #findRunning(reference: string): Entry {
     const entry = this.#find(reference);
     if (entry.container.state === "running") return entry;
     throw failure("conflict", `container ${entry.container.id} is not running`);
   }
 
-  /** In force at once, and not at all where it cannot be written. */
-  async #change(entry: Entry, changes: Partial<Container>): Promise<void> {
+  /** Applies the changes in memory immediately, and rolls them back if they cannot be saved. */
+  async #applyAndSave(entry: Entry, changes: Partial<Container>): Promise<void> {
     const { table, records } = this.#options;
     const before = entry.container;
     table.change(entry, changes);
@@ -358,20 +378,24 @@ export class Controls implements ContainerControl {
     }
   }
 
-  #publish({ container }: { container: Container }, action: string, more: Record<string, string>) {
-    this.#options.table.publish(container.id, action, more);
+  #publish(
+    { container }: { container: Container },
+    action: string,
+    attributes: Record<string, string>,
+  ) {
+    this.#options.table.publish(container.id, action, attributes);
   }
 }
 
-/** Throws an error again, after what was being done. */
-function prefixed(doing: string): (error: unknown) => never {
+/** Returns an error handler that rethrows the error with `prefix` added to its message. */
+function rethrowWithPrefix(prefix: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof ShoalError)) throw error;
-    throw failure(error.code, `${doing}: ${error.message}`, error);
+    throw failure(error.code, `${prefix}: ${error.message}`, error);
   };
 }
 
-/** Runs, or is about to run again. */
+/** Returns true if the container is running or waiting to restart. */
 function isActive({ state, restarting = false }: Container): boolean {
   return state === "running" || restarting;
 }

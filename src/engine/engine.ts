@@ -8,7 +8,7 @@ import type { Log } from "../lib/log.ts";
 import type { Container, ContainerHealth } from "../model/container.ts";
 import type { TaskSpec } from "../model/task.ts";
 import type { NativeExit } from "../wire/native.ts";
-import { Controls } from "./container-operations.ts";
+import { ContainerOperations } from "./container-operations.ts";
 import { ContainerCreator } from "./containers/creator.ts";
 import type { ContainerDefaults } from "./containers/defaults.ts";
 import { ContainerEndpoints } from "./containers/endpoints.ts";
@@ -171,11 +171,11 @@ class NativeEngine implements Engine {
     });
     const runs = new ContainerRuns(parts);
     this.#users = new UserContainers({ ...parts, runs });
-    this.control = new Controls({
+    this.control = new ContainerOperations({
       ...parts,
       host,
       engine: this,
-      users: this.#users,
+      standalone: this.#users,
       endpoints: new ContainerEndpoints(parts),
       creator: new ContainerCreator({
         ...parts,

@@ -1,4 +1,7 @@
-/** From a request of `docker create` to a container that has not run: everything it names is found, its record is written, its volumes are there. */
+/**
+ * Implements `docker create`: resolves everything that the request refers to, saves the container's
+ * record and prepares its volumes.
+ */
 
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../../backend/containers.ts";
@@ -38,9 +41,9 @@ export interface CreatorOptions {
   readonly table: ContainerTable;
   readonly volumes: Volumes;
   readonly networks: ContainerNetworks;
-  /** By container. */
+  /** The locks that serialize operations, keyed by container ID. */
   readonly turns: KeyedQueue;
-  /** Of containers that name none; null: json-file. */
+  /** The default log driver for containers that do not specify one. Null means json-file. */
   readonly logDriver: TaskSpec["logDriver"];
 }
 
@@ -51,41 +54,43 @@ export class ContainerCreator {
     this.#options = options;
   }
 
-  /** Throws in docker's words; then nothing is left of it. */
+  /** Creates a container. On failure, it cleans up and throws an error with Docker's wording. */
   async create(
-    asked: CreateRequest,
+    originalRequest: CreateRequest,
   ): Promise<{ readonly id: string; readonly warnings: readonly string[] }> {
     const { context, table, logDriver } = this.#options;
-    const request = withDefaultLog(asked, logDriver);
+    const request = withDefaultLog(originalRequest, logDriver);
     checkRuntime(request.host.runtime, context.defaults);
-    const wanted = request.name.replace(/^\//, "");
-    if (wanted !== "") {
-      checkName(wanted);
-      checkNameIsFree(wanted, table.containers());
+    const requestedName = request.name.replace(/^\//, "");
+    if (requestedName !== "") {
+      checkName(requestedName);
+      checkNameIsFree(requestedName, table.containers());
     }
     const { image, warnings } = await this.#findImage(request);
-    const { spec, inherited, ...resolved } = await this.#resolve(request).catch(withoutNotFound);
+    const { spec, inherited, ...resolved } =
+      await this.#resolve(request).catch(rethrowNotFoundAsInvalid);
     const support = context.host.cgroupSupport();
     checkNanoCpus(request.limits.nanoCpus, support);
     const supported = supportedLimits(request.limits, resolved.host.resources, support);
-    const possible = await withPossibleLimits(supported.resources, context.host);
+    const ioLimits = await withPossibleLimits(supported.resources, context.host);
     const host = {
       ...withDefaultModes(resolved.host, context.defaults),
-      resources: possible.resources,
+      resources: ioLimits.resources,
     };
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
-    const unconfined = await this.#checkAppArmor(host);
-    // In the same turn as the last look at image and names: from here on both are held.
+    const appArmorWarnings = await this.#checkAppArmor(host);
+    // There is no `await` between these checks and the insert, so the image cannot be removed and
+    // the name cannot be taken in between.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);
     }
-    const isTaken = (name: string) => table.containers().some((one) => one.name === name);
-    const name = wanted || randomName({ below: randomInt }, isTaken);
+    const isTaken = (name: string) => table.containers().some((other) => other.name === name);
+    const name = requestedName || randomName({ below: randomInt }, isTaken);
     checkNameIsFree(name, table.containers());
     const id = randomBytes(idBytes).toString("hex");
-    const made = containerOf(
+    const container = containerOf(
       { ...context, ...(context.defaults && { defaults: defaultsFor(host, context.defaults) }) },
       {
         id,
@@ -102,19 +107,19 @@ export class ContainerCreator {
       image,
       inherited,
     );
-    await this.#options.turns.take(id, () => this.#write({ ...made, host }, image));
+    await this.#options.turns.take(id, () => this.#register({ ...container, host }, image));
     return {
       id,
-      warnings: [...warnings, ...supported.warnings, ...possible.warnings, ...unconfined],
+      warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...appArmorWarnings],
     };
   }
 
   /** Refuses a custom profile that the host lacks. Returns a warning if the default profile was named but cannot be applied. */
   async #checkAppArmor({ securityOptions }: HostConfig): Promise<readonly string[]> {
-    const named = namedAppArmorProfile(securityOptions);
-    if (named === "" || named === unconfinedProfile) return [];
-    if ((await this.#options.context.host.appArmorProfile(named)) !== "") return [];
-    return [`AppArmor is not available on this host, so the profile ${named} is not applied.`];
+    const profile = namedAppArmorProfile(securityOptions);
+    if (profile === "" || profile === unconfinedProfile) return [];
+    if ((await this.#options.context.host.appArmorProfile(profile)) !== "") return [];
+    return [`AppArmor is not available on this host, so the profile ${profile} is not applied.`];
   }
 
   async #findImage({
@@ -150,7 +155,7 @@ export class ContainerCreator {
     };
   }
 
-  async #write(container: Container, image: Image): Promise<void> {
+  async #register(container: Container, image: Image): Promise<void> {
     const { context, table, volumes } = this.#options;
     const entry = table.add(container);
     try {
@@ -164,17 +169,20 @@ export class ContainerCreator {
       await volumes.detach(container, false);
       await context.records.remove(container.id);
       table.drop(entry);
-      throw withInvalid(error);
+      throw notFoundToInvalid(error);
     }
   }
 }
 
-/** For a client "not found" means that it has to pull the image: nothing else may be answered so. */
-function withInvalid(error: unknown): unknown {
+/**
+ * Converts a "not-found" error to "invalid". Clients respond to "not found" by pulling the image,
+ * so only a missing image may produce it.
+ */
+function notFoundToInvalid(error: unknown): unknown {
   const isMissing = error instanceof ShoalError && error.code === "not-found";
   return isMissing ? failure("invalid", error.message, error) : error;
 }
 
-function withoutNotFound(error: unknown): never {
-  throw withInvalid(error);
+function rethrowNotFoundAsInvalid(error: unknown): never {
+  throw notFoundToInvalid(error);
 }

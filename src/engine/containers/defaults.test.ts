@@ -1,4 +1,7 @@
-/** Goal: a node's settings reach the containers that say nothing of them. How: a spec before and after. */
+/**
+ * Tests that a node's defaults apply to containers that do not override them, by comparing a spec
+ * before and after.
+ */
 import { expect, test } from "vitest";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import { withDefaults } from "./defaults.ts";
@@ -6,7 +9,7 @@ import { withDefaults } from "./defaults.ts";
 const limit = (name: string, hard: number) => ({ name, soft: hard, hard });
 const defaults = { ulimits: [limit("nofile", 9), limit("core", 0)], init: true };
 
-test("a container's own settings stand over the node's", () => {
+test("a container's own settings override the node's defaults", () => {
   const { container } = aTaskSpec();
   expect(withDefaults(container, defaults)).toMatchObject({
     ...defaults,

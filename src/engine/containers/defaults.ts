@@ -5,20 +5,29 @@ import type { ContainerSpec } from "../../model/task.ts";
 export interface ContainerDefaults {
   readonly ulimits: ContainerSpec["ulimits"];
   readonly init: boolean;
-  /** Absent or empty: private. */
+  /** The default namespace mode. If absent or empty, the namespace is private. */
   readonly ipcMode?: string;
-  /** Absent or empty: private. */
+  /** The default namespace mode. If absent or empty, the namespace is private. */
   readonly cgroupnsMode?: string;
-  /** The size of /dev/shm. Absent or 0: 64 MiB. */
+  /** The size of /dev/shm. If absent or 0, the size is 64 MiB. */
   readonly shmBytes?: number;
   readonly noNewPrivileges?: boolean;
-  /** Whether containers can select the nvidia runtime, or get it by default. Absent: neither. */
+  /**
+   * Whether containers can select the nvidia runtime, or get it by default. If absent, the runtime
+   * is unavailable.
+   */
   readonly nvidiaRuntime?: "available" | "default";
-  /** The addresses of `host-gateway` in extra hosts. Absent or empty: the node's own. */
+  /**
+   * The addresses that `host-gateway` resolves to in extra hosts. If absent or empty, the node's
+   * own address is used.
+   */
   readonly hostGatewayIps?: readonly string[];
 }
 
-/** The modes are stored with the container, so a later change of the defaults does not affect it. */
+/**
+ * Fills in the default namespace modes and /dev/shm size. They are stored with the container, so
+ * changing the defaults later does not affect it.
+ */
 export function withDefaultModes(host: HostConfig, defaults?: ContainerDefaults): HostConfig {
   return {
     ...host,
@@ -28,12 +37,15 @@ export function withDefaultModes(host: HostConfig, defaults?: ContainerDefaults)
   };
 }
 
-/** A container's own limits stand over the node's of the same name. */
+/**
+ * Applies the node's defaults to a spec. A container's own ulimits override default ulimits of the
+ * same name.
+ */
 export function withDefaults(spec: ContainerSpec, defaults: ContainerDefaults): ContainerSpec {
-  const own = new Set(spec.ulimits.map(({ name }) => name));
+  const overridden = new Set(spec.ulimits.map(({ name }) => name));
   return {
     ...spec,
-    ulimits: [...spec.ulimits, ...defaults.ulimits.filter(({ name }) => !own.has(name))],
+    ulimits: [...spec.ulimits, ...defaults.ulimits.filter(({ name }) => !overridden.has(name))],
     ...(spec.init === null && defaults.init && { defaultInit: true }),
     ...(defaults.shmBytes ? { defaultShmBytes: defaults.shmBytes } : {}),
     ...(defaults.noNewPrivileges && { noNewPrivileges: true }),
@@ -42,8 +54,8 @@ export function withDefaults(spec: ContainerSpec, defaults: ContainerDefaults): 
 
 /** Returns the defaults for a standalone container, whose own no-new-privileges option overrides the daemon's. */
 export function defaultsFor(host: HostConfig, defaults: ContainerDefaults): ContainerDefaults {
-  const hasOwn = host.securityOptions.some((option) => /^no-new-privileges[=:]/.test(option));
-  return hasOwn ? { ...defaults, noNewPrivileges: false } : defaults;
+  const hasOverride = host.securityOptions.some((option) => /^no-new-privileges[=:]/.test(option));
+  return hasOverride ? { ...defaults, noNewPrivileges: false } : defaults;
 }
 
 /** Replaces each `host-gateway` entry with one entry for each configured address. */

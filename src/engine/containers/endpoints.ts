@@ -1,4 +1,7 @@
-/** Networks that a container gets and loses after it was made (`docker network connect`). */
+/**
+ * Connects existing containers to networks and disconnects them (`docker network connect` and
+ * `disconnect`).
+ */
 import type { NetworkName } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -19,7 +22,7 @@ export interface EndpointsOptions {
   readonly table: ContainerTable;
   readonly networks: ContainerNetworks;
   readonly context: CreateContext;
-  /** By container. */
+  /** The locks that serialize operations, keyed by container ID. */
   readonly turns: KeyedQueue;
 }
 
@@ -30,11 +33,14 @@ export class ContainerEndpoints {
     this.#options = options;
   }
 
-  /** At once when it runs, and at each start. Throws in docker's words; then everything is as before. */
-  async connect(id: string, asked: EndpointConfig): Promise<void> {
+  /**
+   * Connects the container to a network, immediately if it is running and again at every start. On
+   * failure, it rolls back and throws an error with Docker's wording.
+   */
+  async connect(id: string, requested: EndpointConfig): Promise<void> {
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = hostOf(entry.container);
+      const host = requireHostConfig(entry.container);
       if (host.networkMode === "host" || host.networkMode.startsWith("container:")) {
         throw failure(
           "invalid",
@@ -42,56 +48,58 @@ export class ContainerEndpoints {
         );
       }
       const isRunning = entry.container.state === "running";
-      const [endpoint = asked] = await this.#options.networks.resolve([asked], {
+      const [endpoint = requested] = await this.#options.networks.resolve([requested], {
         allowMissing: !isRunning,
       });
       const network = { id: endpoint.networkId, name: endpoint.networkName };
-      const before = host.endpoints.find((one) => isEndpointOf(network, one));
+      const before = host.endpoints.find((candidate) => isEndpointOf(network, candidate));
       if (before !== undefined && isRunning) {
         throw failure(
           "forbidden",
           `endpoint with name ${entry.container.name} already exists in network ${endpoint.networkName}`,
         );
       }
-      // The new settings of a stopped container replace the old ones. Legacy links belong to the container, so they stay.
+      // For a stopped container, the new endpoint settings replace the old ones. Legacy links
+      // belong to the container, so they are kept.
       const kept = network.name === "bridge" ? (before?.links ?? []) : [];
       const next = { ...endpoint, links: [...new Set([...kept, ...endpoint.links])] };
       const endpoints =
         before === undefined
           ? [...host.endpoints, next]
-          : host.endpoints.map((one) => (one === before ? next : one));
-      await this.#change(entry, host, byGatewayPriority(endpoints));
+          : host.endpoints.map((candidate) => (candidate === before ? next : candidate));
+      await this.#applyEndpoints(entry, host, byGatewayPriority(endpoints));
     });
   }
 
   async disconnect(id: string, network: NetworkName): Promise<void> {
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = hostOf(entry.container);
-      const left = host.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
-      if (left.length < host.endpoints.length) return await this.#change(entry, host, left);
+      const host = requireHostConfig(entry.container);
+      const remaining = host.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
+      if (remaining.length < host.endpoints.length)
+        return await this.#applyEndpoints(entry, host, remaining);
       if (host.networkMode === network.name && network.name === "host") {
         throw failure(
           "invalid",
           "cannot disconnect container from host network - container was created in host network mode",
         );
       }
-      // Scripts leave this network before they connect the container to another one.
+      // Scripts disconnect a container from `none` before they connect it to another network.
       const isOnNone = host.networkMode === "none" && host.endpoints.length === 0;
       if (isOnNone && network.name === "none") return;
-      const the = entry.container.state === "running" ? "" : "the ";
+      const article = entry.container.state === "running" ? "" : "the ";
       throw failure(
         "internal",
-        `container ${id} is not connected to ${the}network ${network.name}`,
+        `container ${id} is not connected to ${article}network ${network.name}`,
       );
     });
   }
 
-  /** Another container loses its name `alias` in this one's /etc/hosts. */
+  /** Removes the legacy link named `alias` from this container and its /etc/hosts. */
   async unlink(id: string, alias: string): Promise<void> {
     await this.#options.turns.take(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = hostOf(entry.container);
+      const host = requireHostConfig(entry.container);
       let isFound = false;
       const endpoints = host.endpoints.map((endpoint) => {
         if (endpoint.networkName !== "bridge") return endpoint;
@@ -99,18 +107,18 @@ export class ContainerEndpoints {
         isFound ||= links.length < endpoint.links.length;
         return { ...endpoint, links };
       });
-      if (isFound) return await this.#change(entry, host, endpoints);
+      if (isFound) return await this.#applyEndpoints(entry, host, endpoints);
       throw failure("not-found", `No such container: ${entry.container.name}/${alias}`);
     });
   }
 
-  /** Updates the container's name on its networks, and in the legacy links that lead to it. */
+  /** Updates the container's name on its networks, and in the legacy links that point to it. */
   async renamed(id: string, oldName: string): Promise<void> {
-    const { table, turns, context } = this.#options;
+    const { table, turns: containerLocks, context } = this.#options;
     const name = table.find(id)?.container.name ?? oldName;
     for (const parent of table.containers()) {
       if (!legacyLinks(parent).some(({ target }) => target === oldName)) continue;
-      await turns.take(parent.id, async () => {
+      await containerLocks.take(parent.id, async () => {
         const entry = table.find(parent.id);
         if (!entry?.container.host) return;
         table.change(entry, {
@@ -125,37 +133,39 @@ export class ContainerEndpoints {
       const entry = this.#options.table.find(id);
       const host = entry?.container.host;
       if (host !== undefined && entry?.container.state === "running") {
-        await this.#change(entry, host, host.endpoints);
+        await this.#applyEndpoints(entry, host, host.endpoints);
       }
     });
   }
 
-  async #change(
+  async #applyEndpoints(
     entry: Entry,
     host: HostConfig,
     endpoints: readonly EndpointConfig[],
   ): Promise<void> {
     const { table, networks, context } = this.#options;
     const before = entry.container;
-    const wanted = { ...before, host: { ...host, endpoints } };
+    const updated = { ...before, host: { ...host, endpoints } };
     if (before.state !== "running") {
-      table.change(entry, { host: wanted.host });
+      table.change(entry, { host: updated.host });
     } else {
-      const connection = await networks.connect(wanted);
-      table.change(entry, { host: wanted.host, ...connection });
+      const connection = await networks.connect(updated);
+      table.change(entry, { host: updated.host, ...connection });
       try {
         await networks.attach(before.id);
-        // Existing links are in the file already, and their containers may have stopped since.
-        const hasNewLinks = legacyLinks(wanted).length > legacyLinks(before).length;
+        // Existing links are already in /etc/hosts, and their target containers may have stopped
+        // since.
+        const hasNewLinks = legacyLinks(updated).length > legacyLinks(before).length;
         const after = hasNewLinks
           ? withLinks(entry.container, table.containers())
           : entry.container;
         await updateEtcFiles(context, before, after);
       } catch (error) {
-        const { networks: had, ports = [] } = before;
-        table.change(entry, { host, networks: had, ports });
+        const { networks: previousNetworks, ports = [] } = before;
+        table.change(entry, { host, networks: previousNetworks, ports });
         await networks.connect(before);
-        // The kernel goes back too. The first error is the one to report.
+        // Roll back the kernel state too. Ignore a failure here, so that the original error is
+        // reported.
         await networks.attach(before.id).catch(() => {});
         throw error;
       }
@@ -164,12 +174,15 @@ export class ContainerEndpoints {
   }
 }
 
-/** An endpoint whose network has not been found yet is known by name only. */
+/**
+ * Returns true if the endpoint belongs to the network. An endpoint whose network has not been
+ * resolved yet is matched by name.
+ */
 function isEndpointOf(network: NetworkName, { networkId, networkName }: EndpointConfig): boolean {
   return networkId === "" ? networkName === network.name : networkId === network.id;
 }
 
-function hostOf({ id, host }: Container): HostConfig {
+function requireHostConfig({ id, host }: Container): HostConfig {
   if (host !== undefined) return host;
   throw failure(
     "not-implemented",

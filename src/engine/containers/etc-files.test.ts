@@ -1,4 +1,7 @@
-/** Goal: a container finds itself by the names that docker gives it. How: hostname and domain, and what /etc/hosts says. */
+/**
+ * Tests that a container can resolve the same names for itself as under Docker, by checking
+ * /etc/hosts for a given hostname and domain.
+ */
 import { expect, test } from "vitest";
 import { hostNames, hostnameFile, hostsFile, resolvConfFile } from "./etc-files.ts";
 
@@ -10,17 +13,24 @@ test.each([
   expect(hostNames(hostname, domain)).toBe(names);
 });
 
-test.each(["\n", "\r", "\0", "\x1b", "\x85"])("a stored value ends at %j in every file", (char) => {
-  const bad = (value: string) => `${value}${char}6.6.6.6 bank.test`;
-  const hosts = hostsFile(
-    hostNames(bad("h"), bad("d")),
-    ["10.0.0.2"],
-    [bad("1.2.3.4 a")],
-    "",
-    false,
-  );
-  expect(hosts).toBe("127.0.0.1\tlocalhost\n1.2.3.4\ta\n10.0.0.2\th.d h\n");
-  expect(hostnameFile(bad("h"))).toBe("h\n");
-  const dns = { nameservers: [bad("1.1.1.1")], search: [bad("a"), "b"], options: [bad("rotate")] };
-  expect(resolvConfFile(false, dns)).toBe("nameserver 1.1.1.1\nsearch a b\noptions rotate\n");
-});
+test.each(["\n", "\r", "\0", "\x1b", "\x85"])(
+  "a stored value is truncated at %j in every file",
+  (char) => {
+    const bad = (value: string) => `${value}${char}6.6.6.6 bank.test`;
+    const hosts = hostsFile(
+      hostNames(bad("h"), bad("d")),
+      ["10.0.0.2"],
+      [bad("1.2.3.4 a")],
+      "",
+      false,
+    );
+    expect(hosts).toBe("127.0.0.1\tlocalhost\n1.2.3.4\ta\n10.0.0.2\th.d h\n");
+    expect(hostnameFile(bad("h"))).toBe("h\n");
+    const dns = {
+      nameservers: [bad("1.1.1.1")],
+      search: [bad("a"), "b"],
+      options: [bad("rotate")],
+    };
+    expect(resolvConfFile(false, dns)).toBe("nameserver 1.1.1.1\nsearch a b\noptions rotate\n");
+  },
+);

@@ -1,5 +1,5 @@
 /** Predicts what the host's firewall does with Shoal's traffic, and words the problems for `docker info`. */
-import { forwardingProblems, routesForOthers } from "../../doctor/forwarding.ts";
+import { forwardingProblems, forwardsUnrelatedTraffic } from "../../doctor/forwarding.ts";
 import { type NftListing, parseIptables, parseNft } from "../../doctor/parse-rules.ts";
 import type { Ruleset } from "../../doctor/ruleset.ts";
 import { readTable } from "../../io/host-inspection/read.ts";
@@ -58,7 +58,7 @@ export async function familyWarnings(
       ),
     );
   }
-  if (mustDrop && !native.includes(null) && routesForOthers(rulesets)) {
+  if (mustDrop && !native.includes(null) && forwardsUnrelatedTraffic(rulesets)) {
     warnings.push(
       warning(
         `Shoal enabled ${family} forwarding, and no firewall rule stops this host from routing for other machines.`,
