@@ -388,7 +388,7 @@ const rest: readonly SecurityMutant[] = [
           "            None => Ok(()),\n            #[allow(unreachable_patterns)]\n            _ => refuse(format!(",
       },
     ],
-    test: runtime("sysctl::tests::validate_allows_own_namespaces_only"),
+    test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
   },
   {
     name: "sysctl-of-a-shared-namespace",
@@ -401,7 +401,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "Some((kind, _)) if owns(kind) || true => Ok(()),",
       },
     ],
-    test: runtime("sysctl::tests::validate_allows_own_namespaces_only"),
+    test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
   },
   {
     name: "sysctl-climbs",
@@ -414,7 +414,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "namespace_of(&name).filter(|_| clean || true)",
       },
     ],
-    test: runtime("sysctl::tests::validate_allows_own_namespaces_only"),
+    test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
   },
   {
     name: "label-without-module",

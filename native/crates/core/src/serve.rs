@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").doing("reading mountinfo")?;
     let layout = detect::layout(&mountinfo);
     let open_files = rlimits::open_files().doing("reading RLIMIT_NOFILE")?;
-    affinity::remember_home();
+    affinity::save_initial_mask();
     // Start the zygote early, before any thread, so that the first container does not wait for it.
     let zygote = Zygote::start(open_files)?;
     rlimits::set_open_files(u64::MAX).doing("raising RLIMIT_NOFILE")?;

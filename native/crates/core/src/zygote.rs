@@ -40,7 +40,7 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
         // Containers inherit the limit that the core was started with, not its raised limit.
         rlimits::set_open_files(soft)?;
     }
-    affinity::remember_home();
+    affinity::save_initial_mask();
     rustix::process::setsid()?;
     rustix::thread::set_name(c"shoal-zygote")?;
     rustix::process::chdir("/")?;
@@ -60,7 +60,7 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     drop(proc::boot_id());
     let layout = detect::layout(&std::fs::read_to_string("/proc/self/mountinfo")?);
     // Release unused memory, to reduce copy-on-write in each monitor.
-    memory::give_back();
+    memory::release_unused();
     let mut request = [0u8; 8];
     loop {
         let (length, fds) = socket::receive_with_fds(requests.as_fd(), &mut request)?;
@@ -169,7 +169,7 @@ impl Zygote {
     /// for containers.
     pub fn start(open_files: u64) -> Result<Self, Failure> {
         let binary =
-            cloned_binary::own_program().doing("sealing a copy of shoal-core in memory")?;
+            cloned_binary::sealed_copy().doing("sealing a copy of shoal-core in memory")?;
         let zygote = Self {
             binary,
             open_files,

@@ -48,7 +48,7 @@ pub fn ensure(context: &Context<'_>) -> Result<(), Failure> {
     };
     // Fall back to an in-memory copy. This is needed if mounting is not permitted, the kernel has
     // no detached mounts, or the filesystem is mounted noexec.
-    let copy = cloned_binary::own_program().map_err(|copy_error| {
+    let copy = cloned_binary::sealed_copy().map_err(|copy_error| {
         Failure::system(
             operation,
             format!("read-only mount failed: {error}; in-memory copy failed: {copy_error}"),

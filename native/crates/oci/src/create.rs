@@ -243,7 +243,7 @@ impl Creation<'_> {
         let mut results = Vec::new();
         if let Some(pid) = self.init {
             // The child has not been reaped yet, so its PID cannot have been reused.
-            process::end_child(pid);
+            process::kill_and_reap(pid);
             // Remove the cgroup only if this creation got far enough to own it.
             results.push(self.driver.remove(&self.plan.cgroup));
             results.extend(self.scope.as_ref().map(Scope::stop));

@@ -150,7 +150,10 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
     let mut rollback = Rollback::default();
     let init = try_create(plan, options, &mut rollback);
     if init.is_err() {
-        rollback.children.into_iter().for_each(process::end_child);
+        rollback
+            .children
+            .into_iter()
+            .for_each(process::kill_and_reap);
         if let Some(moved) = rollback.moved {
             moved.move_back();
         }

@@ -2,7 +2,7 @@
 //! the host's namespace has no host mounts to detach. That saves time, because detaching them waits
 //! for an RCU grace period.
 
-use crate::sys::mount::INERT;
+use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, Kernel, MountAttr, Syscall, file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -69,5 +69,5 @@ fn empty_tmpfs() -> io::Result<OwnedFd> {
     context.set("mode", "755")?;
     context.set("size", "0")?;
     context.set("nr_inodes", "3")?;
-    context.mount(INERT)
+    context.mount(NOSUID_NODEV_NOEXEC)
 }

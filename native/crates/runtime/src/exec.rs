@@ -95,7 +95,8 @@ pub fn exec(options: &ExecOptions<'_>) -> Result<ExecProcess, StartError> {
 /// caller must be single-threaded.
 pub fn begin(options: &ExecOptions<'_>) -> Result<ExecProcess, Failure> {
     let mut children = Vec::new();
-    enter(options, &mut children).inspect_err(|_| children.into_iter().for_each(process::end_child))
+    enter(options, &mut children)
+        .inspect_err(|_| children.into_iter().for_each(process::kill_and_reap))
 }
 
 /// Opens the root directory of the given container process.

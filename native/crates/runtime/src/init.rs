@@ -342,7 +342,7 @@ fn outlive_parent(plan: &Plan) -> Result<(), StartError> {
     }
     process::die_with_parent(0).doing("clearing init's parent-death signal")?;
     // As with runc, SIGTERM terminates a created container.
-    process::end_on_signals();
+    process::exit_on_signals();
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::devices;
 use crate::rootfs_path::Dir;
-use crate::sys::mount::INERT;
+use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, MountAttr, Syscall};
 use shoal_protocol::{Doing, Failure};
 use std::io;
@@ -66,7 +66,7 @@ fn empty_directory(calls: &dyn Syscall) -> io::Result<OwnedFd> {
     context.set("source", "tmpfs")?;
     context.set("size", "0")?;
     context.set("nr_inodes", "1")?;
-    context.mount(libc::MOUNT_ATTR_RDONLY | INERT)
+    context.mount(libc::MOUNT_ATTR_RDONLY | NOSUID_NODEV_NOEXEC)
 }
 
 /// Makes each path read-only, recursively. Missing paths are skipped.

@@ -35,7 +35,7 @@ pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
         let doing = format!("reading linux.netDevices {name:?}");
         let invalid_name = |value: &str| {
             format!(
-                "invalid network device name {value:?}: it has 1 to {NAME_BYTES_MAX} bytes, no space, '/' or ':', and a '%' only as one {TEMPLATE:?}"
+                "invalid network device name {value:?}: it must be 1 to {NAME_BYTES_MAX} bytes long, must not contain whitespace, '/' or ':', and may contain '%' only in a single {TEMPLATE:?}"
             )
         };
         if !is_name(name) || name.contains('%') {

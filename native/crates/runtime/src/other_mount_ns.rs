@@ -89,7 +89,7 @@ fn open_in_namespace(
     drop(child_end);
     let result = receive(parent_end.as_fd());
     // The helper has exited, or is blocked on an unresponsive filesystem.
-    process::end_child(pid);
+    process::kill_and_reap(pid);
     result
 }
 

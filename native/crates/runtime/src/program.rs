@@ -112,10 +112,10 @@ fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
     if !program.limits_are_set {
         rlimits::apply_to(0, &process.rlimits)?;
     }
-    streams::put(program.stdio, program.null)?;
+    streams::install(program.stdio, program.null)?;
     let terminal = matches!(program.stdio, Stdio::Terminal { .. });
     if user.uid != 0 {
-        streams::give(user.uid, user.gid, terminal)?;
+        streams::set_owner(user.uid, user.gid, terminal)?;
     }
     let cwd = if process.cwd.is_empty() {
         "/"

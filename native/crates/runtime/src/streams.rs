@@ -1,4 +1,5 @@
-//! The three standard streams of a program, and which other descriptors it gets.
+//! Sets up the standard streams of a container process and controls which other descriptors it
+//! inherits.
 
 use crate::devices;
 use crate::sys::{file, process};
@@ -10,37 +11,38 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
 /// The first descriptor number after the standard streams.
 pub const FIRST_FD: u32 = 3;
-/// Magic number of the file system that anonymous pipes are on.
+/// The magic number of pipefs, the filesystem of anonymous pipes.
 const PIPEFS_MAGIC: i64 = 0x5049_5045;
 
-/// Where a program's standard streams go.
+/// The standard streams configuration of a container process.
 pub enum Stdio {
-    /// They are its parent's.
+    /// The process inherits its parent's streams.
     Inherit,
     Fds(Streams),
-    /// A terminal of the container's own, whose master is sent over the socket (SCM_RIGHTS).
+    /// The process gets a terminal in the container. The master is sent over the socket
+    /// (SCM_RIGHTS).
     Terminal {
         console_socket: OwnedFd,
     },
 }
 
-/// Descriptors made for one program.
+/// The descriptors to use as the standard streams of one process.
 pub struct Streams {
-    /// None for the container's own /dev/null.
+    /// If this is `None`, the container's /dev/null is used.
     pub stdin: Option<OwnedFd>,
     pub stdout: OwnedFd,
     pub stderr: OwnedFd,
 }
 
 impl Stdio {
-    /// /dev/null, for streams without a stdin.
+    /// Opens /dev/null if the process has no stdin.
     pub(crate) fn null(&self) -> Result<Option<OwnedFd>, Failure> {
-        let wanted = matches!(self, Self::Fds(Streams { stdin: None, .. }));
-        let null = wanted.then(|| devices::null(libc::O_RDONLY));
+        let needs_null = matches!(self, Self::Fds(Streams { stdin: None, .. }));
+        let null = needs_null.then(|| devices::null(libc::O_RDONLY));
         null.transpose().doing("opening /dev/null for stdin")
     }
 
-    /// Every descriptor that the new process needs of these.
+    /// Returns the descriptors that the new process must keep open.
     pub(crate) fn fds(&self) -> Vec<RawFd> {
         match self {
             Self::Inherit => Vec::new(),
@@ -55,8 +57,8 @@ impl Stdio {
     }
 }
 
-/// Puts the streams at 0, 1 and 2; `null` stands for a stdin that is not there.
-pub(crate) fn put(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failure> {
+/// Duplicates the streams onto descriptors 0, 1 and 2. `null` replaces a missing stdin.
+pub(crate) fn install(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failure> {
     let Stdio::Fds(streams) = stdio else {
         return Ok(());
     };
@@ -69,57 +71,66 @@ pub(crate) fn put(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Gives pipes and the container's own terminal at 0, 1 and 2 to the user, so that the program can open /dev/stdout again.
-/// Nothing else is given away: a device node of the host would stay its user's for ever.
-pub(crate) fn give(uid: u32, gid: u32, own_terminal: bool) -> Result<(), Failure> {
+/// Makes the user the owner of any pipes or container terminal at descriptors 0, 1 and 2, so that
+/// the process can reopen /dev/stdout. Other files are left alone, because changing the owner of a
+/// host device node would be permanent.
+pub(crate) fn set_owner(uid: u32, gid: u32, own_terminal: bool) -> Result<(), Failure> {
     for number in 0..=2 {
-        // SAFETY: the standard streams are open for the life of the process and nobody else closes them here.
+        // SAFETY: the standard streams stay open for the lifetime of the process, and nothing
+        // closes them here.
         let stream = unsafe { BorrowedFd::borrow_raw(number) };
-        let given = give_one(stream, uid, gid, own_terminal);
-        given.doing(format_args!(
-            "giving standard stream {number} to user {uid}"
+        let result = set_stream_owner(stream, uid, gid, own_terminal);
+        result.doing(format_args!(
+            "changing the owner of standard stream {number} to user {uid}"
         ))?;
     }
     Ok(())
 }
 
-fn give_one(stream: BorrowedFd<'_>, uid: u32, gid: u32, own_terminal: bool) -> io::Result<()> {
+fn set_stream_owner(
+    stream: BorrowedFd<'_>,
+    uid: u32,
+    gid: u32,
+    own_terminal: bool,
+) -> io::Result<()> {
     let Ok(stat) = file::stat(stream) else {
-        // Closed: there is nothing to give.
+        // The stream is closed, so there is nothing to change.
         return Ok(());
     };
     let pipe = stat.is(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;
     let result = if pipe {
         fchown(stream, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
     } else if own_terminal && stat.is(libc::S_IFCHR) {
-        // A terminal's group is that of its devpts.
+        // The terminal keeps the group that its devpts assigned.
         fchown(stream, Some(Uid::from_raw(uid)), None)
     } else {
         Ok(())
     };
     match result {
-        // A pipe of somebody outside our user namespace stays theirs.
+        // The owner of a pipe from outside our user namespace cannot be changed.
         Err(Errno::PERM | Errno::INVAL) if pipe => Ok(()),
         other => Ok(other?),
     }
 }
 
-/// The numbers of so many descriptors after the standard streams.
+/// Returns the numbers of the first `count` descriptors after the standard streams.
 pub(crate) fn preserved(count: u32) -> impl Iterator<Item = RawFd> {
     (FIRST_FD..FIRST_FD.saturating_add(count)).filter_map(|number| RawFd::try_from(number).ok())
 }
 
-/// Leaves the program its standard streams and `preserved_count` descriptors after them; everything else closes at exec.
+/// Marks all descriptors close-on-exec, except for the standard streams and the next
+/// `preserved_count` descriptors.
 pub(crate) fn close_rest(preserved_count: u32) -> Result<(), Failure> {
     let first = FIRST_FD.saturating_add(preserved_count);
     let close = || -> io::Result<()> {
         process::close_on_exec_from(first)?;
-        preserved(preserved_count).try_for_each(process::keep_over_exec)
+        preserved(preserved_count).try_for_each(process::keep_across_exec)
     };
     close().doing("closing descriptors")
 }
 
-/// Closes every descriptor above the standard streams but those in `kept`, of a process that is to use no other any more.
+/// Closes all descriptors except the standard streams and those in `kept`. The process must not use
+/// any of the closed descriptors afterwards.
 pub fn close_all_but(kept: &mut [RawFd]) {
     kept.sort_unstable();
     let mut first = FIRST_FD;

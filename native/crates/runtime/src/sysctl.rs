@@ -1,48 +1,52 @@
-//! Kernel settings of the container's own namespaces, written through a private procfs that nothing in the image can shadow.
+//! Applies sysctls to the container's namespaces. They are written through a private procfs, which
+//! nothing in the image can shadow.
 
-use crate::sys::mount::INERT;
+use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, Syscall, file};
 use shoal_protocol::{Doing, Failure};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// statfs(2)'s type of procfs.
+/// The filesystem magic number of procfs (statfs(2)).
 pub const PROC_SUPER_MAGIC: i64 = 0x9fa0;
 
-/// Refuses settings that would reach beyond the namespaces which the container owns (`CLONE_NEW*`).
+/// Rejects sysctls that would have an effect outside the container's namespaces. `owned` holds
+/// their `CLONE_NEW*` flags.
 pub fn validate(settings: &BTreeMap<String, String>, owned: u64) -> Result<(), Failure> {
     let owns = |kind: libc::c_int| owned & u64::from(kind.cast_unsigned()) != 0;
     settings.iter().try_for_each(|(key, value)| {
-        let refuse = |why: String| Err(Failure::invalid("reading linux.sysctl", why));
+        let refuse = |reason: String| Err(Failure::invalid("reading linux.sysctl", reason));
         if key.contains('\0') || value.contains('\0') {
-            return refuse(format!("{key:?}={value:?} holds a NUL byte"));
+            return refuse(format!("{key:?}={value:?} contains a NUL byte"));
         }
-        // As sysctl(8): with a slash before the first dot, slashes part the names and dots are dots.
+        // As in sysctl(8), if a slash precedes the first dot, slashes separate the components and
+        // dots are literal.
         let name = path(key).replace('/', ".");
         let clean = path(key)
             .split('/')
             .all(|part| !part.is_empty() && part != "." && part != "..");
-        let needed = namespace_of(&name).filter(|_| clean);
+        let needed = find_namespace(&name).filter(|_| clean);
         if name == "kernel.hostname" {
             return refuse(format!(
-                "{key:?} is not allowed as it conflicts with the field hostname; name it there"
+                "{key:?} is not allowed as it conflicts with the field hostname; set that field instead"
             ));
         }
         match needed {
             Some((kind, _)) if owns(kind) => Ok(()),
-            Some((_, word)) => refuse(format!(
-                "{key:?} needs {word} namespace of the container's own; add one, or leave the setting out"
+            Some((_, description)) => refuse(format!(
+                "{key:?} needs {description} namespace for the container; add one, or remove the sysctl"
             )),
             None => refuse(format!(
-                "{key:?} is not a setting of the container's own namespaces; allowed are net.*, kernel.shm*, kernel.msg*, kernel.sem, fs.mqueue.* and kernel.domainname"
+                "{key:?} is not a namespaced sysctl; the allowed sysctls are net.*, kernel.shm*, kernel.msg*, kernel.sem, fs.mqueue.* and kernel.domainname"
             )),
         }
     })
 }
 
-/// The namespace that a setting belongs to (sysctl's permissions in ipc/ipc_sysctl.c, net/sysctl_net.c, kernel/utsname_sysctl.c).
-fn namespace_of(name: &str) -> Option<(libc::c_int, &'static str)> {
+/// Returns the namespace that a sysctl belongs to (see ipc/ipc_sysctl.c, net/sysctl_net.c and
+/// kernel/utsname_sysctl.c in the kernel).
+fn find_namespace(name: &str) -> Option<(libc::c_int, &'static str)> {
     const IPC: [&str; 10] = [
         "kernel.msgmax",
         "kernel.msgmnb",
@@ -67,10 +71,11 @@ fn namespace_of(name: &str) -> Option<(libc::c_int, &'static str)> {
     }
 }
 
-/// The path of a setting below /proc/sys.
+/// Returns the path of a sysctl relative to /proc/sys.
 fn path(key: &str) -> String {
     match (key.find('/'), key.find('.')) {
-        // net/ipv4/conf/eth0.1/... keeps its dots; net.ipv4.conf.eth0/1.x has them exchanged.
+        // net/ipv4/conf/eth0.1/... is used as is. In net.ipv4.conf.eth0/1.x, dots and slashes are
+        // swapped.
         (Some(slash), dot) if dot.is_none_or(|dot| slash < dot) => key.to_owned(),
         (Some(_), _) => key
             .chars()
@@ -84,14 +89,14 @@ fn path(key: &str) -> String {
     }
 }
 
-/// A procfs of the current pid namespace that is mounted nowhere.
+/// Creates a detached procfs mount for the current PID namespace.
 pub fn private_proc(calls: &dyn Syscall) -> Result<OwnedFd, Failure> {
     FsContext::new(calls, "proc")
-        .and_then(|draft| draft.mount(INERT))
+        .and_then(|context| context.mount(NOSUID_NODEV_NOEXEC))
         .doing("mounting a private procfs")
 }
 
-/// Writes the settings of the current namespaces.
+/// Writes the sysctls in the current namespaces.
 pub fn apply(
     calls: &dyn Syscall,
     proc_root: BorrowedFd<'_>,
@@ -103,7 +108,7 @@ pub fn apply(
     })
 }
 
-/// Writes a file of a private procfs, by a path that leads through no link and no mount.
+/// Writes a file in a private procfs. The path must not cross a symlink or a mount.
 pub(crate) fn write(
     calls: &dyn Syscall,
     proc_root: BorrowedFd<'_>,

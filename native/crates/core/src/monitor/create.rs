@@ -131,7 +131,7 @@ pub(super) fn create(
         .open(host_stdio)
         .doing("opening the standard streams")
         .and_then(|()| commit(dir.as_fd(), &plan.container_id).doing(&committing))
-        .inspect_err(|_| process::end_child(init.pid))?;
+        .inspect_err(|_| process::kill_and_reap(init.pid))?;
     if let (Some(_), Some(channel)) = (&starter, &init.channel) {
         // Ignore errors: if init has exited, its closed channel is detected later and reported as a
         // failed start.

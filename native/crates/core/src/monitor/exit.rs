@@ -79,7 +79,7 @@ impl Monitor {
         self.linger();
         // Teardown is not urgent. Lower the priority, so that the next container start takes
         // precedence.
-        process::give_way();
+        process::set_idle_priority();
         process::exit_now(0)
     }
 

@@ -213,7 +213,7 @@ impl Monitor {
         affinity::restore();
         self.buffer = Vec::new();
         self.streams.release_buffers();
-        memory::give_back();
+        memory::release_unused();
     }
 
     /// Reads init's report: either it failed to start the container process, or it has called exec.

@@ -4,7 +4,7 @@
 use super::{MountContext, Mounter, PlannedMount, mount_failure};
 use crate::proc;
 use crate::rootfs_path::Kind;
-use crate::sys::mount::INERT;
+use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, MountAttr, Syscall, is};
 use rustix::io::Errno;
 use shoal_protocol::Failure;
@@ -110,7 +110,7 @@ fn create_tmpfs(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<O
     let fs_context = FsContext::new(calls, "tmpfs")?;
     fs_context.set("source", "tmpfs")?;
     fs_context.set("mode", "755")?;
-    let tmpfs = fs_context.mount(INERT)?;
+    let tmpfs = fs_context.mount(NOSUID_NODEV_NOEXEC)?;
     for (name, controllers) in views {
         calls.mkdirat(tmpfs.as_fd(), name, 0o755)?;
         for alias in controllers.split(',') {
@@ -143,7 +143,7 @@ impl CgroupMounter<'_> {
     /// with the changes in `extra`.
     fn protect(&self, tree: BorrowedFd<'_>, extra: MountAttr<'_>) -> io::Result<()> {
         let change = MountAttr {
-            set: INERT | self.readonly,
+            set: NOSUID_NODEV_NOEXEC | self.readonly,
             ..extra
         };
         self.calls.mount_setattr(tree, &change, true)
@@ -191,7 +191,7 @@ impl CgroupMounter<'_> {
         if controllers.contains('=') {
             fs_context.flag("none")?;
         }
-        fs_context.mount(INERT | self.readonly)
+        fs_context.mount(NOSUID_NODEV_NOEXEC | self.readonly)
     }
 
     /// Returns the container's cgroup in the hierarchy that is mounted as `name`. Hierarchy mount

@@ -1,10 +1,13 @@
-//! On which processors processes run.
+//! Controls CPU affinity, mainly to speed up container starts.
 //!
-//! A start is the work of several processes, each of which wakes or forks the next one and then goes on with work of its own. A kernel
-//! prefers to have the new one run where its parent does, as it believes that the parent is about to wait; some even pack everything on
-//! one processor while the others sleep. So whoever goes on sends the next one away: for the moment of its waking only, as it takes back
-//! all its processors by itself as soon as it runs, and a kernel moves nobody who runs without a reason. Where the processors have been busy
-//! of late the kernel chooses: who is sent to a processor that somebody has for himself waits there for a whole slice.
+//! A start involves several processes. Each one wakes or forks the next and then continues with its
+//! own work. The kernel tends to run the new process on its parent's CPU, because it expects the
+//! parent to wait. Some kernels even pack all tasks onto one CPU while the others are idle.
+//!
+//! The parent therefore moves the next process to another CPU for its wakeup. That process restores
+//! its full affinity as soon as it runs, and the kernel then has no reason to migrate it. If the
+//! CPUs have been busy recently, placement is left to the kernel, because a process moved to a busy
+//! CPU waits for a full time slice.
 
 use super::{check, file};
 use std::io;
@@ -12,33 +15,38 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// More processors than any kernel is built for; it takes what it has.
+/// The size of a CPU mask. It covers the largest kernel configuration, and the kernel ignores the
+/// excess.
 const MASK_BYTES: usize = 8192 / 8;
 
-/// Where this process ran when it began; so do the processes that it forks.
-static HOME: OnceLock<Mask> = OnceLock::new();
+/// The affinity that this process started with. Forked children inherit this value.
+static INITIAL_MASK: OnceLock<Mask> = OnceLock::new();
 
-/// File with the idle time of the processors (proc_uptime(5)); open for as long as the process lives.
+/// The file that reports CPU idle time (proc_uptime(5)). It stays open for the lifetime of the
+/// process.
 static UPTIME: OnceLock<Option<OwnedFd>> = OnceLock::new();
 const UPTIME_PATH: &str = "/proc/uptime";
-/// File with the number of running tasks (proc_loadavg(5), fourth field).
+/// The file that reports the number of running tasks (proc_loadavg(5), fourth field).
 const LOAD_PATH: &str = "/proc/loadavg";
 
-/// Longer than most starts, so that one start is not the reason why the next one is made otherwise; the kernel counts in steps of 10 ms.
-const LOOK_AFTER_MS: u64 = 100;
+/// The minimum interval between idle time samples. It is longer than most starts, so that one
+/// start's load does not change the placement of the next. The kernel counts idle time in steps of
+/// 10 ms.
+const SAMPLE_INTERVAL_MS: u64 = 100;
 
-/// How things were when they were last looked at, for this process and those that it forks: the time (0: never) and the idle time until then, in
-/// ms, and whether a processor's worth had been idle since the time before.
-struct Looked {
+/// The latest idle time sample, which forked children inherit. It holds the time of the sample (0
+/// if there is none), the total idle time, and whether at least one CPU's worth of time was idle
+/// since the previous sample.
+struct IdleSample {
     at_ms: AtomicU64,
     idle_ms: AtomicU64,
-    room: AtomicBool,
+    has_idle_cpu: AtomicBool,
 }
 
-static LOOKED: Looked = Looked {
+static LAST_SAMPLE: IdleSample = IdleSample {
     at_ms: AtomicU64::new(0),
     idle_ms: AtomicU64::new(0),
-    room: AtomicBool::new(false),
+    has_idle_cpu: AtomicBool::new(false),
 };
 
 #[derive(Clone)]
@@ -47,7 +55,7 @@ struct Mask([u8; MASK_BYTES]);
 impl Mask {
     fn of(pid: i32) -> io::Result<Self> {
         let mut mask = Self([0; MASK_BYTES]);
-        // SAFETY: the kernel writes at most the bytes that are told.
+        // SAFETY: the kernel writes at most `MASK_BYTES` bytes.
         check(unsafe {
             libc::syscall(
                 libc::SYS_sched_getaffinity,
@@ -60,7 +68,7 @@ impl Mask {
     }
 
     fn set(&self, pid: i32) -> io::Result<()> {
-        // SAFETY: the kernel reads at most the bytes that are told.
+        // SAFETY: the kernel reads at most `MASK_BYTES` bytes.
         check(unsafe {
             libc::syscall(
                 libc::SYS_sched_setaffinity,
@@ -82,41 +90,42 @@ impl Mask {
     }
 
     fn only(&self, cpu: usize) -> Option<Self> {
-        let mut one = Self([0; MASK_BYTES]);
-        *one.0.get_mut(cpu / 8)? = self.0.get(cpu / 8)? & (1 << (cpu % 8));
-        one.0.iter().any(|byte| *byte != 0).then_some(one)
+        let mut single = Self([0; MASK_BYTES]);
+        *single.0.get_mut(cpu / 8)? = self.0.get(cpu / 8)? & (1 << (cpu % 8));
+        single.0.iter().any(|byte| *byte != 0).then_some(single)
     }
 }
 
-fn home_mask() -> Option<&'static Mask> {
-    if HOME.get().is_none()
+fn initial_mask() -> Option<&'static Mask> {
+    if INITIAL_MASK.get().is_none()
         && let Ok(mask) = Mask::of(0)
     {
-        // The first one counts.
-        drop(HOME.set(mask));
+        // Only the first value is kept.
+        drop(INITIAL_MASK.set(mask));
     }
-    HOME.get()
+    INITIAL_MASK.get()
 }
 
-/// Remembers where this process may run, for itself and those that it forks (`restore`): before anybody sends it away.
-pub fn remember_home() {
-    home_mask();
-    look();
+/// Saves the current affinity, so that this process and its children can `restore` it. Call this
+/// before any other process changes the affinity.
+pub fn save_initial_mask() {
+    initial_mask();
+    sample_idle_time();
 }
 
-/// Whether there is a processor to send somebody to: one had nothing to do of late, or, where that is not known, fewer tasks run than there are
-/// processors, of which so many are ours.
-fn has_room(home: &Mask, ours: u32) -> bool {
-    if LOOKED.at_ms.load(Relaxed) == 0 {
-        return some_sleep(home, ours);
+/// Returns whether a CPU has been idle recently. If there is no sample, checks instead whether
+/// fewer tasks are running than there are CPUs, not counting `own_tasks`.
+fn can_use_other_cpu(initial: &Mask, own_tasks: u32) -> bool {
+    if LAST_SAMPLE.at_ms.load(Relaxed) == 0 {
+        return has_fewer_tasks_than_cpus(initial, own_tasks);
     }
-    look();
-    LOOKED.room.load(Relaxed)
+    sample_idle_time();
+    LAST_SAMPLE.has_idle_cpu.load(Relaxed)
 }
 
-fn look() {
-    let (now, then) = (now_ms(), LOOKED.at_ms.load(Relaxed));
-    if then != 0 && now.saturating_sub(then) < LOOK_AFTER_MS {
+fn sample_idle_time() {
+    let (now, last_sample_ms) = (now_ms(), LAST_SAMPLE.at_ms.load(Relaxed));
+    if last_sample_ms != 0 && now.saturating_sub(last_sample_ms) < SAMPLE_INTERVAL_MS {
         return;
     }
     let open = || file::open(UPTIME_PATH, libc::O_RDONLY).ok();
@@ -128,13 +137,14 @@ fn look() {
     let Some(idle) = idle_ms(&text[..read.unwrap_or(0)]) else {
         return;
     };
-    let before = LOOKED.idle_ms.swap(idle, Relaxed);
-    LOOKED.at_ms.store(now, Relaxed);
-    let room = then != 0 && idle.saturating_sub(before) >= now.saturating_sub(then);
-    LOOKED.room.store(room, Relaxed);
+    let before = LAST_SAMPLE.idle_ms.swap(idle, Relaxed);
+    LAST_SAMPLE.at_ms.store(now, Relaxed);
+    let has_idle_cpu =
+        last_sample_ms != 0 && idle.saturating_sub(before) >= now.saturating_sub(last_sample_ms);
+    LAST_SAMPLE.has_idle_cpu.store(has_idle_cpu, Relaxed);
 }
 
-/// The second field, the sum over all processors.
+/// Parses the idle time summed over all CPUs, which is the second field of /proc/uptime.
 fn idle_ms(uptime: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(uptime)
         .ok()?
@@ -145,23 +155,24 @@ fn idle_ms(uptime: &[u8]) -> Option<u64> {
     Some(seconds * 1000 + hundredths * 10)
 }
 
-/// CLOCK_MONOTONIC, which is never 0.
+/// Returns CLOCK_MONOTONIC in milliseconds. The result is never 0.
 fn now_ms() -> u64 {
     // SAFETY: timespec is plain data for which all zeroes is valid.
     let mut now: libc::timespec = unsafe { std::mem::zeroed() };
-    // SAFETY: the timespec lives over the call.
+    // SAFETY: the timespec outlives the call.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut now) };
-    let part = |value: i64| u64::try_from(value).unwrap_or(0);
-    (part(now.tv_sec) * 1000 + part(now.tv_nsec) / 1_000_000).max(1)
+    let unsigned = |value: i64| u64::try_from(value).unwrap_or(0);
+    (unsigned(now.tv_sec) * 1000 + unsigned(now.tv_nsec) / 1_000_000).max(1)
 }
 
-/// Whether fewer tasks run than there are processors, not counting so many of ours. This one does.
-fn some_sleep(home: &Mask, ours: u32) -> bool {
+/// Returns whether fewer tasks are running than there are CPUs. The calling thread is counted, but
+/// `own_tasks` other tasks are not.
+fn has_fewer_tasks_than_cpus(initial: &Mask, own_tasks: u32) -> bool {
     let mut text = [0u8; 64];
     let read = file::open(LOAD_PATH, libc::O_RDONLY)
         .and_then(|load| file::read_from_start(load.as_fd(), &mut text));
     let running = running(&text[..read.unwrap_or(0)]);
-    running.is_some_and(|running| running < home.count() + ours)
+    running.is_some_and(|running| running < initial.count() + own_tasks)
 }
 
 fn running(load: &[u8]) -> Option<u32> {
@@ -173,56 +184,59 @@ fn running(load: &[u8]) -> Option<u32> {
     running.parse().ok()
 }
 
-/// Takes back all the processors that were remembered, whoever sent this process away.
+/// Restores the saved affinity, undoing any change by this or another process.
 pub fn restore() {
-    if let Some(mask) = HOME.get() {
-        // A processor that is gone meanwhile is the kernel's to leave out.
+    if let Some(mask) = INITIAL_MASK.get() {
+        // The kernel ignores CPUs that have gone offline in the meantime.
         drop(mask.set(0));
     }
 }
 
-/// Sends a process of ours, which sleeps, to processors that this thread does not run on: it will be woken there. It takes them all back by
-/// itself (`restore`, `reset`). Left alone where there is no room elsewhere.
+/// Restricts one of our sleeping processes to CPUs other than the current one, so that it wakes up
+/// there. The process undoes this itself with `restore` or `reset`. Does nothing if no other CPU is
+/// idle.
 pub fn move_off_cpu(pid: i32) {
-    send_away(pid, 0);
+    exclude_current_cpu(pid, 0);
 }
 
-/// The same for a child that was just born, which waits here for a processor.
+/// Like `move_off_cpu`, for a newly forked child that is waiting to run on this CPU.
 pub fn move_child_off_cpu(pid: i32) {
-    send_away(pid, 1);
+    exclude_current_cpu(pid, 1);
 }
 
-fn send_away(pid: i32, runs_too: u32) {
-    if let (Some(home), Some(cpu)) = (home_mask(), here())
-        && has_room(home, runs_too)
-        && let Some(others) = home.clone().without(cpu)
+fn exclude_current_cpu(pid: i32, own_tasks: u32) {
+    if let (Some(initial), Some(cpu)) = (initial_mask(), current_cpu())
+        && can_use_other_cpu(initial, own_tasks)
+        && let Some(others) = initial.clone().without(cpu)
     {
         drop(others.set(pid));
     }
 }
 
-/// Has this thread, which is about to wait for a program to run, be woken where it is: the kernel may wake it on the program's processor, where it
-/// would wait for the program to pause or end. Until `restore`. Left alone where there is no room elsewhere.
+/// Pins this thread to its current CPU until `restore`, before it waits for a process to start.
+/// Otherwise the kernel might wake it on that process's CPU, where it would have to wait until the
+/// process blocks or exits. Does nothing if no other CPU is idle.
 pub fn pin() {
-    if let (Some(home), Some(cpu)) = (home_mask(), here())
-        && has_room(home, 0)
-        && let Some(only) = home.only(cpu)
+    if let (Some(initial), Some(cpu)) = (initial_mask(), current_cpu())
+        && can_use_other_cpu(initial, 0)
+        && let Some(only) = initial.only(cpu)
     {
         drop(only.set(0));
     }
 }
 
-fn here() -> Option<usize> {
-    // SAFETY: no arguments.
+fn current_cpu() -> Option<usize> {
+    // SAFETY: the call takes no arguments.
     usize::try_from(unsafe { libc::sched_getcpu() }).ok()
 }
 
-/// Lets this process run on every processor that its groups allow, whatever its parent was bound to. What the machine forbids stays.
+/// Allows this process to run on every CPU that its cgroups permit, regardless of the inherited
+/// affinity. Errors are ignored.
 pub fn reset() {
     drop(Mask([0xff; MASK_BYTES]).set(0));
 }
 
-/// sched_setaffinity(2) on this process.
+/// Sets the CPU affinity of this process with sched_setaffinity(2).
 pub fn set(cpus: &[usize]) -> io::Result<()> {
     let mut mask = Mask([0; MASK_BYTES]);
     for cpu in cpus {

@@ -1,4 +1,5 @@
-//! bpf(2), as far as device rules of control groups v2 need it: loading, attaching, and asking what is attached.
+//! The bpf(2) commands that cgroup v2 device rules need: loading, attaching, detaching and querying
+//! programs.
 
 use super::check;
 use super::file::new_fd;
@@ -6,7 +7,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
-/// Commands, types and flags of <linux/bpf.h>.
+/// Commands, types and flags from <linux/bpf.h>.
 const PROG_LOAD: i32 = 5;
 const PROG_ATTACH: i32 = 8;
 const PROG_DETACH: i32 = 9;
@@ -16,15 +17,16 @@ const PROG_TYPE_CGROUP_DEVICE: u32 = 15;
 const CGROUP_DEVICE: u32 = 6;
 const ALLOW_MULTI: u32 = 1 << 1;
 const REPLACE: u32 = 1 << 2;
-/// Most programs that the kernel attaches to one group (BPF_CGROUP_MAX_PROGS).
+/// The maximum number of programs attached to one cgroup (BPF_CGROUP_MAX_PROGS).
 const ATTACHED_MAX: usize = 64;
 
-/// One instruction, as the kernel reads it (`struct bpf_insn`).
+/// A BPF instruction (`struct bpf_insn`).
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Instruction {
     pub code: u8,
-    /// Destination in the low four bits, source in the high ones.
+    /// The destination register in the low four bits, and the source register in the high four
+    /// bits.
     pub registers: u8,
     pub offset: i16,
     pub immediate: i32,
@@ -68,8 +70,8 @@ struct Query {
 }
 
 fn call<T>(command: i32, attributes: &mut T) -> io::Result<libc::c_long> {
-    // SAFETY: the attributes are a plain struct of the command's layout, given with their own size; pointers inside them
-    // are to buffers that every caller below keeps alive over the call.
+    // SAFETY: `attributes` is a plain struct with the command's layout, and is passed with its
+    // size. Every caller keeps the buffers that it points to alive during the call.
     check(unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -80,11 +82,12 @@ fn call<T>(command: i32, attributes: &mut T) -> io::Result<libc::c_long> {
     })
 }
 
-fn number(fd: BorrowedFd<'_>) -> u32 {
+fn raw_fd(fd: BorrowedFd<'_>) -> u32 {
     fd.as_raw_fd().cast_unsigned()
 }
 
-/// Loads a device program. EPERM is tried again with the memory lock limit raised: kernels before 5.11 charge it there.
+/// Loads a device program. On EPERM, retries with RLIMIT_MEMLOCK raised, because kernels before
+/// 5.11 charge programs against that limit.
 pub fn load_device_program(program: &[Instruction]) -> io::Result<OwnedFd> {
     match load(program) {
         Err(error) if super::is(&error, libc::EPERM) && raise_memory_lock().is_ok() => {
@@ -112,7 +115,8 @@ fn raise_memory_lock() -> rustix::io::Result<()> {
     setrlimit(Resource::Memlock, Rlimit { current, maximum })
 }
 
-/// Attaches a device program to a group, beside others or in the place of `replaced`.
+/// Attaches a device program to a cgroup, either in addition to the existing programs or in place
+/// of `replaced`.
 pub fn attach_device_program(
     group: BorrowedFd<'_>,
     program: BorrowedFd<'_>,
@@ -121,23 +125,23 @@ pub fn attach_device_program(
     call(
         PROG_ATTACH,
         &mut Attach {
-            target: number(group),
-            program: number(program),
+            target: raw_fd(group),
+            program: raw_fd(program),
             kind: CGROUP_DEVICE,
             flags: ALLOW_MULTI | if replaced.is_some() { REPLACE } else { 0 },
-            replaced: replaced.map_or(0, number),
+            replaced: replaced.map_or(0, raw_fd),
         },
     )
     .map(drop)
 }
 
-/// Takes a device program off a group.
+/// Detaches a device program from a cgroup.
 pub fn detach_device_program(group: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
     call(
         PROG_DETACH,
         &mut Attach {
-            target: number(group),
-            program: number(program),
+            target: raw_fd(group),
+            program: raw_fd(program),
             kind: CGROUP_DEVICE,
             ..Attach::default()
         },
@@ -145,11 +149,11 @@ pub fn detach_device_program(group: BorrowedFd<'_>, program: BorrowedFd<'_>) -> 
     .map(drop)
 }
 
-/// The device programs that are attached to a group itself.
+/// Returns the device programs that are attached directly to a cgroup.
 pub fn device_programs(group: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     let mut ids = [0u32; ATTACHED_MAX];
     let mut query = Query {
-        target: number(group),
+        target: raw_fd(group),
         kind: CGROUP_DEVICE,
         ids: ids.as_mut_ptr() as u64,
         count: ATTACHED_MAX as u32,
@@ -157,7 +161,7 @@ pub fn device_programs(group: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     };
     call(PROG_QUERY, &mut query)?;
     let count = usize::try_from(query.count).unwrap_or(0).min(ATTACHED_MAX);
-    // The id is the first attribute of the command; the kernel takes the others as 0.
+    // The ID is the command's first attribute. The kernel treats the missing ones as 0.
     let open = |id: &mut u32| new_fd(call(PROG_GET_FD_BY_ID, id)?);
     ids[..count].iter_mut().map(open).collect()
 }

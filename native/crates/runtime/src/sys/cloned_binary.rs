@@ -1,4 +1,5 @@
-//! A copy of this program in memory that nobody can change any more: what containers could reach of it is spoilt for nobody.
+//! Creates a sealed in-memory copy of this executable, so that a container cannot overwrite the
+//! host's binary (CVE-2019-5736).
 
 use super::file;
 use rustix::fs::{self, MemfdFlags, SealFlags};
@@ -8,21 +9,22 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 const SELF: &str = "/proc/self/exe";
-/// Seals against every change.
+/// The seals that prevent all modification.
 const SEALS: SealFlags = SealFlags::SEAL
     .union(SealFlags::SHRINK)
     .union(SealFlags::GROW)
     .union(SealFlags::WRITE);
-/// A page that the kernel looks at or moves right now keeps the file from being sealed. It waits for that for 150 ms itself, each time.
+/// The number of attempts to seal the copy. Sealing fails while the kernel is using or migrating
+/// one of its pages. Each attempt waits up to 150 ms in the kernel.
 const TRIES_MAX: u32 = 20;
 
-/// Makes the copy.
+/// Creates the sealed copy.
 ///
 /// # Errors
-/// The kernel's: no memory, or it stays busy with the copy's pages.
-pub fn own_program() -> io::Result<OwnedFd> {
+/// Returns the kernel's error, for example if memory is exhausted or the copy's pages stay busy.
+pub fn sealed_copy() -> io::Result<OwnedFd> {
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-    // Before Linux 6.3 there is no EXEC, and every file in memory may be executed.
+    // Kernels before 6.3 reject the EXEC flag, but allow executing any memfd.
     let copy = fs::memfd_create("shoal-core", flags | MemfdFlags::EXEC);
     let mut copy = File::from(copy.or_else(|_| fs::memfd_create("shoal-core", flags))?);
     let mut program = File::from(file::open(SELF, libc::O_RDONLY)?);
@@ -36,7 +38,7 @@ pub fn own_program() -> io::Result<OwnedFd> {
     }
 }
 
-/// Whether a file has the seals of such a copy.
+/// Returns whether a file has all the seals of such a copy.
 pub fn is_sealed(file: BorrowedFd<'_>) -> bool {
     fs::fcntl_get_seals(file).is_ok_and(|seals| seals.contains(SEALS))
 }

@@ -1,25 +1,28 @@
-//! Memory given back to the kernel.
+//! Returns unused memory to the kernel.
 
 use std::ptr;
 
-/// Stack that stays below the frame of `give_back`, in bytes: for the calls it makes, and what the machine's ABI lets them use below that.
+/// The amount of stack to keep below the frame of `release_unused`, for the calls that it makes and
+/// for the ABI's red zone.
 const STACK_KEPT_BYTES: usize = 2 * 1024;
-/// Stack that is given back, in bytes. Less than the kernel's gap below every stack (1 MiB), so that nothing else can be meant.
+/// The amount of stack to release. It is smaller than the kernel's stack guard gap (1 MiB), so the
+/// range cannot overlap another mapping.
 const STACK_BYTES: usize = 256 * 1024;
 
-/// Gives back to the kernel what a process has used once and does not need for now: freed heap, and the stack below the caller. For the
-/// first thread only, as other threads have no such gap.
-// Not a part of its caller, whose frame would then lie below `here`.
+/// Returns freed heap memory and the unused stack below the caller to the kernel. Call this only on
+/// the main thread, because other threads have no stack guard gap.
+// If this were inlined, part of the caller's frame could lie below `stack_marker`.
 #[inline(never)]
-pub fn give_back() {
-    // SAFETY: malloc_trim(3) gives back free memory alone.
+pub fn release_unused() {
+    // SAFETY: malloc_trim(3) releases only free memory.
     unsafe { libc::malloc_trim(0) };
-    let here = 0u8;
-    // SAFETY: no pointers.
+    let stack_marker = 0u8;
+    // SAFETY: the call takes no pointers.
     let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(64 * 1024);
-    let top = ((&raw const here).addr() - STACK_KEPT_BYTES) & !(page - 1);
-    // SAFETY: no live frame lies there, and what a later one finds is zeroes, as in a stack that has just grown. Where the stack has not
-    // grown to yet the call fails with ENOMEM after it has done the rest.
+    let top = ((&raw const stack_marker).addr() - STACK_KEPT_BYTES) & !(page - 1);
+    // SAFETY: the range contains no live frame, and later frames find zeroes, as on a newly grown
+    // stack. If part of the range is not mapped yet, the call releases the rest and fails with
+    // ENOMEM.
     unsafe {
         libc::madvise(
             ptr::without_provenance_mut(top - STACK_BYTES),

@@ -1,5 +1,6 @@
-//! The system calls that a container is made of: those that rustix lacks, and those that need more than one call or a fake in tests. Each returns
-//! the kernel's error untouched.
+//! Wrappers for the system calls that containers need. They cover calls that rustix lacks,
+//! operations that take several calls, and calls that tests must fake. All return the kernel's
+//! error unchanged.
 
 pub mod affinity;
 pub mod bpf;
@@ -20,7 +21,7 @@ pub use syscall::{FsContext, Kernel, Syscall};
 use std::ffi::CString;
 use std::io;
 
-/// The result of a raw system call, or errno.
+/// Converts a negative result of a raw system call to the error in errno.
 pub(crate) fn check(result: impl Into<libc::c_long>) -> io::Result<libc::c_long> {
     let result = result.into();
     if result < 0 {
@@ -30,18 +31,18 @@ pub(crate) fn check(result: impl Into<libc::c_long>) -> io::Result<libc::c_long>
     }
 }
 
-/// A C string; a NUL inside is EINVAL, as the kernel could not be told such a name.
+/// Converts text to a C string. Fails with EINVAL if it contains a NUL byte.
 pub fn c_string(text: impl AsRef<[u8]>) -> io::Result<CString> {
     CString::new(text.as_ref()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))
 }
 
-/// Refuses texts that could not be C strings, naming the first.
+/// Rejects strings that contain a NUL byte. The error quotes the first such string.
 pub(crate) fn check_no_nul<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<(), String> {
     let found = texts.into_iter().find(|text| text.contains('\0'));
-    found.map_or(Ok(()), |text| Err(format!("{text:?} holds a NUL byte")))
+    found.map_or(Ok(()), |text| Err(format!("{text:?} contains a NUL byte")))
 }
 
-/// Whether an error has this errno.
+/// Returns whether an error has this errno.
 pub fn is(error: &io::Error, errno: i32) -> bool {
     error.raw_os_error() == Some(errno)
 }

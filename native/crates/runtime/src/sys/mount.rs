@@ -1,21 +1,22 @@
-//! The system call that changes mounts, which rustix lacks.
+//! A wrapper for mount_setattr(2), which rustix lacks.
 
 use super::check;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-/// Attributes of a mount whose files give no privilege, open no device and do not run.
-pub const INERT: u64 = libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
+/// The nosuid, nodev and noexec mount attributes.
+pub const NOSUID_NODEV_NOEXEC: u64 =
+    libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOEXEC;
 
-/// Changes of mount_setattr(2); 0 and None leave things as they are.
+/// The changes that mount_setattr(2) applies. Fields that are 0 or `None` change nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MountAttr<'a> {
-    /// `MOUNT_ATTR_*` to set and to clear.
+    /// The `MOUNT_ATTR_*` flags to set and to clear.
     pub set: u64,
     pub clear: u64,
     /// One of `MS_SHARED`, `MS_SLAVE`, `MS_PRIVATE` and `MS_UNBINDABLE`.
     pub propagation: u64,
-    /// A user namespace by whose mapping the owners of files are seen.
+    /// The user namespace that provides the ID mapping for an ID-mapped mount.
     pub owners: Option<BorrowedFd<'a>>,
 }
 
@@ -25,7 +26,7 @@ impl MountAttr<'_> {
         ..Self::propagation(0)
     };
 
-    /// A change of the propagation alone.
+    /// Creates a change that sets only the propagation type.
     pub const fn propagation(propagation: u64) -> Self {
         Self {
             set: 0,
@@ -36,9 +37,9 @@ impl MountAttr<'_> {
     }
 }
 
-/// mount_setattr(2) of the mount at an open file, and everything below when `recursive`.
+/// Calls mount_setattr(2) on the mount at `fd`, and on its submounts if `recursive` is set.
 pub fn mount_setattr(
-    of: BorrowedFd<'_>,
+    fd: BorrowedFd<'_>,
     change: &MountAttr<'_>,
     recursive: bool,
 ) -> io::Result<()> {
@@ -50,11 +51,11 @@ pub fn mount_setattr(
         userns_fd: owners.unwrap_or(0).into(),
     };
     let flags = libc::AT_EMPTY_PATH | if recursive { libc::AT_RECURSIVE } else { 0 };
-    // SAFETY: the struct lives over the call and the size is its own.
+    // SAFETY: the struct outlives the call and is passed with its size.
     check(unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,
-            of.as_raw_fd(),
+            fd.as_raw_fd(),
             c"".as_ptr(),
             flags,
             &raw const attributes,

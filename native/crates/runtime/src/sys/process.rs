@@ -1,4 +1,5 @@
-//! Processes: cloning into namespaces, waiting, signals, identity and exec.
+//! System call wrappers for processes: cloning into namespaces, waiting, signals, credentials and
+//! exec.
 
 use super::file::new_fd;
 use super::{c_string, check, is};
@@ -14,23 +15,24 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 pub use super::signals::{
-    block_only, default_signal, end_on_signals, ignore_signal, next_signal, reset_signals,
+    block_only, default_signal, exit_on_signals, ignore_signal, next_signal, reset_signals,
     signal_fd,
 };
 
-/// Which side of a fork or clone this is.
+/// The side of a fork or clone that the caller is on.
 pub enum Side {
-    /// With the child's pid.
+    /// The parent, with the child's PID.
     Parent(i32),
     Child,
 }
 
-/// From <linux/sched.h>; the C library's constant is too narrow.
+/// The value from <linux/sched.h>. The libc crate's constant has a type that is too narrow.
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
-/// fork(2). The caller must have one thread only: the child may then allocate like any process.
+/// Calls fork(2). The caller must be single-threaded, so that the child can safely allocate memory.
 pub fn fork() -> io::Result<Side> {
-    // SAFETY: by contract the process has one thread, so no lock can be held by a thread that the child lacks.
+    // SAFETY: the caller guarantees a single thread, so no lock is held by a thread that is missing
+    // in the child.
     check(unsafe { libc::fork() }).map(side)
 }
 
@@ -41,19 +43,21 @@ fn side(forked: libc::c_long) -> Side {
     }
 }
 
-/// How a process is cloned.
+/// The options for `clone`.
 #[derive(Default)]
 pub struct Clone<'a> {
-    /// `CLONE_NEW*` of the namespaces that it starts in.
+    /// The new namespaces to start in, as `CLONE_NEW*` flags.
     pub namespaces: i32,
-    /// A v2 group that it starts in, where the kernel and the group let it. Whoever needs it there looks afterwards.
+    /// The v2 cgroup to start in. This is best effort, so a caller that depends on it must check
+    /// afterwards.
     pub cgroup: Option<BorrowedFd<'a>>,
-    /// It becomes a child of the caller's parent (CLONE_PARENT).
+    /// Whether the new process becomes a child of the caller's parent (CLONE_PARENT).
     pub sibling: bool,
 }
 
-/// Errors of clone3 for a group that it cannot start a process in: before Linux 5.7, without a right to the group, or one that takes none.
-const NOT_INTO: [i32; 5] = [
+/// The errors with which clone3 rejects the target cgroup: the kernel is older than 5.7, permission
+/// is denied, or the cgroup does not accept processes.
+const CLONE_INTO_CGROUP_ERRORS: [i32; 5] = [
     libc::EINVAL,
     libc::EACCES,
     libc::EPERM,
@@ -61,39 +65,48 @@ const NOT_INTO: [i32; 5] = [
     libc::EOPNOTSUPP,
 ];
 
-/// clone3(2) with fork semantics. One thread only, as `fork`. The pid is in the caller's pid namespace.
-pub fn clone(how: &Clone<'_>) -> io::Result<Side> {
-    match clone_into(how) {
-        Err(error) if how.cgroup.is_some() && NOT_INTO.iter().any(|errno| is(&error, *errno)) => {
+/// Calls clone3(2) with fork semantics. As with `fork`, the caller must be single-threaded. The
+/// returned PID is in the caller's PID namespace.
+pub fn clone(options: &Clone<'_>) -> io::Result<Side> {
+    match clone_into(options) {
+        Err(error)
+            if options.cgroup.is_some()
+                && CLONE_INTO_CGROUP_ERRORS
+                    .iter()
+                    .any(|errno| is(&error, *errno)) =>
+        {
             clone_into(&Clone {
                 cgroup: None,
-                ..*how
+                ..*options
             })
         }
         other => other,
     }
 }
 
-fn clone_into(how: &Clone<'_>) -> io::Result<Side> {
+fn clone_into(options: &Clone<'_>) -> io::Result<Side> {
     // SAFETY: clone_args is plain data for which all zeroes is the documented default.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
-    args.flags = how.namespaces.cast_unsigned().into();
-    if how.sibling {
-        // Its end is told as the caller's own would be: clone3 takes no other signal here.
+    args.flags = options.namespaces.cast_unsigned().into();
+    if options.sibling {
+        // With CLONE_PARENT, the child inherits the caller's exit signal, and clone3 rejects any
+        // other.
         args.flags |= u64::from(libc::CLONE_PARENT.cast_unsigned());
     } else {
         args.exit_signal = libc::SIGCHLD.cast_unsigned().into();
     }
-    if let Some(cgroup) = how.cgroup {
+    if let Some(cgroup) = options.cgroup {
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = cgroup.as_raw_fd().cast_unsigned().into();
     }
-    // SAFETY: no CLONE_VM and no new stack: the child goes on with a copy, as after fork; one thread by contract.
+    // SAFETY: without CLONE_VM or a new stack, the child continues on a copy of the memory, as
+    // after fork. The caller guarantees a single thread.
     check(unsafe { libc::syscall(libc::SYS_clone3, &raw const args, size_of_val(&args)) }).map(side)
 }
 
-/// From now on the process runs when nobody else wants to, sched(7) SCHED_IDLE. Where that is refused it stays as it is.
-pub fn give_way() {
+/// Switches this process to SCHED_IDLE (sched(7)), so that it runs only when a CPU is otherwise
+/// idle. Errors are ignored.
+pub fn set_idle_priority() {
     // SAFETY: sched_param is plain data that the call reads.
     unsafe {
         let param: libc::sched_param = std::mem::zeroed();
@@ -101,13 +114,14 @@ pub fn give_way() {
     }
 }
 
-/// Ends the process at once, running nothing.
+/// Exits immediately, without running destructors or exit handlers.
 pub fn exit_now(code: i32) -> ! {
     // SAFETY: _exit takes no pointer and does not return.
     unsafe { libc::_exit(code) }
 }
 
-/// Waits for one child (pid) or any (-1): (pid, raw status); pid 0 when `flags` has WNOHANG and none is done.
+/// Waits for the child `pid`, or for any child if it is -1. Returns the PID and the raw status.
+/// With WNOHANG, the PID is 0 if no child has exited.
 pub fn wait(pid: i32, flags: i32) -> io::Result<(i32, i32)> {
     let flags = WaitOptions::from_bits_retain(flags.cast_unsigned());
     let waited = retry_on_intr(|| match Pid::from_raw(pid.max(0)) {
@@ -117,19 +131,19 @@ pub fn wait(pid: i32, flags: i32) -> io::Result<(i32, i32)> {
     Ok(waited.map_or((0, 0), |(pid, status)| (pid.as_raw_pid(), status.as_raw())))
 }
 
-/// Kills a child and waits for it. It may have ended by itself; either way it is waited for.
-pub fn end_child(pid: i32) {
+/// Kills and reaps a child, which may have exited already.
+pub fn kill_and_reap(pid: i32) {
     drop(signal(pid, libc::SIGKILL));
     drop(wait(pid, 0));
 }
 
-/// A descriptor of a process, readable once it has ended.
+/// Opens a pidfd, which becomes readable when the process exits.
 pub fn pidfd(pid: i32) -> io::Result<OwnedFd> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     new_fd(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })
 }
 
-/// Signals the very process that a descriptor stands for.
+/// Sends a signal to the process that a pidfd refers to.
 pub fn signal_pidfd(pidfd: BorrowedFd<'_>, signal: i32) -> io::Result<()> {
     // SAFETY: the siginfo pointer may be null.
     check(unsafe {
@@ -144,89 +158,91 @@ pub fn signal_pidfd(pidfd: BorrowedFd<'_>, signal: i32) -> io::Result<()> {
     .map(drop)
 }
 
-/// kill(2). As `signal_pidfd` not by rustix, which takes no realtime signals.
+/// Calls kill(2). Like `signal_pidfd`, this avoids rustix, which does not accept real-time signals.
 pub fn signal(pid: i32, signal: i32) -> io::Result<()> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::kill(pid, signal) }).map(drop)
 }
 
-/// Orphans below this process become its children.
+/// Makes this process a subreaper, which adopts its orphaned descendants.
 pub fn become_subreaper() -> io::Result<()> {
-    let yes = Some(rustix::process::getpid());
-    Ok(rustix::process::set_child_subreaper(yes)?)
+    let enable = Some(rustix::process::getpid());
+    Ok(rustix::process::set_child_subreaper(enable)?)
 }
 
-/// This process gets `signal` when its parent dies; 0 takes that back.
+/// Sets the signal that this process receives when its parent dies. 0 clears it.
 pub fn die_with_parent(signal: i32) -> io::Result<()> {
     let signal = Signal::from_named_raw(signal);
     Ok(rustix::process::set_parent_process_death_signal(signal)?)
 }
 
-/// Keeps others of the same user from looking into this process.
+/// Makes this process non-dumpable, so that other processes of the same user cannot inspect it.
 pub fn set_undumpable() -> io::Result<()> {
     let behavior = DumpableBehavior::NotDumpable;
     Ok(rustix::process::set_dumpable_behavior(behavior)?)
 }
 
-/// setns(2).
+/// Calls setns(2).
 pub fn join_namespace(fd: BorrowedFd<'_>, kind: i32) -> io::Result<()> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::setns(fd.as_raw_fd(), kind) }).map(drop)
 }
 
-/// unshare(2).
+/// Calls unshare(2).
 pub fn unshare(flags: i32) -> io::Result<()> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::unshare(flags) }).map(drop)
 }
 
-/// sched_setattr(2) on this process.
-pub fn set_scheduler(wanted: libc::sched_attr) -> io::Result<()> {
-    /// With the clamps of utilization, without which the kernel refuses their flags (Linux 5.3).
+/// Calls sched_setattr(2) for this process.
+pub fn set_scheduler(attr: libc::sched_attr) -> io::Result<()> {
+    /// Includes the utilization clamp fields, without which the kernel rejects the clamp flags
+    /// (Linux 5.3).
     #[repr(C)]
     struct Attributes {
-        wanted: libc::sched_attr,
+        attr: libc::sched_attr,
         utilization: [u32; 2],
     }
     let mut attributes = Attributes {
-        wanted,
+        attr,
         utilization: [0; 2],
     };
-    attributes.wanted.size = u32::try_from(size_of::<Attributes>()).expect("a small struct");
-    // SAFETY: the struct lives over the call and says its own size.
+    attributes.attr.size = u32::try_from(size_of::<Attributes>()).expect("a small struct");
+    // SAFETY: the struct outlives the call and contains its own size.
     check(unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) }).map(drop)
 }
 
-/// ioprio_set(2) on this process.
+/// Calls ioprio_set(2) for this process.
 pub fn set_io_priority(value: i32) -> io::Result<()> {
     const IOPRIO_WHO_PROCESS: i32 = 1;
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::syscall(libc::SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, value) }).map(drop)
 }
 
-/// personality(2).
+/// Calls personality(2).
 pub fn set_personality(domain: u64) -> io::Result<()> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::personality(domain) }).map(drop)
 }
 
-/// umask(2); gives the one before.
+/// Sets the umask and returns the previous one.
 pub fn set_umask(mask: u32) -> u32 {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(mask)).as_raw_mode()
 }
 
-/// Puts a descriptor at a fixed number that survives exec.
+/// Duplicates a descriptor onto a fixed number that stays open across exec.
 pub fn duplicate_to(fd: BorrowedFd<'_>, number: i32) -> io::Result<()> {
     if fd.as_raw_fd() == number {
-        return keep_over_exec(number);
+        return keep_across_exec(number);
     }
-    // SAFETY: no pointers; `number` is one of the three standard streams, which no owner object stands for.
+    // SAFETY: the call takes no pointers. `number` is one of the three standard streams, which no
+    // Rust object owns.
     check(unsafe { libc::dup2(fd.as_raw_fd(), number) }).map(drop)
 }
 
-/// Marks every descriptor from `first` on close-on-exec.
+/// Marks all descriptors from `first` upwards close-on-exec.
 pub fn close_on_exec_from(first: u32) -> io::Result<()> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe {
         libc::syscall(
             libc::SYS_close_range,
@@ -238,37 +254,42 @@ pub fn close_on_exec_from(first: u32) -> io::Result<()> {
     .map(drop)
 }
 
-/// Closes the descriptors from `first` to `last`, whoever owns them: for a process that uses none of them any more.
+/// Closes the descriptors from `first` to `last`, even if Rust objects own them. The process must
+/// not use them afterwards.
 pub(crate) fn close_between(first: u32, last: u32) {
-    // SAFETY: by contract the descriptors are used by nobody in this process any more. It fails for a range upside down only.
+    // SAFETY: the caller guarantees that the descriptors are no longer used. The call fails only if
+    // `first` is greater than `last`.
     unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
 }
 
-/// Whether a descriptor of this number is open.
+/// Returns whether a descriptor with this number is open.
 pub fn is_open(number: i32) -> bool {
     // SAFETY: F_GETFD takes no pointer.
     unsafe { libc::fcntl(number, libc::F_GETFD) >= 0 }
 }
 
-/// Takes close-on-exec from a descriptor.
-pub fn keep_over_exec(number: i32) -> io::Result<()> {
+/// Clears the close-on-exec flag of a descriptor.
+pub fn keep_across_exec(number: i32) -> io::Result<()> {
     // SAFETY: F_SETFD takes no pointer.
     check(unsafe { libc::fcntl(number, libc::F_SETFD, 0) }).map(drop)
 }
 
-/// setresgid(2) and setresuid(2), for this (only) thread; other groups and capabilities stay as the kernel leaves them.
+/// Calls setresgid(2) and setresuid(2) for this thread, which must be the only one. Supplementary
+/// groups and capabilities are not adjusted.
 pub fn set_ids(uid: u32, gid: u32) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
     thread::set_thread_res_gid(gid, gid, gid)?;
     Ok(thread::set_thread_res_uid(uid, uid, uid)?)
 }
 
-/// setgroups(2) (not with None), setresgid(2), setresuid(2), for this (only) thread. Permitted capabilities are held over the change.
+/// Sets the supplementary groups (unless `groups` is `None`), GID and UID of this thread, which
+/// must be the only one. Permitted capabilities are preserved.
 pub fn set_identity(uid: u32, gid: u32, groups: Option<&[u32]>) -> io::Result<()> {
     if let Some(groups) = groups {
         let groups: Vec<Gid> = groups.iter().map(|gid| Gid::from_raw(*gid)).collect();
         match thread::set_thread_groups(&groups) {
-            // A user namespace may forbid to drop groups (user_namespaces(7)): then there are none to give either.
+            // A user namespace may forbid setgroups (user_namespaces(7)). That is acceptable if
+            // there are no groups to set.
             Err(Errno::PERM) if groups.is_empty() => {}
             other => other?,
         }
@@ -278,40 +299,44 @@ pub fn set_identity(uid: u32, gid: u32, groups: Option<&[u32]>) -> io::Result<()
     Ok(thread::set_keep_capabilities(false)?)
 }
 
-/// Makes the working directory the root of this process (chroot(2)) and enters it.
+/// Makes the working directory the root of this process (chroot(2)) and changes to it.
 pub fn change_root_to_working_directory() -> io::Result<()> {
     rustix::process::chroot(".")?;
     Ok(rustix::process::chdir("/")?)
 }
 
-/// The working directory as the kernel tells it, `(unreachable)...` when it is outside the root.
+/// Returns the working directory as the kernel reports it. It starts with `(unreachable)` if it is
+/// outside the root.
 pub fn working_dir() -> io::Result<Vec<u8>> {
     let mut buffer = vec![0u8; 4096];
-    // SAFETY: the buffer is writable for its length. The raw call is used as libc's hides "(unreachable)".
+    // SAFETY: the buffer is writable for its length. The raw system call is used because libc hides
+    // "(unreachable)".
     let length =
         check(unsafe { libc::syscall(libc::SYS_getcwd, buffer.as_mut_ptr(), buffer.len()) })?;
     buffer.truncate(usize::try_from(length).unwrap_or(1).saturating_sub(1));
     Ok(buffer)
 }
 
-/// Joins the session keyring `_ses.NAME`, or makes it, so that processes of one container share their keys and see no others'
-/// (keyctl(2), KEYCTL_JOIN_SESSION_KEYRING). Our user may search it, which is how a later process finds it.
+/// Joins or creates the session keyring `_ses.NAME`, so that a container's processes share their
+/// keys and cannot see any others (KEYCTL_JOIN_SESSION_KEYRING in keyctl(2)). The owning user gets
+/// search permission, so that later processes can find the keyring.
 pub fn join_session_keyring(name: &str) -> io::Result<()> {
     const KEYCTL_JOIN_SESSION_KEYRING: libc::c_long = 1;
     const KEYCTL_SETPERM: libc::c_long = 5;
-    /// The possessor may do everything, its user look, read, search and link (<linux/key.h>).
+    /// All permissions for the possessor, and view, read, search and link for the owning user
+    /// (<linux/key.h>).
     const PERMISSIONS: libc::c_long =
         0x3f00_0000 | 0x0001_0000 | 0x0002_0000 | 0x0008_0000 | 0x0010_0000;
     let name = c_string(format!("_ses.{name}"))?;
-    // SAFETY: name is NUL-terminated and lives over the call.
+    // SAFETY: `name` is NUL-terminated and outlives the call.
     let ring = check(unsafe {
         libc::syscall(libc::SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, name.as_ptr())
     })?;
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     check(unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_SETPERM, ring, PERMISSIONS) }).map(drop)
 }
 
-/// set_mempolicy(2) for this process: nodes up to 1023.
+/// Calls set_mempolicy(2) for this process. Node numbers up to 1023 are supported.
 pub fn set_memory_policy(mode: i32, nodes: &[usize]) -> io::Result<()> {
     const NODES_MAX: usize = 1024;
     const BITS: usize = u64::BITS as usize;
@@ -328,20 +353,22 @@ pub fn set_memory_policy(mode: i32, nodes: &[usize]) -> io::Result<()> {
         mask.as_ptr()
     };
     let bits = if nodes.is_empty() { 0 } else { NODES_MAX };
-    // SAFETY: the mask has the bits that are told (the kernel reads one less than it is told), or is null with none.
+    // SAFETY: the mask holds `bits` bits, of which the kernel reads one fewer. If `bits` is 0, the
+    // pointer is null.
     check(unsafe { libc::syscall(libc::SYS_set_mempolicy, mode, pointer, bits) }).map(drop)
 }
 
-/// execve(2); returns only on failure.
+/// Calls execve(2). Returns only on failure.
 pub fn exec(path: &CString, args: &[CString], env: &[CString]) -> io::Error {
-    let pointers = |of: &[CString]| -> Vec<*const libc::c_char> {
-        of.iter()
+    let pointers = |strings: &[CString]| -> Vec<*const libc::c_char> {
+        strings
+            .iter()
             .map(|text| text.as_ptr())
             .chain(std::iter::once(std::ptr::null()))
             .collect()
     };
     let (args, env) = (pointers(args), pointers(env));
-    // SAFETY: path and both null-terminated arrays of C strings live over the call.
+    // SAFETY: `path` and both null-terminated arrays of C strings outlive the call.
     unsafe { libc::execve(path.as_ptr(), args.as_ptr(), env.as_ptr()) };
     io::Error::last_os_error()
 }
@@ -358,12 +385,12 @@ pub fn loopback_up() -> io::Result<()> {
     }
     request.ifr_ifru.ifru_flags =
         libc::c_short::try_from(libc::IFF_UP | libc::IFF_RUNNING).unwrap_or(0);
-    // SAFETY: the request lives over the call and is what SIOCSIFFLAGS reads.
+    // SAFETY: the request outlives the call and has the type that SIOCSIFFLAGS expects.
     check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &raw const request) })
         .map(drop)
 }
 
-/// Milliseconds since the epoch.
+/// Returns the milliseconds since the Unix epoch.
 pub fn now_ms() -> u64 {
     let since = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
@@ -371,12 +398,12 @@ pub fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// An entry of `poll`: these events of this descriptor.
+/// Returns a `poll` entry that watches a descriptor for the given events.
 pub fn watch(fd: &impl AsFd, events: i16) -> libc::pollfd {
     poll_entry(fd.as_fd().as_raw_fd(), events)
 }
 
-/// As `watch`, for a descriptor by its number; nothing happens on -1.
+/// Like `watch`, for a raw descriptor. `poll` ignores an entry whose descriptor is -1.
 pub fn poll_entry(fd: RawFd, events: i16) -> libc::pollfd {
     libc::pollfd {
         fd,
@@ -385,10 +412,11 @@ pub fn poll_entry(fd: RawFd, events: i16) -> libc::pollfd {
     }
 }
 
-/// poll(2) on (descriptor, events); gives what happened on each. -1 waits for ever.
+/// Calls poll(2), retrying on EINTR, and returns the number of ready entries. A timeout of -1 waits
+/// forever.
 pub fn poll(fds: &mut [libc::pollfd], timeout_ms: i32) -> io::Result<usize> {
     loop {
-        // SAFETY: pointer and length are of the same slice.
+        // SAFETY: the pointer and the length come from the same slice.
         match check(unsafe { libc::poll(fds.as_mut_ptr(), fds.len() as libc::nfds_t, timeout_ms) })
         {
             Ok(count) => return Ok(usize::try_from(count).unwrap_or(0)),
@@ -398,18 +426,20 @@ pub fn poll(fds: &mut [libc::pollfd], timeout_ms: i32) -> io::Result<usize> {
     }
 }
 
-/// As `poll`, for at most this long, rounded up.
-pub fn poll_for(fds: &mut [libc::pollfd], longest: Duration) -> io::Result<usize> {
-    let ms = longest.as_micros().div_ceil(1000);
+/// Like `poll`, with the timeout rounded up to whole milliseconds.
+pub fn poll_for(fds: &mut [libc::pollfd], timeout: Duration) -> io::Result<usize> {
+    let ms = timeout.as_micros().div_ceil(1000);
     poll(fds, i32::try_from(ms).unwrap_or(i32::MAX))
 }
 
-/// Whether a descriptor becomes readable in time, as a pidfd does when its process ends.
+/// Returns whether a descriptor becomes readable within the timeout. A pidfd becomes readable when
+/// its process exits.
 pub fn readable(fd: &impl AsFd, timeout_ms: i32) -> io::Result<bool> {
     Ok(poll(&mut [watch(fd, libc::POLLIN)], timeout_ms)? > 0)
 }
 
-/// The other end of a fresh pseudoterminal (its lock taken off), by ioctl and not by name (ioctl_tty(2), TIOCGPTPEER).
+/// Unlocks a new pseudo-terminal and opens its slave through an ioctl instead of a path
+/// (TIOCGPTPEER in ioctl_tty(2)).
 pub fn terminal_peer(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     pty::unlockpt(master)?;
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;

@@ -1,4 +1,4 @@
-//! Local sockets that carry whole messages and descriptors, and unix paths longer than sun_path.
+//! Unix sockets that carry messages and file descriptors. Socket paths may be longer than sun_path.
 
 use super::file;
 use rustix::io::{Errno, retry_on_intr};
@@ -12,56 +12,65 @@ use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// Longest message between the core's own processes.
+/// The maximum size of a message between the core's processes.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
-/// Most descriptors in one message.
+/// The maximum number of descriptors in one message.
 pub const MESSAGE_FDS_MAX: usize = 64;
 
-/// Room for the descriptors of one message.
+/// A control buffer that is large enough for the descriptors of one message.
 const CONTROL: [MaybeUninit<u8>; rustix::cmsg_space!(ScmRights(MESSAGE_FDS_MAX))] =
     [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MESSAGE_FDS_MAX))];
 
-/// A connected pair of message sockets.
+/// Creates a connected pair of SOCK_SEQPACKET sockets.
 pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     let (unix, message) = (AddressFamily::UNIX, SocketType::SEQPACKET);
     Ok(net::socketpair(unix, message, SocketFlags::CLOEXEC, None)?)
 }
 
-/// Sends one message; never raises SIGPIPE.
+/// Sends one message without raising SIGPIPE.
 pub fn send(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()> {
     retry_on_intr(|| net::send(socket, bytes, SendFlags::NOSIGNAL))?;
     Ok(())
 }
 
-/// Receives one message; empty when the peer has closed.
+/// Receives one message and returns its length, or 0 if the peer has closed the socket.
 pub fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
-    take(socket, buffer, RecvFlags::empty())
+    receive_with_flags(socket, buffer, RecvFlags::empty())
 }
 
-/// Receives one message in a buffer of its own length, as room for the longest would have to be faulted in; empty when the peer has closed.
+/// Receives one message into a buffer of exactly its size, which avoids the page faults of a
+/// maximum-size buffer. The result is empty if the peer has closed the socket.
 pub fn receive_whole(socket: BorrowedFd<'_>) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; take(socket, &mut [], RecvFlags::PEEK | RecvFlags::TRUNC)?];
+    let mut bytes =
+        vec![0; receive_with_flags(socket, &mut [], RecvFlags::PEEK | RecvFlags::TRUNC)?];
     receive(socket, &mut bytes)?;
     Ok(bytes)
 }
 
-fn take(socket: BorrowedFd<'_>, buffer: &mut [u8], flags: RecvFlags) -> io::Result<usize> {
+fn receive_with_flags(
+    socket: BorrowedFd<'_>,
+    buffer: &mut [u8],
+    flags: RecvFlags,
+) -> io::Result<usize> {
     let mut receive = || retry_on_intr(|| net::recv(socket, &mut *buffer, flags));
     let (_, length) = match receive() {
-        // A peer that closed without having read all says so once, before what it had sent.
+        // If the peer closed with unread data, ECONNRESET is reported once, before the messages
+        // that it had sent.
         Err(Errno::CONNRESET) => receive()?,
         other => other?,
     };
     Ok(length)
 }
 
-/// Sends what a stream socket takes at once, without waiting; WouldBlock when that is nothing.
+/// Sends as much as a stream socket accepts without blocking. Fails with WouldBlock if it accepts
+/// nothing.
 pub fn send_some(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
     let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
     Ok(retry_on_intr(|| net::send(socket, bytes, flags))?)
 }
 
-/// Receives what there is of a stream socket, without waiting; nothing at its end, WouldBlock when there is nothing yet.
+/// Receives the available data from a stream socket without blocking. Returns 0 at EOF, and fails
+/// with WouldBlock if no data is available yet.
 pub fn receive_some(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
     let (length, _) = retry_on_intr(|| net::recv(socket, &mut *buffer, RecvFlags::DONTWAIT))?;
     Ok(length)
@@ -73,8 +82,8 @@ pub fn send_with_fds(
     bytes: &[u8],
     fds: &[BorrowedFd<'_>],
 ) -> io::Result<()> {
-    let mut room = CONTROL;
-    let mut control = SendAncillaryBuffer::new(&mut room);
+    let mut storage = CONTROL;
+    let mut control = SendAncillaryBuffer::new(&mut storage);
     assert!(
         fds.is_empty() || control.push(SendAncillaryMessage::ScmRights(fds)),
         "a message carries at most {MESSAGE_FDS_MAX} descriptors"
@@ -84,33 +93,36 @@ pub fn send_with_fds(
     Ok(())
 }
 
-/// The first descriptor of the next message; None when it brings none, or the peer has closed.
+/// Receives a message and returns its first descriptor. Returns `None` if it has none or the peer
+/// has closed the socket.
 pub fn receive_fd(socket: BorrowedFd<'_>) -> Option<OwnedFd> {
-    let mut word = [0u8; 8];
-    let (_, fds) = receive_with_fds(socket, &mut word).ok()?;
+    let mut payload = [0u8; 8];
+    let (_, fds) = receive_with_fds(socket, &mut payload).ok()?;
     fds.into_iter().next()
 }
 
-/// Receives one message and its descriptors, all close-on-exec; no bytes when the peer has closed.
+/// Receives one message and its descriptors, which are close-on-exec. The length is 0 if the peer
+/// has closed the socket.
 pub fn receive_with_fds(
     socket: BorrowedFd<'_>,
     buffer: &mut [u8],
 ) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut room = CONTROL;
-    let mut control = RecvAncillaryBuffer::new(&mut room);
+    let mut storage = CONTROL;
+    let mut control = RecvAncillaryBuffer::new(&mut storage);
     let mut buffer = [IoSliceMut::new(buffer)];
     let flags = RecvFlags::CMSG_CLOEXEC;
-    let got = retry_on_intr(|| net::recvmsg(socket, &mut buffer, &mut control, flags))?;
+    let received = retry_on_intr(|| net::recvmsg(socket, &mut buffer, &mut control, flags))?;
     let mut fds = Vec::new();
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(rights) = message {
             fds.extend(rights);
         }
     }
-    Ok((got.bytes, fds))
+    Ok((received.bytes, fds))
 }
 
-/// `name` beneath an open directory as a socket address: by way of /proc/self/fd, so that the depth of the directory does not count.
+/// Returns the socket address of `name` in an open directory. It goes through /proc/self/fd, so the
+/// length of the directory's path does not matter.
 fn address(dir: BorrowedFd<'_>, name: &str) -> io::Result<SocketAddrUnix> {
     Ok(SocketAddrUnix::new(format!(
         "{}/{name}",
@@ -123,7 +135,8 @@ fn socket(kind: SocketType) -> io::Result<OwnedFd> {
     Ok(net::socket_with(AddressFamily::UNIX, kind, flags, None)?)
 }
 
-/// Listens for connections of a `SOCK_*` kind at `name` in a directory; the caller's umask gives the mode.
+/// Listens on a socket of the given `SOCK_*` type at `name` in a directory. The caller's umask
+/// determines the mode.
 pub fn listen(dir: BorrowedFd<'_>, name: &str, kind: i32, backlog: i32) -> io::Result<OwnedFd> {
     let address = address(dir, name)?;
     let socket = socket(SocketType::from_raw(kind.cast_unsigned()))?;
@@ -145,7 +158,7 @@ pub fn accept(listener: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     Ok(net::accept_with(listener, SocketFlags::CLOEXEC)?)
 }
 
-/// Receiving (and sending) fails with EAGAIN after this long.
+/// Sets the receive and send timeouts, after which an operation fails with EAGAIN.
 pub fn set_timeouts(socket: BorrowedFd<'_>, timeout_ms: u32) -> io::Result<()> {
     let time = Some(Duration::from_millis(timeout_ms.into()));
     set_socket_timeout(socket, Timeout::Recv, time)?;

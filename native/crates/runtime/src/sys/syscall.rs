@@ -1,4 +1,5 @@
-//! The system calls by which a container's files are made, as a trait, so that unit tests can record them.
+//! A trait for the system calls that set up a container's filesystem, so that unit tests can record
+//! them.
 
 use super::file::{self, Stat};
 use super::mount::{MountAttr, mount_setattr};
@@ -12,13 +13,14 @@ use std::ffi::CStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// System calls of root file system, mounts, devices, masks and sysctls, as the kernel has them. Every descriptor is close-on-exec.
+/// The system calls for the root filesystem, mounts, devices, masks and sysctls. The default
+/// methods call the kernel. All returned descriptors are close-on-exec.
 pub trait Syscall {
-    /// Begins a file system of a type (fsopen).
+    /// Opens a configuration context for a filesystem type (fsopen).
     fn fsopen(&self, kind: &str) -> io::Result<OwnedFd> {
         Ok(mount::fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?)
     }
-    /// Sets a key, or a flag when there is no value (fsconfig).
+    /// Sets an option, or a flag if there is no value (fsconfig).
     fn fsconfig(&self, fs: BorrowedFd<'_>, key: &str, value: Option<&str>) -> io::Result<()> {
         match value {
             Some(value) => mount::fsconfig_set_string(fs, key, value)?,
@@ -26,7 +28,8 @@ pub trait Syscall {
         }
         Ok(())
     }
-    /// Makes the file system and a detached mount of it with `MOUNT_ATTR_*` (fsconfig, fsmount).
+    /// Creates the filesystem and a detached mount with the given `MOUNT_ATTR_*` flags (fsconfig,
+    /// fsmount).
     fn fsmount(&self, fs: BorrowedFd<'_>, attributes: u64) -> io::Result<OwnedFd> {
         mount::fsconfig_create(fs)?;
         let attributes = MountAttrFlags::from_bits_retain(attributes as u32);
@@ -36,22 +39,30 @@ pub trait Syscall {
             attributes,
         )?)
     }
-    /// The kernel's message about the last failure of a file system, if there is one.
-    fn fs_complaint(&self, fs: BorrowedFd<'_>) -> Option<String> {
+    /// Returns the kernel's message about the last failure in a filesystem context, if there is
+    /// one.
+    fn fs_error_message(&self, fs: BorrowedFd<'_>) -> Option<String> {
         let mut buffer = [0u8; 512];
-        let got = file::read(fs, &mut buffer).ok().filter(|got| *got > 2)?;
-        Some(String::from_utf8_lossy(&buffer[2..got]).trim().to_owned())
+        let length = file::read(fs, &mut buffer)
+            .ok()
+            .filter(|length| *length > 2)?;
+        Some(
+            String::from_utf8_lossy(&buffer[2..length])
+                .trim()
+                .to_owned(),
+        )
     }
-    /// A detached copy of the mount at an open file, with everything below when `recursive` (open_tree).
-    fn open_tree(&self, of: BorrowedFd<'_>, recursive: bool) -> io::Result<OwnedFd> {
-        let flags = copied_tree(recursive) | OpenTreeFlags::AT_EMPTY_PATH;
-        Ok(mount::open_tree(of, "", flags)?)
+    /// Clones the mount at `fd` as a detached mount, including submounts if `recursive` is set
+    /// (open_tree).
+    fn open_tree(&self, fd: BorrowedFd<'_>, recursive: bool) -> io::Result<OwnedFd> {
+        let flags = clone_flags(recursive) | OpenTreeFlags::AT_EMPTY_PATH;
+        Ok(mount::open_tree(fd, "", flags)?)
     }
-    /// As `open_tree`, of the mount at a path of the host.
+    /// Like `open_tree`, for the mount at a host path.
     fn open_tree_path(&self, path: &str, recursive: bool) -> io::Result<OwnedFd> {
-        Ok(mount::open_tree(fs::CWD, path, copied_tree(recursive))?)
+        Ok(mount::open_tree(fs::CWD, path, clone_flags(recursive))?)
     }
-    /// Puts a detached mount onto one name in a directory of our own making (move_mount).
+    /// Attaches a detached mount at `name` in a directory that the runtime created (move_mount).
     fn move_mount_at(
         &self,
         tree: BorrowedFd<'_>,
@@ -61,22 +72,23 @@ pub trait Syscall {
         let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
         Ok(mount::move_mount(tree, "", dir, name, flags)?)
     }
-    /// Puts a detached mount onto an open file (move_mount).
+    /// Attaches a detached mount on top of an open file (move_mount).
     fn move_mount(&self, tree: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
         let flags =
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
         Ok(mount::move_mount(tree, "", target, "", flags)?)
     }
-    /// Changes attributes, propagation or owners of the mount at an open file (mount_setattr).
+    /// Changes the attributes, propagation or ID mapping of the mount at `fd` (mount_setattr).
     fn mount_setattr(
         &self,
-        of: BorrowedFd<'_>,
+        fd: BorrowedFd<'_>,
         change: &MountAttr<'_>,
         recursive: bool,
     ) -> io::Result<()> {
-        mount_setattr(of, change, recursive)
+        mount_setattr(fd, change, recursive)
     }
-    /// mount(2), for what the newer calls cannot do. `target` is a path of our own making.
+    /// Calls mount(2), for cases that the newer calls do not cover. `target` must be a path that
+    /// the runtime constructed.
     fn mount(
         &self,
         source: &str,
@@ -91,11 +103,11 @@ pub trait Syscall {
         );
         Ok(mount::mount(source, target, kind, flags, data.as_c_str())?)
     }
-    /// open(2) by a path of the host.
+    /// Opens a host path with open(2).
     fn open(&self, path: &str, flags: i32) -> io::Result<OwnedFd> {
         file::open(path, flags)
     }
-    /// openat(2) of one name in a directory.
+    /// Opens a single name in a directory with openat(2).
     fn openat(
         &self,
         dir: BorrowedFd<'_>,
@@ -105,7 +117,7 @@ pub trait Syscall {
     ) -> io::Result<OwnedFd> {
         file::openat(dir, name, flags, mode)
     }
-    /// openat2(2) with resolution rules (`file::IN_ROOT` and others).
+    /// Calls openat2(2) with resolution flags such as `file::IN_ROOT`.
     fn openat2(
         &self,
         dir: BorrowedFd<'_>,
@@ -115,11 +127,11 @@ pub trait Syscall {
     ) -> io::Result<OwnedFd> {
         file::openat2(dir, path, flags, resolve)
     }
-    /// mkdirat(2).
+    /// Calls mkdirat(2).
     fn mkdirat(&self, dir: BorrowedFd<'_>, name: &str, mode: u32) -> io::Result<()> {
         Ok(fs::mkdirat(dir, name, Mode::from_raw_mode(mode))?)
     }
-    /// mknodat(2) of a device or fifo; `mode` holds the type.
+    /// Creates a device node or FIFO with mknodat(2). `mode` includes the file type.
     fn mknodat(
         &self,
         dir: BorrowedFd<'_>,
@@ -131,43 +143,43 @@ pub trait Syscall {
         let device = fs::makedev(device.0, device.1);
         Ok(fs::mknodat(dir, name, kind, mode, device)?)
     }
-    /// symlinkat(2).
+    /// Calls symlinkat(2).
     fn symlinkat(&self, target: &str, dir: BorrowedFd<'_>, name: &str) -> io::Result<()> {
         Ok(fs::symlinkat(target, dir, name)?)
     }
-    /// readlinkat(2).
+    /// Calls readlinkat(2).
     fn readlinkat(&self, dir: BorrowedFd<'_>, name: &str) -> io::Result<String> {
         let target = fs::readlinkat(dir, name, Vec::new())?.into_string();
         target.map_err(|_| io::Error::from_raw_os_error(libc::EILSEQ))
     }
-    /// unlinkat(2) of what is not a directory.
+    /// Removes a non-directory with unlinkat(2).
     fn unlinkat(&self, dir: BorrowedFd<'_>, name: &str) -> io::Result<()> {
         file::remove_at(dir, name)
     }
-    /// fchownat(2) of one name, not through a link.
+    /// Calls fchownat(2) without following symlinks.
     fn fchownat(&self, dir: BorrowedFd<'_>, name: &str, uid: u32, gid: u32) -> io::Result<()> {
         let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
         let flags = AtFlags::SYMLINK_NOFOLLOW;
         Ok(fs::chownat(dir, name, Some(uid), Some(gid), flags)?)
     }
-    /// fchmodat(2) of one name.
+    /// Calls fchmodat(2).
     fn fchmodat(&self, dir: BorrowedFd<'_>, name: &str, mode: u32) -> io::Result<()> {
         let mode = Mode::from_raw_mode(mode);
         Ok(fs::chmodat(dir, name, mode, AtFlags::empty())?)
     }
-    /// fstat(2).
+    /// Calls fstat(2).
     fn stat(&self, fd: BorrowedFd<'_>) -> io::Result<Stat> {
         file::stat(fd)
     }
-    /// The magic number of the file system that a file is on (fstatfs).
+    /// Returns the magic number of a file's filesystem (fstatfs).
     fn file_system(&self, fd: BorrowedFd<'_>) -> io::Result<i64> {
         file::file_system(fd)
     }
-    /// Whether nothing can be written to the file system that a file is on (fstatvfs).
+    /// Returns whether a file's filesystem is mounted read-only (fstatvfs).
     fn is_read_only(&self, fd: BorrowedFd<'_>) -> io::Result<bool> {
         file::is_read_only(fd)
     }
-    /// `ST_*` of the mount that a file is on (fstatvfs).
+    /// Returns the `ST_*` flags of a file's mount (fstatvfs).
     fn mount_flags(&self, fd: BorrowedFd<'_>) -> io::Result<u64> {
         Ok(fs::fstatvfs(fd)?.f_flag.bits())
     }
@@ -175,37 +187,37 @@ pub trait Syscall {
     fn write(&self, fd: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<()> {
         file::write_all(fd, bytes)
     }
-    /// fchdir(2).
+    /// Calls fchdir(2).
     fn change_dir(&self, to: BorrowedFd<'_>) -> io::Result<()> {
         Ok(process::fchdir(to)?)
     }
-    /// pivot_root(".", "."): the old root is then mounted on top at ".".
+    /// Calls pivot_root(".", "."), which leaves the old root mounted on top of ".".
     fn pivot_root(&self) -> io::Result<()> {
         Ok(process::pivot_root(".", ".")?)
     }
-    /// umount2(2).
+    /// Calls umount2(2).
     fn unmount(&self, target: &CStr, flags: i32) -> io::Result<()> {
         let flags = UnmountFlags::from_bits_retain(flags.cast_unsigned());
         Ok(mount::unmount(target, flags)?)
     }
-    /// chroot(".").
+    /// Calls chroot(".").
     fn chroot(&self) -> io::Result<()> {
         Ok(process::chroot(".")?)
     }
-    /// chdir("/").
+    /// Calls chdir("/").
     fn change_dir_to_root(&self) -> io::Result<()> {
         Ok(process::chdir("/")?)
     }
 }
 
-/// The running kernel.
+/// The implementation that calls the real kernel.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Kernel;
 
 impl Syscall for Kernel {}
 
-/// The flags of a copy of a mount, with everything below when `recursive`.
-fn copied_tree(recursive: bool) -> OpenTreeFlags {
+/// Returns the open_tree flags for cloning a mount, including submounts if `recursive` is set.
+fn clone_flags(recursive: bool) -> OpenTreeFlags {
     let copy = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     if recursive {
         copy | OpenTreeFlags::AT_RECURSIVE
@@ -214,14 +226,14 @@ fn copied_tree(recursive: bool) -> OpenTreeFlags {
     }
 }
 
-/// A file system being configured (fsopen), closed when dropped.
+/// A filesystem configuration context (fsopen), which is closed on drop.
 pub struct FsContext<'c> {
     calls: &'c dyn Syscall,
     fs: OwnedFd,
 }
 
 impl<'c> FsContext<'c> {
-    /// Starts a file system of this type.
+    /// Opens a context for a filesystem type.
     pub fn new(calls: &'c dyn Syscall, kind: &str) -> io::Result<Self> {
         let fs = calls.fsopen(kind)?;
         Ok(Self { calls, fs })
@@ -237,13 +249,13 @@ impl<'c> FsContext<'c> {
         self.calls.fsconfig(self.fs.as_fd(), key, None)
     }
 
-    /// Makes the file system and a detached mount of it.
+    /// Creates the filesystem and returns a detached mount of it.
     pub fn mount(&self, attributes: u64) -> io::Result<OwnedFd> {
         self.calls.fsmount(self.fs.as_fd(), attributes)
     }
 
-    /// The kernel's message about the last failure, if there is one.
+    /// Returns the kernel's message about the last failure, if there is one.
     pub fn kernel_message(&self) -> Option<String> {
-        self.calls.fs_complaint(self.fs.as_fd())
+        self.calls.fs_error_message(self.fs.as_fd())
     }
 }

@@ -1,3 +1,3 @@
-//! Fakes of the kernel, for this crate's tests.
+//! Fake kernels for this crate's tests.
 
 pub mod recording;

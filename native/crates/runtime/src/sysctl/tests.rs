@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn validate_allows_own_namespaces_only() {
+fn validate_allows_only_sysctls_of_the_container_namespaces() {
     let one = |key: &str| BTreeMap::from([(key.to_owned(), "1".to_owned())]);
     let (net, ipc, uts) = (libc::CLONE_NEWNET, libc::CLONE_NEWIPC, libc::CLONE_NEWUTS);
     for (key, owned, good) in [
@@ -31,7 +31,7 @@ fn validate_allows_own_namespaces_only() {
 }
 
 #[test]
-fn path_is_as_sysctl_reads_it() {
+fn path_follows_the_sysctl_key_syntax() {
     for (key, want) in [
         ("net.ipv4.ip_forward", "net/ipv4/ip_forward"),
         ("net/ipv4/conf/eth0.1/x", "net/ipv4/conf/eth0.1/x"),

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn running_is_the_first_part_of_the_fourth_field() {
+fn running_parses_the_task_count_from_loadavg() {
     assert_eq!(running(b"0.20 0.18 0.12 13/80 11206\n"), Some(13));
     for bad in [&b""[..], b"1 2 3", b"0.1 0.2 0.3 x/3 4", b"0.1 0.2 0.3 3 4"] {
         assert_eq!(running(bad), None);
@@ -9,7 +9,7 @@ fn running_is_the_first_part_of_the_fourth_field() {
 }
 
 #[test]
-fn idle_time_is_the_second_field_in_hundredths() {
+fn idle_ms_parses_the_second_field_of_uptime() {
     assert_eq!(idle_ms(b"350735.47 234388.90\n"), Some(234_388_900));
     for bad in [&b""[..], b"350735.47\n", b"1.00 x.00", b"1.00 2"] {
         assert_eq!(idle_ms(bad), None);
@@ -17,7 +17,7 @@ fn idle_time_is_the_second_field_in_hundredths() {
 }
 
 #[test]
-fn masks_are_without_one_or_only_one_and_never_empty() {
+fn masks_can_exclude_or_select_one_cpu_but_are_never_empty() {
     let mut two = Mask([0; MASK_BYTES]);
     two.0[1] = 0b11;
     assert_eq!(two.count(), 2);

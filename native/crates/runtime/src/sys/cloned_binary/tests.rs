@@ -3,8 +3,8 @@ use crate::sys::is;
 use std::io::Write;
 
 #[test]
-fn own_program_is_whole_and_takes_no_write() {
-    let mut copy = File::from(own_program().expect("a copy"));
+fn sealed_copy_is_complete_and_rejects_writes() {
+    let mut copy = File::from(sealed_copy().expect("a copy"));
     let length = |file: &File| file.metadata().expect("its length").len();
     let own = File::open(SELF).expect("this program");
     assert_eq!(length(&copy), length(&own));

@@ -2,10 +2,10 @@ use super::*;
 use crate::sys::tests::recording::Recording;
 use crate::sys::{Syscall, is};
 
-/// A fake kernel that does not know where `..` leads for so many times.
+/// Simulates an openat2 that fails with EAGAIN the given number of times.
 fn opened_after(refusals: u32) -> (io::Result<()>, u32) {
     let mut asked = 0;
-    let outcome = ask_again(|| {
+    let outcome = retry_on_eagain(|| {
         asked += 1;
         let mut fake = Recording::new(&[]);
         if asked <= refusals {
@@ -18,7 +18,7 @@ fn opened_after(refusals: u32) -> (io::Result<()>, u32) {
 }
 
 #[test]
-fn a_path_is_asked_for_again_when_the_kernel_could_not_say_and_not_for_ever() {
+fn opening_a_path_is_retried_on_eagain_a_limited_number_of_times() {
     let (outcome, asked) = opened_after(0);
     assert!(outcome.is_ok() && asked == 1);
     let (outcome, asked) = opened_after(RESOLVE_TRIES_MAX - 1);
@@ -26,12 +26,13 @@ fn a_path_is_asked_for_again_when_the_kernel_could_not_say_and_not_for_ever() {
     let (outcome, asked) = opened_after(u32::MAX);
     assert!(outcome.is_err_and(|error| is(&error, libc::EAGAIN)));
     assert_eq!(asked, RESOLVE_TRIES_MAX);
-    let other = ask_again(|| -> io::Result<()> { Err(io::Error::from_raw_os_error(libc::ELOOP)) });
+    let other =
+        retry_on_eagain(|| -> io::Result<()> { Err(io::Error::from_raw_os_error(libc::ELOOP)) });
     assert!(other.is_err_and(|error| is(&error, libc::ELOOP)));
 }
 
 #[test]
-fn a_file_of_proc_is_read_again_from_its_start() {
+fn a_proc_file_is_reread_from_the_start() {
     let table = open("/proc/self/mountinfo", libc::O_RDONLY).expect("mountinfo");
     let first = read_again(table.as_fd()).expect("read");
     assert!(first.contains(" / ") && !first.is_empty());

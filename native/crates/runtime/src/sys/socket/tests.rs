@@ -2,7 +2,7 @@ use super::*;
 use std::os::fd::AsFd;
 
 #[test]
-fn receive_gives_the_last_words_of_a_peer_that_closed_without_listening() {
+fn receive_returns_the_last_message_of_a_peer_that_closed_with_unread_data() {
     let (ours, theirs) = pair().expect("pair");
     send(ours.as_fd(), b"unread").expect("sent");
     send(theirs.as_fd(), b"last words").expect("sent");

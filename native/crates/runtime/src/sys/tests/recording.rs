@@ -1,4 +1,5 @@
-//! A fake kernel for unit tests: it knows an image's files, answers as Linux does, and writes down every call that changes something.
+//! A fake kernel for unit tests. It simulates an image's files, returns the same errors as Linux,
+//! and records every call that modifies something.
 
 use crate::sys::file::{NO_SYMLINKS, Stat};
 use crate::sys::{MountAttr, Syscall};
@@ -12,7 +13,7 @@ const PROC_SUPER_MAGIC: i64 = 0x9fa0;
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 const LINKS_MAX: u32 = 40;
 
-/// A file of the image or of the host.
+/// A file in the image or on the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
     Dir,
@@ -21,16 +22,18 @@ pub enum Entry {
     Char(u32, u32),
 }
 
-/// The fake. The container's root is `/r` of the host; its paths are written as they are in the container, the host's as `host:/x`.
+/// The fake kernel. The container's root is `/r` on the host. Container paths are written as `/x`,
+/// and host paths as `host:/x`.
 #[derive(Default)]
 pub struct Recording {
     log: RefCell<Vec<String>>,
     files: RefCell<BTreeMap<String, Entry>>,
-    /// Where a file system is mounted in the container, and its type.
+    /// The mount points in the container, with their filesystem types.
     mounted: RefCell<Vec<(String, String)>>,
     names: RefCell<BTreeMap<RawFd, String>>,
     drafts: RefCell<BTreeMap<RawFd, Vec<String>>>,
-    /// (beginning of a line of the log, errno): such a call is refused, and written down with a leading `!`.
+    /// Injected failures, as a log line prefix and an errno. A matching call fails and is logged
+    /// with a leading `!`.
     pub refuse: Vec<(&'static str, i32)>,
 }
 
@@ -39,7 +42,7 @@ fn errno<T>(number: i32) -> io::Result<T> {
 }
 
 impl Recording {
-    /// A fake with these files: `/x` in the image, `host:/x` on the host.
+    /// Creates a fake with these files: `/x` in the image, or `host:/x` on the host.
     pub fn new(files: &[(&str, Entry)]) -> Self {
         let fake = Self::default();
         let mut known: BTreeMap<String, Entry> = files
@@ -55,7 +58,7 @@ impl Recording {
         fake
     }
 
-    /// Everything that was done, in order.
+    /// Returns the recorded calls in order.
     pub fn lines(&self) -> Vec<String> {
         self.log.borrow().clone()
     }
@@ -105,7 +108,8 @@ impl Recording {
         }
     }
 
-    /// Walks a path from a directory as openat2 does; links are confined to the container's root.
+    /// Resolves a path from a directory as openat2 does. Symlinks are confined to the container's
+    /// root.
     fn walk(&self, from: &str, path: &str, follow: bool, links: u32) -> io::Result<String> {
         let mut at = from.to_owned();
         for part in path.split('/').filter(|part| !part.is_empty()) {
@@ -166,11 +170,15 @@ impl Syscall for Recording {
             .remove(&fs.as_raw_fd())
             .unwrap_or_default();
         let kind = draft.first().cloned().unwrap_or_default();
-        self.say(format!("new {} {}", draft.join(","), words(attributes)))?;
+        self.say(format!(
+            "new {} {}",
+            draft.join(","),
+            attribute_names(attributes)
+        ))?;
         self.give(format!("new({kind})"))
     }
 
-    fn fs_complaint(&self, _fs: BorrowedFd<'_>) -> Option<String> {
+    fn fs_error_message(&self, _fs: BorrowedFd<'_>) -> Option<String> {
         None
     }
 
@@ -178,7 +186,7 @@ impl Syscall for Recording {
         let name = self.name(of);
         let how = if recursive { " recursive" } else { "" };
         self.say(format!("copy {name}{how}"))?;
-        // The copy of the directory that the root comes from is the container's root.
+        // A clone of the root's source directory becomes the container's root.
         self.give(if name == "host:/r" {
             "/".into()
         } else {
@@ -208,7 +216,7 @@ impl Syscall for Recording {
             .strip_prefix("new(")
             .map(|kind| kind.trim_end_matches(')').to_owned());
         if let Some(kind) = kind {
-            // Files of the image below are hidden.
+            // The mount hides the image's files under the target.
             let below = format!("{target}/");
             self.files
                 .borrow_mut()
@@ -238,10 +246,10 @@ impl Syscall for Recording {
         let how = if recursive { " recursive" } else { "" };
         let mut text = format!("change {}{how}", self.name(of));
         if change.set != 0 {
-            text += &format!(" +{}", words(change.set));
+            text += &format!(" +{}", attribute_names(change.set));
         }
         if change.clear != 0 {
-            text += &format!(" -{}", words(change.clear));
+            text += &format!(" -{}", attribute_names(change.clear));
         }
         if change.propagation != 0 {
             text += &format!(" {}", propagation(change.propagation));
@@ -439,8 +447,8 @@ impl Syscall for Recording {
     }
 }
 
-/// Attributes by name.
-fn words(attributes: u64) -> String {
+/// Formats mount attributes as names.
+fn attribute_names(attributes: u64) -> String {
     const NAMES: [(u64, &str); 7] = [
         (libc::MOUNT_ATTR_RDONLY, "ro"),
         (libc::MOUNT_ATTR_NOSUID, "nosuid"),
@@ -450,15 +458,15 @@ fn words(attributes: u64) -> String {
         (libc::MOUNT_ATTR_STRICTATIME, "strictatime"),
         (libc::MOUNT_ATTR_NOSYMFOLLOW, "nosymfollow"),
     ];
-    let words: Vec<&str> = NAMES
+    let attribute_names: Vec<&str> = NAMES
         .iter()
         .filter(|(bit, _)| attributes & bit != 0)
         .map(|(_, name)| *name)
         .collect();
-    words.join(",")
+    attribute_names.join(",")
 }
 
-/// Propagation and the flags of mount(2) that tests look at, by name.
+/// Formats the propagation type and the mount(2) flags that tests check as names.
 fn propagation(flags: u64) -> String {
     const NAMES: [(u64, &str); 9] = [
         (libc::MS_REC, "recursive"),
@@ -471,10 +479,10 @@ fn propagation(flags: u64) -> String {
         (libc::MS_NODEV, "nodev"),
         (libc::MS_SYNCHRONOUS, "sync"),
     ];
-    let words: Vec<&str> = NAMES
+    let attribute_names: Vec<&str> = NAMES
         .iter()
         .filter(|(bit, _)| flags & bit != 0)
         .map(|(_, name)| *name)
         .collect();
-    words.join(",")
+    attribute_names.join(",")
 }
