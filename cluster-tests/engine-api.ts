@@ -6,7 +6,7 @@ import { createApiServer } from "../src/api/server.ts";
 import { fakeBackend } from "../src/api/testing/fake-backend.ts";
 import { aWorld } from "../src/api/testing/fake-world.ts";
 import { createEngineBackend } from "../src/daemon/backend/engine.ts";
-import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { acceptWebSocket } from "../src/io/connections/web-socket.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { ContainerSpec } from "../src/model/task.ts";
@@ -59,7 +59,7 @@ export async function openEngineApi(name: string): Promise<EngineApi> {
         const archive = stream(await busyboxArchive("busybox:test"));
         for await (const _line of node.images.load(archive)) loaded = true;
       }
-      const id = containerIdOf(name);
+      const id = taskContainerId(name);
       const { container } = aTaskSpec();
       await node.engine.create({
         id,

@@ -15,7 +15,7 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { createVolumeStore } from "../src/io/containers/volume-store.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import type { Mount, VolumeOptions } from "../src/model/task.ts";
@@ -55,7 +55,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
 
   async function create(name: string, script: string, mounts: readonly Mount[], image = "plain") {
     const { container } = aTaskSpec();
-    const id = containerIdOf(name);
+    const id = taskContainerId(name);
     await node.engine.create({
       id,
       name,
@@ -91,9 +91,9 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
       "web:x:34",
     );
     await expect(node.engine.volumes.remove("data", false)).rejects.toThrow(
-      `remove data: volume is in use - [${containerIdOf("first")}]`,
+      `remove data: volume is in use - [${taskContainerId("first")}]`,
     );
-    await node.engine.remove(containerIdOf("first"), false);
+    await node.engine.remove(taskContainerId("first"), false);
     // At another place, read-only, and after the daemon was restarted.
     leave(node);
     node = await open(root);
@@ -111,7 +111,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
       /cannot access path .*\/data\/_data\/nope: .*no such file or directory/,
     );
     for (const name of ["second", "third", "fourth"]) {
-      await node.engine.remove(containerIdOf(name), false);
+      await node.engine.remove(taskContainerId(name), false);
     }
     await node.engine.volumes.remove("data", false);
     await node.engine.volumes.remove("empty", false);
@@ -132,7 +132,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
       ["/etc", true],
     ]);
     expect(names().toSorted()).toEqual(mounts.map(({ source }) => source).toSorted());
-    await node.engine.remove(containerIdOf("nameless"), false);
+    await node.engine.remove(taskContainerId("nameless"), false);
     expect(names()).toEqual([]);
     // An anonymous volume that was restored without its container stays.
     const store = createVolumeStore(join(root, "data"));
@@ -166,7 +166,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
       ),
     ).toMatch(/^bound\n33\ntmpfs \/s tmpfs .*size=1024k/);
     expect(await run("two", "cat /s/x", mounts)).toBe("kept\n");
-    for (const name of ["one", "two"]) await node.engine.remove(containerIdOf(name), false);
+    for (const name of ["one", "two"]) await node.engine.remove(taskContainerId(name), false);
     expect(await readFile("/proc/self/mountinfo", "utf8")).not.toContain(`${root}/disk/volumes`);
     for (const name of ["bound", "scratch"]) await node.engine.volumes.remove(name, false);
     const past = { sinceNs: 0n, untilNs: BigInt(Date.now()) * 1_000_000n };
@@ -194,7 +194,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     const bind = aMount({ source, target: "/m", createSource: true });
     expect(await run("binder", "echo in > /m/f; cat /m/f", [bind])).toBe("in\n");
     expect(await readFile(join(source, "f"), "utf8")).toBe("in\n");
-    await node.engine.remove(containerIdOf("binder"), false);
+    await node.engine.remove(taskContainerId("binder"), false);
   });
 });
 

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ContainerBackend } from "../src/backend/containers.ts";
 import type { ImageBackend } from "../src/backend/images.ts";
 import type { ContainerRequest } from "../src/engine/containers/request.ts";
-import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../src/io/host/system-clock.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { ContainerSpec } from "../src/model/task.ts";
@@ -20,7 +20,7 @@ import { destroy, type EngineNode, executorOf, leave, missing, open } from "./en
 function request(name: string, over: Partial<ContainerSpec> = {}): ContainerRequest {
   const { container } = aTaskSpec();
   return {
-    id: containerIdOf(name),
+    id: taskContainerId(name),
     name,
     spec: { ...container, image: "busybox:test", ...over },
     labels: {},
@@ -121,7 +121,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
       touch /x && echo rw; cat /proc/1/comm; ls /proc/kcore >/dev/null; echo err >&2; exit 7`;
     const { exit, output } = await run(node, "plain", script, { env: ["A=1"] });
     expect(exit).toMatchObject({ exitCode: 7, known: true, oomKilled: false });
-    const id = containerIdOf("plain").slice(0, 12);
+    const id = taskContainerId("plain").slice(0, 12);
     expect(output).toContain("uid=0(root) gid=0(root)");
     expect(output).toContain(`\n${id}\n`);
     expect(output).toContain("/bin|/root|1\n");
@@ -336,10 +336,10 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
       await executor.start(item.id);
     }
     const exit = await executor.wait("client", new AbortController().signal);
-    const output = await outputOf(node, containerIdOf("client"));
+    const output = await outputOf(node, taskContainerId("client"));
     expect(output).toContain("10.0.1.2");
     expect({ code: exit.exitCode, output }).toMatchObject({ code: 0 });
-    expect(await outputOf(node, containerIdOf("server"))).toContain("nameserver 127.0.0.11");
+    expect(await outputOf(node, taskContainerId("server"))).toContain("nameserver 127.0.0.11");
     for (const item of [server, client]) {
       await executor.shutdown(item.id, 0);
       networks.release(item.id);

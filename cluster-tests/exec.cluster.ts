@@ -1,6 +1,6 @@
 /** The docker command looks into a real container. Needs root, the built core and docker. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { containerIdOf } from "../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { type EngineApi, openEngineApi } from "./engine-api.ts";
 import { missing } from "./engine-node.ts";
 
@@ -24,7 +24,7 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
       err: "no\n",
     });
     expect((await run("-u", "web", "c", "id")).out).toContain("uid=33(web) gid=34(web)");
-    expect((await run("c", "hostname")).out).toBe(`${containerIdOf("c").slice(0, 12)}\n`);
+    expect((await run("c", "hostname")).out).toBe(`${taskContainerId("c").slice(0, 12)}\n`);
   });
 
   test("stdin arrives, and its end too", async () => {

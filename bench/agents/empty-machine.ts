@@ -1,6 +1,6 @@
 /** The parts of a machine without kernel or disk: containers start at once and run until they are stopped. */
 
-import { containerIdOf } from "../../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { defaultDataPathPort } from "../../src/model/defaults.ts";
 import { type Networks, unconnected } from "../../src/overlay-net/node/networks.ts";
@@ -15,10 +15,10 @@ export function emptyExecutor(started: Set<string>): Executor {
   return {
     fetch: done,
     prepare: done,
-    create: async ({ id }) => ({ containerId: containerIdOf(id), hasEnded: false }),
+    create: async ({ id }) => ({ containerId: taskContainerId(id), hasEnded: false }),
     async start(taskId) {
       started.add(taskId);
-      return { containerId: containerIdOf(taskId), pid: 1 };
+      return { containerId: taskContainerId(taskId), pid: 1 };
     },
     works: async () => true,
     wait: (_taskId, signal) =>

@@ -262,7 +262,7 @@ export interface ExecBackend {
   create(reference: string, request: ExecRequest): Promise<string>;
   get(id: string): Promise<Exec>;
   /** Ids of those of a container that have not ended. */
-  idsOf(containerId: string): readonly string[];
+  activeIds(containerId: string): readonly string[];
   /** Null: detached, nobody hears it. */
   start(
     id: string,

@@ -1,5 +1,5 @@
 /** The steps that a running daemon takes when its host shuts down. See docs/failures.md. */
-import { ownGraceMs } from "../engine/containers/stopper.ts";
+import { gracePeriodMs } from "../engine/containers/stopper.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
@@ -18,7 +18,7 @@ const stopMarginMs = 20_000;
 const stepMs = 5_000;
 
 export function shutdownGraceMs(container: Pick<Container, "stopTimeoutSeconds">): number {
-  return Math.min(ownGraceMs(container), graceMsMax);
+  return Math.min(gracePeriodMs(container), graceMsMax);
 }
 
 export interface HostShutdownParts {
@@ -70,7 +70,7 @@ export class NodeShutdown {
     ]);
     // These were started late, exceeded the longest grace period, or belong to no known task.
     const remaining = await this.#running();
-    const lastGraceMs = (one: Container) => Math.min(ownGraceMs(one), stepMs);
+    const lastGraceMs = (one: Container) => Math.min(gracePeriodMs(one), stepMs);
     await this.#within(this.#stop(remaining, lastGraceMs), stopMarginMs);
     // This manager may have been elected again in the meantime.
     await this.#transferLeadership(swarm.managerOrNull());

@@ -21,12 +21,12 @@ import type { Container } from "../model/container.ts";
 import type { EndpointConfig } from "../model/host-config.ts";
 import type { ContainerCreator } from "./containers/creator.ts";
 import type { ContainerEndpoints } from "./containers/endpoints.ts";
-import { withPossibleLimits } from "./containers/kernel-limits.ts";
+import { dropUnsupportedIoWeights } from "./containers/kernel-limits.ts";
 import { findByReference } from "./containers/lookup.ts";
 import { checkName, checkNameIsFree } from "./containers/names.ts";
 import type { PendingAttachments } from "./containers/pending-attachments.ts";
 import type { ContainerRecords, HostFacts } from "./containers/records.ts";
-import { resourceUpdateOf } from "./containers/resource-update.ts";
+import { computeResourceUpdate } from "./containers/resource-update.ts";
 import type { ContainerTable, Entry } from "./containers/table.ts";
 import { checkNanoCpus, supportedChange } from "./containers/unsupported-limits.ts";
 import type { UserContainers } from "./containers/user-containers.ts";
@@ -221,12 +221,12 @@ export class ContainerOperations implements ContainerControl {
     const entry = this.#find(reference);
     const { id, state } = entry.container;
     const weights = { blockWeight: requested.blockWeight ?? 0, blockWeightDevices: [] };
-    const ioLimits = await withPossibleLimits(weights, this.#options.host);
+    const ioLimits = await dropUnsupportedIoWeights(weights, this.#options.host);
     const support = this.#options.host.cgroupSupport();
     checkNanoCpus(requested.nanoCpus, support);
     const supported = supportedChange(requested, support);
     const change = { ...supported.value, blockWeight: ioLimits.resources.blockWeight || null };
-    const { container, resources } = resourceUpdateOf(entry.container, change);
+    const { container, resources } = computeResourceUpdate(entry.container, change);
     if (state === "running") {
       await this.#options.native
         .call("update", { containerId: id, resources })

@@ -11,7 +11,7 @@ import {
   parseResolvConf,
   resolvConfFile,
 } from "./containers/etc-files.ts";
-import { healthcheckOf, nativeHealthcheck } from "./containers/health.ts";
+import { mergeHealthcheck, nativeHealthcheck } from "./containers/health.ts";
 import { parsePs } from "./containers/top.ts";
 import { capabilitiesOf, defaultCapabilities } from "./oci/capabilities.ts";
 import { argumentsOf, environmentOf, ociSpec } from "./oci/spec.ts";
@@ -263,10 +263,13 @@ describe("health checks", () => {
   });
   test("a service's values stand over its image's", () => {
     const ofImage = check({ test: ["CMD", "a"], intervalNs: 5, retries: 2 });
-    expect(healthcheckOf(null, ofImage)).toEqual(ofImage);
-    expect(healthcheckOf(check({ intervalNs: 7 }), ofImage)).toEqual({ ...ofImage, intervalNs: 7 });
-    expect(healthcheckOf(check({ test: ["NONE"] }), ofImage)?.test).toEqual(["NONE"]);
-    expect(healthcheckOf(check({ intervalNs: 7 }), null)).toBeNull();
+    expect(mergeHealthcheck(null, ofImage)).toEqual(ofImage);
+    expect(mergeHealthcheck(check({ intervalNs: 7 }), ofImage)).toEqual({
+      ...ofImage,
+      intervalNs: 7,
+    });
+    expect(mergeHealthcheck(check({ test: ["NONE"] }), ofImage)?.test).toEqual(["NONE"]);
+    expect(mergeHealthcheck(check({ intervalNs: 7 }), null)).toBeNull();
   });
   test.each([
     [["NONE"], null],

@@ -160,7 +160,7 @@ class NativeEngine implements Engine {
       context: { ...options, volumes: this.volumes },
       attachments: new PendingAttachments(),
       turns: new KeyedQueue(),
-      onEnd: (id: string) => this.execs.endAll(id),
+      onEnd: (id: string) => this.execs.markAllKilled(id),
     };
     this.#tasks = new TaskContainers({
       ...parts,
@@ -187,7 +187,7 @@ class NativeEngine implements Engine {
       native,
       host,
       table: this.#table,
-      userOf: (container, wanted) => execUser(images, options.readFile, container, wanted),
+      resolveUser: (container, wanted) => execUser(images, options.readFile, container, wanted),
     });
   }
 
@@ -226,7 +226,7 @@ class NativeEngine implements Engine {
           case "exit":
             return this.#background(this.#exited(containerId, event));
           case "exec-exit":
-            return this.execs.ended(event.execId, event.exitCode);
+            return this.execs.recordExit(event.execId, event.exitCode);
           case "health":
             return this.#healthChanged(containerId, event.status);
           default:
@@ -383,7 +383,9 @@ class NativeEngine implements Engine {
     // Before asking: what is made while the core answers is not in its list.
     const entries = this.#table.entries();
     const users = entries.filter(({ container }) => container.host !== undefined);
-    const idle = entries.filter((entry) => entry.busy === 0 && !users.includes(entry));
+    const idle = entries.filter(
+      (entry) => entry.operationsInFlight === 0 && !users.includes(entry),
+    );
     const { containers } = await native.call("list", {});
     const there = new Map(containers.map((item) => [item.containerId, item]));
     this.#unrecorded.clear();
@@ -404,7 +406,7 @@ class NativeEngine implements Engine {
     }
     for (const entry of idle) {
       const { id } = entry.container;
-      if (there.has(id) || entry.busy > 0 || this.#table.find(id) !== entry) continue;
+      if (there.has(id) || entry.operationsInFlight > 0 || this.#table.find(id) !== entry) continue;
       await this.#tasks.missing(entry);
     }
     const isFirst = !this.#hasMet;

@@ -1,7 +1,7 @@
 /** Tasks as containers of this machine's engine. */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
-import { containerIdOf } from "../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
@@ -38,22 +38,22 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {
-      const container = await engine.start(containerIdOf(taskId));
+      const container = await engine.start(taskContainerId(taskId));
       return { containerId: container.id, pid: container.pid };
     },
     async works(taskId, signal) {
-      const { health } = await engine.settled(containerIdOf(taskId), signal);
+      const { health } = await engine.settled(taskContainerId(taskId), signal);
       return health === null || health.status === "healthy";
     },
     async wait(taskId, signal) {
-      const id = containerIdOf(taskId);
+      const id = taskContainerId(taskId);
       const { health } = await engine.sick(id, signal);
       if (health?.status !== "unhealthy") return await engine.wait(id, signal);
       await engine.stop(id, null);
       return { ...(await engine.wait(id, signal)), error: "task: unhealthy container" };
     },
     async shutdown(taskId, graceMs) {
-      const id = containerIdOf(taskId);
+      const id = taskContainerId(taskId);
       const find = async () => (await engine.list()).find((item) => item.id === id);
       const running = await find();
       const began = monotonic(clock).now();
@@ -72,13 +72,13 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       return await engine.wait(id, new AbortController().signal);
     },
     async remove(taskId) {
-      await engine.remove(containerIdOf(taskId), true);
+      await engine.remove(taskContainerId(taskId), true);
     },
     onAvailable: (listener) => engine.onReady(listener),
     async list() {
       return (await engine.list()).flatMap((container) => {
         const taskId = container.labels[taskIdLabel];
-        if (taskId === undefined || containerIdOf(taskId) !== container.id) return [];
+        if (taskId === undefined || taskContainerId(taskId) !== container.id) return [];
         const state = container.state === "dead" ? "exited" : container.state;
         const { networks, hostNetwork: host = false, ports = [] } = container;
         const networking = { host, networks, ports };
@@ -104,7 +104,7 @@ function requestOf(
   const name = taskName(task);
   const devices = parseTaskDevices(task.serviceLabels);
   return {
-    id: containerIdOf(task.id),
+    id: taskContainerId(task.id),
     name,
     spec: withGenericResources(task),
     labels: {

@@ -1,6 +1,6 @@
 /** Takes one task through its life, one step at a time: it survives a crash between any two, and says why it waits. */
 
-import { containerIdOf } from "../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
@@ -269,7 +269,7 @@ export class TaskRunner {
     assert(!isBefore(state, last.state), `task ${this.#task.id}: ${state} after ${last.state}`);
     const next: TaskStatus = {
       ...last,
-      containerId: isBefore(state, "starting") ? null : containerIdOf(this.#task.id),
+      containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),
       error: null,
       ...more,
       // An ended task has no reachable ports.

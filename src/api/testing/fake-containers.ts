@@ -57,7 +57,7 @@ export function fakeExecs(did: (name: string, value: unknown) => void): ExecBack
       return id;
     },
     get: async (id) => get(id),
-    idsOf: () => [],
+    activeIds: () => [],
     start: async (id, attached) => {
       const exec = get(id);
       execs.set(id, { ...exec, state: "exited", exitCode: 3 });

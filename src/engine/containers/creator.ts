@@ -20,17 +20,17 @@ import { checkRuntime } from "../oci/nvidia-runtime.ts";
 import { withInherited } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
-import { withPossibleLimits } from "./kernel-limits.ts";
+import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
 import { resolveLinks } from "./links.ts";
 import { checkName, checkNameIsFree } from "./names.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import {
+  buildContainerRecord,
   checkRequest,
   checkWorkingDirectory,
-  containerOf,
   type RequestContext,
 } from "./request.ts";
-import { joinedId, withJoinedIds } from "./shared-namespaces.ts";
+import { joinedContainerId, withJoinedIds } from "./shared-namespaces.ts";
 import type { ContainerTable } from "./table.ts";
 import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
 
@@ -72,7 +72,7 @@ export class ContainerCreator {
     const support = context.host.cgroupSupport();
     checkNanoCpus(request.limits.nanoCpus, support);
     const supported = supportedLimits(request.limits, resolved.host.resources, support);
-    const ioLimits = await withPossibleLimits(supported.resources, context.host);
+    const ioLimits = await dropUnsupportedIoWeights(supported.resources, context.host);
     const host = {
       ...withDefaultModes(resolved.host, context.defaults),
       resources: ioLimits.resources,
@@ -90,7 +90,7 @@ export class ContainerCreator {
     const name = requestedName || randomName({ below: randomInt }, isTaken);
     checkNameIsFree(name, table.containers());
     const id = randomBytes(idBytes).toString("hex");
-    const container = containerOf(
+    const container = buildContainerRecord(
       { ...context, ...(context.defaults && { defaults: defaultsFor(host, context.defaults) }) },
       {
         id,
@@ -145,7 +145,7 @@ export class ContainerCreator {
     const joined = withJoinedIds(host, table.containers());
     const endpoints = await networks.resolve(host.endpoints, { allowMissing: true });
     const containers = table.containers();
-    const owner = containers.find(({ id }) => id === joinedId(joined.networkMode));
+    const owner = containers.find(({ id }) => id === joinedContainerId(joined.networkMode));
     const domainname = owner?.host?.domainname ?? joined.domainname;
     const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
     return {

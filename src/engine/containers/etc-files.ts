@@ -1,12 +1,12 @@
-/** The files under /etc that are made for each container: hosts, hostname and resolv.conf. */
+/** Generates the files under /etc for each container: hosts, hostname and resolv.conf. */
 
 import { parseIpv4 } from "../../lib/ipv4.ts";
 
-/** Where the resolver of a networked container listens, inside it. */
+/** The address of the embedded DNS resolver inside a networked container. */
 export const resolverAddress = "127.0.0.11";
 
 /** Docker's placeholder for the address of the node. */
-const hostGatewayWord = /^host-gateway(?=\s)/;
+const hostGatewayPattern = /^host-gateway(?=\s)/;
 
 const ipv6Hosts = [
   "::1\tlocalhost ip6-localhost ip6-loopback",
@@ -16,17 +16,24 @@ const ipv6Hosts = [
   "ff02::2\tip6-allrouters",
 ];
 
-/** The names of a container in its /etc/hosts: the whole one, and its first part where there are several (moby libnetwork makeHostsRecs). */
+/**
+ * Returns a container's names for /etc/hosts: the fully qualified name, followed by its first label
+ * if it has several (moby libnetwork makeHostsRecs).
+ */
 export function hostNames(hostname: string, domain: string): string {
-  const whole = [hostname, domain]
-    .map(withinLine)
+  const fqdn = [hostname, domain]
+    .map(truncateAtControlChar)
     .filter((part) => part !== "")
     .join(".");
-  const dot = whole.indexOf(".");
-  return dot < 0 ? whole : `${whole} ${whole.slice(0, dot)}`;
+  const dot = fqdn.indexOf(".");
+  return dot < 0 ? fqdn : `${fqdn} ${fqdn.slice(0, dot)}`;
 }
 
-/** Text of /etc/hosts: docker's own lines, extra ones as given, then each address with the host's names. `gateway` leads to the node. */
+/**
+ * Returns the contents of /etc/hosts: Docker's standard entries, the extra hosts, and one entry
+ * with the hostname for each address. `gateway` is the node's address, which replaces
+ * `host-gateway`.
+ */
 export function hostsFile(
   hostname: string,
   addresses: readonly string[],
@@ -34,19 +41,19 @@ export function hostsFile(
   gateway: string,
   hasIpv6 = true,
 ): string {
-  return lines([
+  return joinLines([
     "127.0.0.1\tlocalhost",
     ...(hasIpv6 ? ipv6Hosts : []),
     ...extra.map((line) =>
-      withinLine(line.trim()).replace(hostGatewayWord, gateway).replace(/\s+/, "\t"),
+      truncateAtControlChar(line.trim()).replace(hostGatewayPattern, gateway).replace(/\s+/, "\t"),
     ),
-    ...addresses.map((address) => `${address}\t${withinLine(hostname)}`),
+    ...addresses.map((address) => `${address}\t${truncateAtControlChar(hostname)}`),
   ]);
 }
 
-/** Text of /etc/hostname. */
+/** Returns the contents of /etc/hostname. */
 export function hostnameFile(hostname: string): string {
-  return lines([withinLine(hostname)]);
+  return joinLines([truncateAtControlChar(hostname)]);
 }
 
 export interface ResolvConf {
@@ -55,44 +62,53 @@ export interface ResolvConf {
   readonly options: readonly string[];
 }
 
-/** The content of a container's resolv.conf: the requested values, and the node's own where none were, field by field. */
-export function mergeResolvConf(asked: ResolvConf | null, own: ResolvConf): ResolvConf {
+/**
+ * Merges a container's DNS settings with the node's. Each field uses the requested values, or the
+ * node's values if none were requested.
+ */
+export function mergeResolvConf(requested: ResolvConf | null, nodeConfig: ResolvConf): ResolvConf {
   const pick = (field: keyof ResolvConf) => {
-    const list = asked?.[field] ?? [];
-    return list.length > 0 ? list : own[field];
+    const list = requested?.[field] ?? [];
+    return list.length > 0 ? list : nodeConfig[field];
   };
   const search = pick("search");
   return {
     nameservers: pick("nameservers"),
-    // Docker's way to say that nothing is searched.
+    // In Docker, a single "." means that there are no search domains.
     search: search.join() === "." ? [] : search,
     options: pick("options"),
   };
 }
 
-/** True when a container without our resolver can ask all of these itself. */
-export function canAskItself(nameservers: readonly string[]): boolean {
+/**
+ * Returns true if a container can query all of these name servers directly, without the embedded
+ * resolver.
+ */
+export function canQueryDirectly(nameservers: readonly string[]): boolean {
   return (
     nameservers.length > 0 &&
     nameservers.every((address) => parseIpv4(address) !== null && !address.startsWith("127."))
   );
 }
 
-/** Text of /etc/resolv.conf. With `resolver` the container asks ours, which asks `nameservers` itself. */
-export function resolvConfFile(resolver: boolean, dns: ResolvConf): string {
+/**
+ * Returns the contents of /etc/resolv.conf. If `usesResolver` is true, the file names the embedded
+ * resolver, which forwards queries to `dns.nameservers`.
+ */
+export function resolvConfFile(usesResolver: boolean, dns: ResolvConf): string {
   const options =
-    resolver && !dns.options.some((option) => option.startsWith("ndots:"))
+    usesResolver && !dns.options.some((option) => option.startsWith("ndots:"))
       ? [...dns.options, "ndots:0"]
       : dns.options;
-  const nameservers = resolver ? [resolverAddress] : dns.nameservers;
-  return lines([
-    ...nameservers.map((address) => `nameserver ${withinLine(address)}`),
-    ...(dns.search.length > 0 ? [`search ${dns.search.map(withinLine).join(" ")}`] : []),
-    ...(options.length > 0 ? [`options ${options.map(withinLine).join(" ")}`] : []),
+  const nameservers = usesResolver ? [resolverAddress] : dns.nameservers;
+  return joinLines([
+    ...nameservers.map((address) => `nameserver ${truncateAtControlChar(address)}`),
+    ...(dns.search.length > 0 ? [`search ${dns.search.map(truncateAtControlChar).join(" ")}`] : []),
+    ...(options.length > 0 ? [`options ${options.map(truncateAtControlChar).join(" ")}`] : []),
   ]);
 }
 
-/** Reads a resolv.conf (resolv.conf(5)); what is not understood is left out. */
+/** Parses a resolv.conf(5) file and ignores unknown lines. */
 export function parseResolvConf(text: string): ResolvConf {
   const words = text
     .split("\n")
@@ -103,11 +119,11 @@ export function parseResolvConf(text: string): ResolvConf {
         .split(/\s+/),
     )
     .filter((line) => line.length > 1);
-  const of = (key: string) => words.filter((line) => line[0] === key);
+  const linesWithKey = (key: string) => words.filter((line) => line[0] === key);
   return {
-    nameservers: of("nameserver").flatMap((line) => line[1] ?? []),
-    search: of("search").at(-1)?.slice(1) ?? [],
-    options: of("options").flatMap((line) => line.slice(1)),
+    nameservers: linesWithKey("nameserver").flatMap((line) => line[1] ?? []),
+    search: linesWithKey("search").at(-1)?.slice(1) ?? [],
+    options: linesWithKey("options").flatMap((line) => line.slice(1)),
   };
 }
 
@@ -123,14 +139,17 @@ export function mergeLines(
   const kept = split(current).filter((line) => next.has(line) || !old.has(line));
   const present = new Set(kept);
   const added = [...next].filter((line) => !old.has(line) && !present.has(line));
-  return lines(position === "append" ? [...kept, ...added] : [...added, ...kept]);
+  return joinLines(position === "append" ? [...kept, ...added] : [...added, ...kept]);
 }
 
-/** Cuts a value at its first control character other than a tab. Earlier releases stored values with line breaks. */
-function withinLine(value: string): string {
+/**
+ * Truncates a value at its first control character other than a tab. Earlier releases stored values
+ * with line breaks.
+ */
+function truncateAtControlChar(value: string): string {
   return value.replace(/(?!\t)\p{Cc}.*/su, "");
 }
 
-function lines(list: readonly string[]): string {
+function joinLines(list: readonly string[]): string {
   return list.map((line) => `${line}\n`).join("");
 }

@@ -6,7 +6,7 @@ import { legacyLinks } from "../../model/links.ts";
 import type { OciInput } from "../oci/input.ts";
 import { type ContainerDefaults, withHostGateways } from "./defaults.ts";
 import {
-  canAskItself,
+  canQueryDirectly,
   hostNames,
   hostnameFile,
   hostsFile,
@@ -15,7 +15,7 @@ import {
   resolvConfFile,
 } from "./etc-files.ts";
 import type { ContainerRecords, HostFacts } from "./records.ts";
-import { joinedId } from "./shared-namespaces.ts";
+import { joinedContainerId } from "./shared-namespaces.ts";
 
 interface EtcContext {
   readonly host: HostFacts;
@@ -23,26 +23,32 @@ interface EtcContext {
   readonly defaults?: ContainerDefaults;
 }
 
-/** Makes the container's own hosts, hostname and resolv.conf. In the network of another it has the other's. */
+/**
+ * Writes the container's hosts, hostname and resolv.conf, and returns their paths. A container that
+ * shares another container's network uses that container's files.
+ */
 export async function writeEtcFiles(
   context: EtcContext,
   container: Container,
 ): Promise<OciInput["etc"]> {
   const { records } = context;
-  const owner = joinedId(container.host?.networkMode ?? "");
+  const owner = joinedContainerId(container.host?.networkMode ?? "");
   if (owner !== null) {
-    const pathOf = (name: string) => `${records.directoryOf(owner)}/${name}`;
+    const ownerFilePath = (name: string) => `${records.directoryOf(owner)}/${name}`;
     return {
-      hosts: pathOf("hosts"),
-      hostname: pathOf("hostname"),
-      resolvConf: pathOf("resolv.conf"),
+      hosts: ownerFilePath("hosts"),
+      hostname: ownerFilePath("hostname"),
+      resolvConf: ownerFilePath("resolv.conf"),
     };
   }
   const paths = await records.writeFiles(container.id, await render(context, container));
   return { hosts: paths.hosts, hostname: paths.hostname, resolvConf: paths["resolv.conf"] };
 }
 
-/** Applies a change of a running container's networks to its files. Lines that the container wrote itself are kept. */
+/**
+ * Updates a running container's files after its networks change. Lines that the container wrote
+ * itself are kept.
+ */
 export async function updateEtcFiles(
   context: EtcContext,
   before: Container,
@@ -52,15 +58,16 @@ export async function updateEtcFiles(
   const [old, next] = await Promise.all([render(context, before), render(context, after)]);
   const aliases = (container: Container) => legacyLinks(container).map(({ alias }) => alias);
   const unlinked = aliases(before).filter((alias) => !aliases(after).includes(alias));
-  // The line of a link is found by its alias, because the linked container may have another address by now.
+  // A link's line is identified by its alias, because the address of the linked container may have
+  // changed.
   const isUnlinked = (line: string) => unlinked.includes(line.split(/\s+/)[1] ?? "");
   if (old.hosts !== next.hosts || unlinked.length > 0) {
     await records.editFile(after.id, "hosts", (text) => {
-      const linked = text
+      const remainingText = text
         .split("\n")
         .filter((line) => !isUnlinked(line))
         .join("\n");
-      return mergeLines(linked, old.hosts, next.hosts, "append");
+      return mergeLines(remainingText, old.hosts, next.hosts, "append");
     });
   }
   if (old["resolv.conf"] !== next["resolv.conf"]) {
@@ -76,21 +83,23 @@ async function render(
 ): Promise<Record<"hosts" | "hostname" | "resolv.conf", string>> {
   const { hostname, networks, spec, hostNetwork = false } = container;
   const dns = mergeResolvConf(spec.dns, await host.resolvConf());
-  // As docker: a container in the node's own namespace has the node's files, where nothing else is asked for.
-  const isHosts = hostNetwork && spec.hosts.length === 0;
-  const own = networks.filter(({ ingress, isGateway }) => !ingress && !isGateway);
-  const named = own.length > 0 ? own : networks.filter(({ isGateway }) => isGateway);
-  const addresses = named.flatMap(({ address, ipv6 }) => [
+  // As in Docker, a container on the host network gets the node's /etc/hosts unless it has extra
+  // hosts.
+  const usesNodeHostsFile = hostNetwork && spec.hosts.length === 0;
+  const attachedNetworks = networks.filter(({ ingress, isGateway }) => !ingress && !isGateway);
+  const listedNetworks =
+    attachedNetworks.length > 0 ? attachedNetworks : networks.filter(({ isGateway }) => isGateway);
+  const addresses = listedNetworks.flatMap(({ address, ipv6 }) => [
     address,
     ...(ipv6 ? [ipv6.address] : []),
   ]);
   const gateway = host.gateway?.() ?? uplinkHostAddress;
   const hasIpv6 = !disablesIpv6(spec.sysctls);
-  const isOnlyLocal = networks.every(({ networkName }) => networkName === "bridge");
+  const isOnlyOnDefaultBridge = networks.every(({ networkName }) => networkName === "bridge");
   const names = hostNames(hostname, container.host?.domainname ?? "");
   const extra = withHostGateways(spec.hosts, defaults);
   return {
-    hosts: isHosts
+    hosts: usesNodeHostsFile
       ? await host.hostsFile()
       : hostsFile(
           names,
@@ -101,7 +110,7 @@ async function render(
         ),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
-      networks.length > 0 && !(isOnlyLocal && canAskItself(dns.nameservers)),
+      networks.length > 0 && !(isOnlyOnDefaultBridge && canQueryDirectly(dns.nameservers)),
       dns,
     ),
   };

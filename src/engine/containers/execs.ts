@@ -1,4 +1,4 @@
-/** Further programs in running containers: what `docker exec` prepares, starts and asks about. */
+/** Creates, starts and inspects exec processes in running containers (`docker exec`). */
 import { randomBytes } from "node:crypto";
 import type {
   Exec,
@@ -17,12 +17,17 @@ import type { ContainerUser } from "../oci/user.ts";
 import { linkVariables } from "./links.ts";
 import { findByReference } from "./lookup.ts";
 import type { HostFacts } from "./records.ts";
-import { cannotBeRun } from "./start-failure.ts";
+import { isNotExecutableError } from "./start-failure.ts";
 import type { ContainerTable } from "./table.ts";
 
-/** Execs that are remembered; beyond, those that do not run are forgotten, oldest first. */
+/**
+ * The maximum number of execs to keep. At the limit, the oldest exec that is not running is
+ * discarded.
+ */
 const execsMax = 1_000;
-/** Exit codes of a shell for a program that it cannot run, and for one that it does not find. */
+/**
+ * The shell's exit codes for a command that is not executable and for a command that is not found.
+ */
 const notExecutable = 126;
 const notFound = 127;
 
@@ -30,8 +35,8 @@ export interface ExecsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly host: HostFacts;
-  /** Resolves `user` in the container; empty: its own user. */
-  readonly userOf: (container: Container, user: string) => Promise<ContainerUser>;
+  /** Resolves `user` in the container. An empty string selects the container's own user. */
+  readonly resolveUser: (container: Container, user: string) => Promise<ContainerUser>;
 }
 
 export class Execs implements ExecBackend {
@@ -44,10 +49,10 @@ export class Execs implements ExecBackend {
 
   async create(reference: string, request: ExecRequest): Promise<string> {
     const { table } = this.#options;
-    const container = this.#running(reference);
+    const container = this.#findRunningContainer(reference);
     if (request.command.length === 0) throw failure("invalid", "No exec command specified");
-    if (request.user !== "") await this.#options.userOf(container, request.user);
-    this.#makeRoom();
+    if (request.user !== "") await this.#options.resolveUser(container, request.user);
+    this.#evictIfFull();
     const id = randomBytes(32).toString("hex");
     this.#execs.set(id, {
       id,
@@ -64,12 +69,13 @@ export class Execs implements ExecBackend {
   async get(id: string): Promise<Exec> {
     const exec = this.#require(id);
     if (exec.state !== "running") return exec;
-    // Its output ends before its event comes: who asks then must hear the code.
+    // The output closes before the exit event arrives. Query the core so that a client that
+    // inspects the exec in between gets the exit code.
     const { execs } = await this.#options.native
       .call("execs", { containerId: exec.containerId })
       .catch(() => ({ execs: [] }));
     const exit = execs.find(({ execId }) => execId === id)?.exit;
-    if (exit !== undefined && exit !== null) this.ended(id, exit.exitCode);
+    if (exit !== undefined && exit !== null) this.recordExit(id, exit.exitCode);
     return this.#require(id);
   }
 
@@ -80,18 +86,18 @@ export class Execs implements ExecBackend {
     const { table } = this.#options;
     const exec = this.#require(id);
     if (exec.state !== "created") {
-      const why = exec.state === "running" ? "is already running" : "has already run";
-      throw failure("conflict", `Error: Exec command ${id} ${why}`);
+      const reason = exec.state === "running" ? "is already running" : "has already run";
+      throw failure("conflict", `Error: Exec command ${id} ${reason}`);
     }
-    const container = this.#running(exec.containerId);
-    this.#change(id, { state: "running" });
+    const container = this.#findRunningContainer(exec.containerId);
+    this.#update(id, { state: "running" });
     const { request } = exec;
-    const process = await this.#processOf(container, request).catch((error: unknown) => {
+    const process = await this.#buildProcess(container, request).catch((error: unknown) => {
       // The user may have been removed since the exec was created.
-      this.ended(id, notExecutable);
+      this.recordExit(id, notExecutable);
       throw error;
     });
-    const call = {
+    const params = {
       containerId: container.id,
       execId: id,
       process,
@@ -99,12 +105,12 @@ export class Execs implements ExecBackend {
     };
     table.publish(container.id, `exec_start: ${request.command.join(" ")}`, { execID: id });
     try {
-      return await this.#begin(call, request, attached !== null);
+      return await this.#spawn(params, request, attached !== null);
     } catch (error) {
       const text = error instanceof NativeError ? error.reason : errorMessage(error);
-      const code = cannotBeRun(text) ? notExecutable : notFound;
-      this.#change(id, { startFailed: true });
-      this.ended(id, code);
+      const code = isNotExecutableError(text) ? notExecutable : notFound;
+      this.#update(id, { startFailed: true });
+      this.recordExit(id, code);
       if (!(error instanceof ShoalError) || error.code === "unavailable") throw error;
       throw failure("invalid", `OCI runtime exec failed: ${text}`, error);
     }
@@ -123,54 +129,54 @@ export class Execs implements ExecBackend {
     await this.#options.native.call("resize", { containerId, execId: id, ...size });
   }
 
-  /** The core says how it ended. */
-  ended(id: string, exitCode: number): void {
+  /** Records the exit of an exec and publishes `exec_die`. */
+  recordExit(id: string, exitCode: number): void {
     const exec = this.#execs.get(id);
     if (exec === undefined || exec.state === "exited") return;
-    this.#change(id, { state: "exited", exitCode, pid: 0 });
+    this.#update(id, { state: "exited", exitCode, pid: 0 });
     this.#options.table.publish(exec.containerId, "exec_die", {
       execID: id,
       exitCode: String(exitCode),
     });
   }
 
-  /** Ids of those of a container that have not ended. */
-  idsOf(containerId: string): readonly string[] {
+  /** Returns the IDs of the container's execs that have not exited. */
+  activeIds(containerId: string): readonly string[] {
     return [...this.#execs.values()]
       .filter((exec) => exec.containerId === containerId && exec.state !== "exited")
       .map(({ id }) => id);
   }
 
-  /** The container has ended, and all of these with it. */
-  endAll(containerId: string): void {
-    for (const id of this.idsOf(containerId)) {
-      if (this.#require(id).state === "running") this.ended(id, 137);
+  /** Marks the running execs of a container as killed after the container has exited. */
+  markAllKilled(containerId: string): void {
+    for (const id of this.activeIds(containerId)) {
+      if (this.#require(id).state === "running") this.recordExit(id, 137);
     }
   }
 
-  async #begin(
-    call: Pick<NativeExec, "containerId" | "execId" | "process" | "consoleSize">,
+  async #spawn(
+    params: Pick<NativeExec, "containerId" | "execId" | "process" | "consoleSize">,
     { stdin, stdout, stderr, terminal }: ExecRequest,
     attached: boolean,
   ): Promise<ProgramStream | null> {
     const { native } = this.#options;
     if (!attached || !(stdin || stdout || stderr)) {
-      const none = { stdin: false, stdout: false, stderr: false };
-      const { pid } = await native.call("exec", { ...call, ...none });
-      this.#change(call.execId, { pid });
+      const noStreams = { stdin: false, stdout: false, stderr: false };
+      const { pid } = await native.call("exec", { ...params, ...noStreams });
+      this.#update(params.execId, { pid });
       return null;
     }
-    const { value, stream } = await native.stream("exec", { ...call, stdin, stdout, stderr });
-    this.#change(call.execId, { pid: value.pid });
+    const { value, stream } = await native.stream("exec", { ...params, stdin, stdout, stderr });
+    this.#update(params.execId, { pid: value.pid });
     return { terminal, stream };
   }
 
-  async #processOf(container: Container, request: ExecRequest): Promise<NativeExec["process"]> {
-    const { host, userOf } = this.#options;
+  async #buildProcess(container: Container, request: ExecRequest): Promise<NativeExec["process"]> {
+    const { host, resolveUser: userOf } = this.#options;
     const { terminal, env, privileged } = request;
     const user = await userOf(container, request.user);
     const { hostname, spec, host: options } = container;
-    const linked = linkVariables(container, this.#options.table.containers());
+    const linkEnv = linkVariables(container, this.#options.table.containers());
     // An exec runs under its container's profile, even with --privileged. The profile may have been unloaded.
     const { appArmorProfile } = container;
     if (appArmorProfile) await host.appArmorProfile(appArmorProfile);
@@ -179,7 +185,11 @@ export class Execs implements ExecBackend {
       spec: container.spec,
       user,
       args: request.command,
-      env: mergedEnvironment([linked, container.env, env], { hostname, home: user.home, terminal }),
+      env: mergedEnvironment([linkEnv, container.env, env], {
+        hostname,
+        home: user.home,
+        terminal,
+      }),
       cwd: request.workingDir || container.workingDir,
       terminal,
       capabilities: privileged ? capabilitiesOf(["ALL"], []) : containerCapabilities(spec, options),
@@ -187,7 +197,7 @@ export class Execs implements ExecBackend {
     });
   }
 
-  #running(reference: string): Container {
+  #findRunningContainer(reference: string): Container {
     const container = findByReference(this.#options.table.containers(), reference);
     if (container.paused) {
       throw failure(
@@ -199,9 +209,9 @@ export class Execs implements ExecBackend {
     throw failure("conflict", `container ${container.id} is not running`);
   }
 
-  #change(id: string, changes: Partial<Exec>): void {
+  #update(id: string, changes: Partial<Exec>): void {
     const exec = this.#execs.get(id);
-    // One that was quick has ended before we hear its pid.
+    // A short-lived exec can exit before the core returns its PID.
     if (exec !== undefined && exec.state !== "exited") this.#execs.set(id, { ...exec, ...changes });
   }
 
@@ -211,11 +221,14 @@ export class Execs implements ExecBackend {
     return exec;
   }
 
-  #makeRoom(): void {
+  #evictIfFull(): void {
     if (this.#execs.size < execsMax) return;
     const idle = [...this.#execs.values()].find(({ state }) => state !== "running");
     if (idle === undefined) {
-      throw failure("unavailable", `${execsMax} execs are running on this node; end some first`);
+      throw failure(
+        "unavailable",
+        `${execsMax} execs are already running on this node; wait for some to exit and try again`,
+      );
     }
     this.#execs.delete(idle.id);
   }

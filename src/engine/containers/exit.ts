@@ -1,11 +1,11 @@
-/** The end of a container as its record and its events tell it. */
+/** Converts a container's exit into the fields of its record and its events. */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { ContainerExit } from "./table.ts";
 
-/** Fields of a container's record that change with the end that the core tells. */
-export function endOf(exit: NativeExit): Partial<Container> {
+/** Returns the changes to a container's record for an exit that the core reported. */
+export function toExitedFields(exit: NativeExit): Partial<Container> {
   return {
     state: "exited",
     paused: false,
@@ -16,8 +16,8 @@ export function endOf(exit: NativeExit): Partial<Container> {
   };
 }
 
-/** The exit that callers of `wait` get. */
-export function exitOf(exit: NativeExit, error: string): ContainerExit {
+/** Returns the exit result that callers of `wait` receive. */
+export function toContainerExit(exit: NativeExit, error: string): ContainerExit {
   return {
     exitCode: exit.exitCode,
     known: exit.exitCodeKnown,
@@ -27,20 +27,23 @@ export function exitOf(exit: NativeExit, error: string): ContainerExit {
   };
 }
 
-/** How long the last run took, in milliseconds. */
-export function ranMs({ startedAt, finishedAt }: Container): number {
+/** Returns the duration of the container's last run. */
+export function runDurationMs({ startedAt, finishedAt }: Container): number {
   return startedAt === null || finishedAt === null ? 0 : Math.max(0, finishedAt - startedAt);
 }
 
-/** Attributes of the `die` event. */
+/** Returns the attributes of the `die` event. */
 export function dieAttributes(container: Container): Readonly<Record<string, string>> {
   return {
     exitCode: String(container.exitCode),
-    execDuration: String(Math.floor(ranMs(container) / 1_000)),
+    execDuration: String(Math.floor(runDurationMs(container) / 1_000)),
   };
 }
 
-/** The end of a container that ran and is gone: with the machine, or with the core's own records. */
+/**
+ * Returns a substitute exit for a running container that has disappeared, because the host rebooted
+ * or the core lost its records.
+ */
 export function lostExit(now: InstantMs): NativeExit {
   return {
     exitCode: 137,
@@ -52,8 +55,8 @@ export function lostExit(now: InstantMs): NativeExit {
 }
 
 /**
- * Returns the start time of a container that the core reports as running. The recorded time is
- * kept if it belongs to this run, because clients take a changed `StartedAt` for a restart.
+ * Returns the start time of a container that the core reports as running. The recorded time is kept
+ * if it belongs to this run, because clients interpret a changed `StartedAt` as a restart.
  */
 export function getStartTime({ startedAt }: Container, running: NativeContainer): InstantMs {
   if (startedAt !== null && startedAt >= running.createdAtMs) return startedAt;

@@ -1,42 +1,48 @@
-/** Which health check a container has: the service's over the image's, as docker merges them. */
+/**
+ * Determines a container's health check. As in Docker, the settings in the spec override those in
+ * the image.
+ */
 import { nsPerMs } from "../../lib/clock.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import type { NativeHealthcheck } from "../../wire/native.ts";
 
-/** The health check of a service, completed by its image's; null: none. */
-export function healthcheckOf(
-  own: HealthConfig | null,
+/**
+ * Merges the spec's health check with the image's, field by field. Returns null if there is no
+ * check.
+ */
+export function mergeHealthcheck(
+  spec: HealthConfig | null,
   image: HealthConfig | null,
 ): HealthConfig | null {
   const merged =
-    own === null || image === null
-      ? (own ?? image)
+    spec === null || image === null
+      ? (spec ?? image)
       : {
-          test: own.test.length > 0 ? own.test : image.test,
-          intervalNs: own.intervalNs || image.intervalNs,
-          timeoutNs: own.timeoutNs || image.timeoutNs,
-          startPeriodNs: own.startPeriodNs || image.startPeriodNs,
-          startIntervalNs: own.startIntervalNs || image.startIntervalNs,
-          retries: own.retries || image.retries,
+          test: spec.test.length > 0 ? spec.test : image.test,
+          intervalNs: spec.intervalNs || image.intervalNs,
+          timeoutNs: spec.timeoutNs || image.timeoutNs,
+          startPeriodNs: spec.startPeriodNs || image.startPeriodNs,
+          startIntervalNs: spec.startIntervalNs || image.startIntervalNs,
+          retries: spec.retries || image.retries,
         };
   return merged === null || merged.test.length === 0 ? null : merged;
 }
 
-/** The check in the native core's words; null when there is nothing to execute. */
+/** Converts a health check to the core's format. Returns null if there is no command to run. */
 export function nativeHealthcheck(
   config: HealthConfig | null,
   shell: readonly string[] = ["/bin/sh", "-c"],
 ): NativeHealthcheck | null {
-  const [kind = "NONE", ...words] = config?.test ?? [];
-  // Docker runs no check of a kind that it does not know; an image may name one.
-  if (config === null || words.length === 0 || !["CMD", "CMD-SHELL"].includes(kind)) return null;
-  const ms = (ns: number) => Math.ceil(ns / nsPerMs);
+  const [kind = "NONE", ...args] = config?.test ?? [];
+  // An image may specify an unknown test type. Docker runs no check in that case.
+  if (config === null || args.length === 0 || !["CMD", "CMD-SHELL"].includes(kind)) return null;
+  const toMs = (ns: number) => Math.ceil(ns / nsPerMs);
   return {
-    test: kind === "CMD" ? ["CMD", ...words] : ["CMD", ...shell, ...words],
-    intervalMs: ms(config.intervalNs),
-    timeoutMs: ms(config.timeoutNs),
-    startPeriodMs: ms(config.startPeriodNs),
-    startIntervalMs: ms(config.startIntervalNs),
+    test: kind === "CMD" ? ["CMD", ...args] : ["CMD", ...shell, ...args],
+    intervalMs: toMs(config.intervalNs),
+    timeoutMs: toMs(config.timeoutNs),
+    startPeriodMs: toMs(config.startPeriodNs),
+    startIntervalMs: toMs(config.startIntervalNs),
     retries: config.retries,
   };
 }

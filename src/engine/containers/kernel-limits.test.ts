@@ -1,7 +1,10 @@
-/** Goal: a limit that the kernel lacks is left out with a warning, and no other. How: kernels as the files that they have. */
+/**
+ * Tests that only the limits that the kernel does not support are discarded with a warning. Each
+ * kernel is simulated by the cgroup files that it provides.
+ */
 import { expect, test } from "vitest";
 import { someHostResources } from "../../model/testing/host-config.ts";
-import { withPossibleLimits } from "./kernel-limits.ts";
+import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
 
 const groups = "/sys/fs/cgroup/blkio";
 const weights = someHostResources({
@@ -17,7 +20,7 @@ test.each([
   ["a kernel without weights", [groups], 0, 2],
 ])("%s", async (_name, files: readonly string[], weight, warnings) => {
   const exists = (path: string) => Promise.resolve(files.includes(path));
-  const kept = await withPossibleLimits(weights, { exists });
+  const kept = await dropUnsupportedIoWeights(weights, { exists });
   expect(kept.resources).toMatchObject({ blockWeight: weight, cpuShares: 5 });
   expect(kept.warnings).toHaveLength(warnings);
 });

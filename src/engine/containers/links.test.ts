@@ -26,7 +26,7 @@ function linking(networkName: string, links: readonly string[]): Container {
   } as unknown as Container;
 }
 
-test("a link on the bridge is a name and docker's variables, elsewhere the resolver's matter", () => {
+test("a link adds a hosts entry and variables on the default bridge, and is left to the resolver on other networks", () => {
   const linked = withLinks(linking("bridge", ["db1:my-db"]), [database]).spec;
   expect(linked.hosts).toEqual(["1.1.1.1 one", "172.17.0.2 my-db d1host db1"]);
   expect(linked.env).toEqual([
@@ -48,12 +48,12 @@ test.each([
   [{ state: "exited" }, "Cannot link to a non running container: /db1 AS /web/db"],
   [{ networks: [] }, "Cannot link to /db1, as it does not belong to the default network"],
   [{ name: "other" }, "No such container: db1"],
-])("where the other is %j, it does not start", (over, why) => {
+])("a container does not start if the link target is %j", (over, why) => {
   const other = { ...database, ...over } as Container;
   expect(() => withLinks(linking("bridge", ["db1:db"]), [other])).toThrow(why);
 });
 
-test("link variables name port ranges, and leave out HOME and PATH", () => {
+test("link variables include port ranges and omit HOME and PATH", () => {
   const host = aHostConfig({ exposedPorts: ["7001/udp", "7000/udp", "7002/udp", "7003/tcp"] });
   const other = { ...database, host, env: ["HOME=/a", "PATH=/b"] };
   const { env } = withLinks(linking("bridge", ["db1:db"]), [other]).spec;

@@ -1,36 +1,43 @@
-/** Other containers that one reaches by names of its own (`--link`) on the default network: lines of its /etc/hosts, and docker's variables. */
+/**
+ * Implements legacy links (`--link`) on the default bridge network, which add /etc/hosts entries
+ * and environment variables for the linked container.
+ */
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import { legacyLinks, withLinkTargets } from "../../model/links.ts";
 import { findByReference } from "./lookup.ts";
 
-/** The container as it starts, with what its links add. Throws in docker's words when one of them leads nowhere. */
+/**
+ * Returns the container with the hosts entries and variables of its links added. Throws Docker's
+ * error if a link target is missing, stopped or not on the default network.
+ */
 export function withLinks(container: Container, containers: readonly Container[]): Container {
   const hosts: string[] = [];
   const env: string[] = [];
   for (const { networkId, networkName, links } of container.host?.endpoints ?? []) {
-    // Elsewhere the resolver knows the alias, also before the other is there.
+    // On other networks the embedded resolver handles the alias, so the target does not have to
+    // exist yet.
     if (networkName !== "bridge") continue;
     for (const link of links) {
       const [reference = "", alias = reference] = link.split(":");
-      const other = findByReference(containers, reference);
+      const linked = findByReference(containers, reference);
       const path = `/${container.name}/${alias}`;
-      if (other.state !== "running") {
+      if (linked.state !== "running") {
         throw failure(
           "conflict",
-          `Cannot link to a non running container: /${other.name} AS ${path}`,
+          `Cannot link to a non running container: /${linked.name} AS ${path}`,
         );
       }
-      const address = other.networks.find((network) => network.networkId === networkId)?.address;
+      const address = linked.networks.find((network) => network.networkId === networkId)?.address;
       if (address === undefined) {
         throw failure(
           "conflict",
-          `Cannot link to /${other.name}, as it does not belong to the default network`,
+          `Cannot link to /${linked.name}, as it does not belong to the default network`,
         );
       }
-      hosts.push(`${address} ${[...new Set([alias, other.hostname, other.name])].join(" ")}`);
-      env.push(...variablesOf(alias, path, address, other));
+      hosts.push(`${address} ${[...new Set([alias, linked.hostname, linked.name])].join(" ")}`);
+      env.push(...buildLinkVariables(alias, path, address, linked));
     }
   }
   const { spec } = container;
@@ -40,20 +47,23 @@ export function withLinks(container: Container, containers: readonly Container[]
   };
 }
 
-/** Returns the link variables for an exec. Links to containers that are not running are left out. */
+/** Returns the link variables for an exec. Links to containers that are not running are skipped. */
 export function linkVariables(
   container: Container,
   containers: readonly Container[],
 ): readonly string[] {
   return legacyLinks(container).flatMap(({ target, alias }) => {
-    const other = containers.find(({ name, state }) => name === target && state === "running");
-    const network = other?.networks.find(({ networkName }) => networkName === "bridge");
-    if (other === undefined || network === undefined) return [];
-    return variablesOf(alias, `/${container.name}/${alias}`, network.address, other);
+    const linked = containers.find(({ name, state }) => name === target && state === "running");
+    const network = linked?.networks.find(({ networkName }) => networkName === "bridge");
+    if (linked === undefined || network === undefined) return [];
+    return buildLinkVariables(alias, `/${container.name}/${alias}`, network.address, linked);
   });
 }
 
-/** Returns the configuration with each legacy link leading to its container's name. Throws if a link cannot work. */
+/**
+ * Replaces the target of each legacy link with the name of the target container. Throws if a target
+ * is missing or uses the host network.
+ */
 export function resolveLinks(host: HostConfig, containers: readonly Container[]): HostConfig {
   return withLinkTargets(host, (reference) => {
     const target = findTarget(containers, reference);
@@ -79,20 +89,20 @@ function findTarget(containers: readonly Container[], reference: string): Contai
   }
 }
 
-/** Docker's variables for one link (moby daemon/links). */
-function variablesOf(
+/** Returns Docker's environment variables for one link (moby daemon/links). */
+function buildLinkVariables(
   alias: string,
   path: string,
   address: string,
   { host, env }: Container,
 ): readonly string[] {
   const prefix = alias.replaceAll("-", "_").toUpperCase();
-  // The lowest TCP port comes first, because `ALIAS_PORT` names it.
+  // The lowest TCP port comes first, because `ALIAS_PORT` refers to it.
   const ports = (host?.exposedPorts ?? [])
     .map((text) => text.split("/") as [string, string])
     .toSorted(
-      ([a, one], [b, other]) =>
-        Number(other === "tcp") - Number(one === "tcp") || Number(a) - Number(b),
+      ([portA, protocolA], [portB, protocolB]) =>
+        Number(protocolB === "tcp") - Number(protocolA === "tcp") || Number(portA) - Number(portB),
     );
   const [first] = ports;
   return [
@@ -114,7 +124,7 @@ function variablesOf(
   ];
 }
 
-/** Returns the variables that name the first and the last port of each range. `ports` is sorted. */
+/** Returns the variables for the first and last port of each port range. `ports` must be sorted. */
 function rangeVariables(
   prefix: string,
   address: string,

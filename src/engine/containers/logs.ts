@@ -1,27 +1,41 @@
-/** Logs of containers as the engine reads them; io/containers/logs/json-file-log.ts reads docker's json-file. */
+/**
+ * The interface through which the engine reads container logs. io/containers/logs/json-file-log.ts
+ * implements it for Docker's json-file format.
+ */
 
 export interface ContainerLogLine {
   readonly stream: "stdout" | "stderr";
-  /** RFC 3339 with nanoseconds. */
+  /** The timestamp in RFC 3339 format with nanoseconds. */
   readonly time: string;
-  /** As written, with its line end; a line longer than 16 KiB comes in parts. */
+  /**
+   * The line as written, including its line ending. A line longer than 16 KiB is split into several
+   * entries.
+   */
   readonly line: Uint8Array;
-  /** The tag, labels and variables that the log options select; absent: none. */
+  /** The tag, labels and variables that the log options select, if any. */
   readonly attributes?: Readonly<Record<string, string>> | undefined;
 }
 export interface ContainerLogQuery {
-  /** Null: what is there now. Otherwise new lines too, until this resolves (the container ended) or `signal`. */
+  /**
+   * If null, only existing lines are read. Otherwise new lines are streamed until this promise
+   * resolves (the container exited) or `signal` aborts.
+   */
   readonly follow: Promise<void> | null;
   readonly stdout: boolean;
   readonly stderr: boolean;
-  /** Lines from the end, before any other filter; -1: all. */
+  /**
+   * The number of lines to read from the end of the log, counted before other filters apply. -1
+   * means all lines.
+   */
   readonly tail: number;
-  /** Unix nanoseconds. */
+  /** The bounds of the time range, in nanoseconds since the Unix epoch. */
   readonly sinceNs: bigint | null;
   readonly untilNs: bigint | null;
   readonly signal: AbortSignal;
 }
 export interface ContainerLogs {
-  /** Lines of the log whose current file is `path`; a file that is not there yet is empty. */
+  /**
+   * Reads the log whose current file is `path`. A file that does not exist yet is treated as empty.
+   */
   read(path: string, query: ContainerLogQuery): AsyncIterable<ContainerLogLine>;
 }

@@ -1,17 +1,20 @@
-/** Finding a container by what a user calls it: id, name, or a unique beginning of the id. */
+/** Finds a container by ID, name or unique ID prefix. */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 
-/** The container. Throws not-found, or invalid when a prefix fits several, in docker's words. */
+/**
+ * Returns the matching container. Throws "not-found" if there is none, and "invalid" if the prefix
+ * is ambiguous.
+ */
 export function findByReference(containers: readonly Container[], reference: string): Container {
   const name = reference.startsWith("/") ? reference.slice(1) : reference;
   const exact = containers.find((item) => item.id === reference || item.name === name);
   if (exact !== undefined) return exact;
   const found = reference === "" ? [] : containers.filter((item) => item.id.startsWith(reference));
-  const [only, another] = found;
-  if (only === undefined) throw failure("not-found", `No such container: ${reference}`);
-  if (another !== undefined) {
+  const [match, secondMatch] = found;
+  if (match === undefined) throw failure("not-found", `No such container: ${reference}`);
+  if (secondMatch !== undefined) {
     throw failure("invalid", `Multiple IDs found with provided prefix: ${reference}`);
   }
-  return only;
+  return match;
 }

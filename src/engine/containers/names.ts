@@ -1,10 +1,10 @@
-/** Names of containers: docker's grammar, and one container a name. */
+/** Validates container names, which must follow Docker's syntax and be unique. */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 
 const namePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 
-/** Throws invalid in docker's words. */
+/** Throws "invalid" if the name does not follow Docker's syntax. */
 export function checkName(name: string): void {
   if (namePattern.test(name)) return;
   throw failure(
@@ -13,9 +13,9 @@ export function checkName(name: string): void {
   );
 }
 
-/** Throws conflict in docker's words when one of `containers` has the name. */
+/** Throws "conflict" if one of `containers` already has the name. */
 export function checkNameIsFree(name: string, containers: readonly Container[]): void {
-  const other = containers.find((one) => one.name === name);
+  const other = containers.find((container) => container.name === name);
   if (other === undefined) return;
   throw failure(
     "conflict",

@@ -1,4 +1,7 @@
-/** The core's request for a new container: its record turned into files, mounts and an OCI configuration. */
+/**
+ * Builds the core's create request from a container's record, including its files, mounts and OCI
+ * configuration.
+ */
 
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
@@ -23,14 +26,14 @@ import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
-import { joinedId } from "./shared-namespaces.ts";
+import { joinedContainerId } from "./shared-namespaces.ts";
 import { supportedLimits } from "./unsupported-limits.ts";
 
-/** The longest `attrs` of a log record, as JSON. */
+/** The maximum length of a log record's `attrs` field, serialized as JSON. */
 const logAttributesLengthMax: number = 16 * 1024;
 const journalSocket = "/run/systemd/journal/socket";
 
-/** The engine's options that this needs, and its volumes. */
+/** The engine's dependencies and settings that are needed to create a container. */
 export interface CreateContext {
   readonly images: ImageStore;
   readonly records: ContainerRecords;
@@ -41,17 +44,19 @@ export interface CreateContext {
   readonly log: Log;
   readonly defaults?: ContainerDefaults;
 }
-/** Parts of a container that its record does not hold. */
+/** The inputs for creating a container that are not stored in its record. */
 export interface CreateParts {
   readonly image: Image;
   readonly user: ContainerUser;
-  /** Secrets and configs. */
+  /** The container's secrets and configs. */
   readonly files: readonly ContainerFile[];
-  /** Namespaces of others that it enters. */
+  /** The namespaces of other containers that this container joins. */
   readonly joins: Joins;
 }
 
-/** Writes the container's files, opens its mounts, and answers what the core has to be told. */
+/**
+ * Writes the container's files, prepares its mounts, and returns the create request for the core.
+ */
 export async function prepareCreate(
   context: CreateContext,
   container: Container,
@@ -60,9 +65,9 @@ export async function prepareCreate(
   const { images, records, host } = context;
   const { id, spec, hostname, hostNetwork = false, devices } = container;
   const { limits, host: options } = enforceableLimits(context, container);
-  const own = options ?? (devices && { ...plainHostConfig, ...devices });
-  const asked = withRuntimeDevices(own, container.env, context.defaults);
-  const log = await nativeLogOf(container, host);
+  const baseHostConfig = options ?? (devices && { ...plainHostConfig, ...devices });
+  const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
+  const log = await buildLogConfig(container, host);
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const layers = images.layerDirectories(image);
@@ -84,16 +89,16 @@ export async function prepareCreate(
       initPath: context.initPath,
       openFilesMax: await host.openFilesMax(),
       appArmorProfile: container.appArmorProfile,
-      heatPaths: await host.heatPaths(),
+      heatPaths: await host.thermalThrottlePaths(),
       hostNetwork,
       cgroupParent: context.cgroupParent,
       etc,
       files: files.map(({ target }, index) => ({ target, path: filePaths[index] ?? "" })),
       joins,
-      ...(await sharedMemoryOf(records, container)),
-      ...(asked !== undefined && {
-        host: asked,
-        hostParts: await findHostParts(asked, mounts, host),
+      ...(await prepareSharedMemory(records, container)),
+      ...(hostConfig !== undefined && {
+        host: hostConfig,
+        hostParts: await findHostParts(hostConfig, mounts, host),
       }),
     }),
     rootfs: {
@@ -109,7 +114,10 @@ export async function prepareCreate(
   };
 }
 
-/** The container starts without the limits that this host cannot enforce. A task has no client to warn, so the warnings are logged. */
+/**
+ * Removes the limits that this host cannot enforce. A task has no client to warn, so the warnings
+ * are logged.
+ */
 function enforceableLimits(
   context: CreateContext,
   { id, name, limits: requested, host }: Container,
@@ -135,10 +143,10 @@ function withRuntimeDevices(
   return { ...(host ?? plainHostConfig), deviceRequests: [request] };
 }
 
-async function nativeLogOf(container: Container, host: HostFacts): Promise<NativeLog | null> {
+async function buildLogConfig(container: Container, host: HostFacts): Promise<NativeLog | null> {
   const options = parseLogOptions(container.logDriver);
   if (options === null) return null;
-  const log = { path: container.logPath, ...options, ...(await logAttributesOf(container)) };
+  const log = { path: container.logPath, ...options, ...(await buildLogAttributes(container)) };
   if (container.logDriver.name !== "journald") return log;
   if (!(await host.exists(journalSocket))) {
     throw failure(
@@ -150,8 +158,11 @@ async function nativeLogOf(container: Container, host: HostFacts): Promise<Nativ
   return { ...log, journal: { socket: journalSocket, fields } };
 }
 
-/** Log shippers read the tag, labels and variables from each line of the file. */
-async function logAttributesOf(container: Container): Promise<Pick<NativeLog, "attributes">> {
+/**
+ * Returns the attributes to add to each log line. Log shippers read the tag, labels and variables
+ * from there.
+ */
+async function buildLogAttributes(container: Container): Promise<Pick<NativeLog, "attributes">> {
   const attributes = await logDetails(container.logDriver, container);
   if (Object.keys(attributes).length === 0) return {};
   if (JSON.stringify(attributes).length <= logAttributesLengthMax) return { attributes };
@@ -161,12 +172,18 @@ async function logAttributesOf(container: Container): Promise<Pick<NativeLog, "a
   );
 }
 
-/** Unlike a requested propagation, the default needs no shared mount on the host; without one the bind is private. */
+/**
+ * Applies the default propagation if none was requested. Unlike a requested mode, the default does
+ * not require a shared mount on the host, and falls back to private without one.
+ */
 function withEffectivePropagation(mount: MountPoint): Mount {
   return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
 }
 
-/** The mounts as the core takes them: every source is a path of the host that is there. */
+/**
+ * Prepares the mounts for the core, so that the source of every volume and bind mount is an
+ * existing host path.
+ */
 async function openMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
   container: Pick<Container, "id" | "host" | "mounts">,
@@ -187,12 +204,15 @@ async function openMounts(
   return opened;
 }
 
-/** A container whose ipc namespace others may join shares its /dev/shm with them. */
-async function sharedMemoryOf(
+/**
+ * Returns the /dev/shm to mount for a container that shares or joins an IPC namespace. All
+ * containers in that namespace use the same one.
+ */
+async function prepareSharedMemory(
   records: ContainerRecords,
   { id, host }: Container,
 ): Promise<Pick<OciInput, "sharedMemory">> {
-  const owner = joinedId(host?.ipcMode ?? "");
+  const owner = joinedContainerId(host?.ipcMode ?? "");
   if (owner !== null) return { sharedMemory: await records.sharedMemory(owner, null) };
   if (host?.ipcMode !== "shareable") return {};
   return { sharedMemory: await records.sharedMemory(id, host.shmBytes || shmBytes) };

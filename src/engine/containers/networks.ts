@@ -1,28 +1,48 @@
-/** The contract that connects containers which users make; a node's network reconciler implements it. Tasks' containers are connected by the worker. */
+/**
+ * The interface that connects standalone containers to networks. The node's network reconciler
+ * implements it. Task containers are connected by the worker instead.
+ */
 import type { Container } from "../../model/container.ts";
 import type { EndpointConfig } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 
 export interface Connection {
-  /** In the order of its interfaces. */
+  /** The container's networks, in the order of its interfaces. */
   readonly networks: Container["networks"];
-  /** Ports of this machine that lead to it, each with its number. */
+  /** The host ports that are published to the container, with their allocated numbers. */
   readonly ports: readonly PublishedPort[];
 }
 
-/** Rejections are ShoalErrors in docker's words. */
+/** The methods reject with ShoalErrors that use Docker's wording. */
 export interface ContainerNetworks {
-  /** Finds the networks that the endpoints name, and fills in their ids and names. A missing network is a not-found error, unless `allowMissing` leaves its endpoint unchanged. */
+  /**
+   * Looks up the network of each endpoint and fills in its ID and name. A missing network is a
+   * "not-found" error unless `allowMissing` is set, in which case the endpoint is returned
+   * unchanged.
+   */
   resolve(
     endpoints: readonly EndpointConfig[],
     options?: { readonly allowMissing: boolean },
   ): Promise<readonly EndpointConfig[]>;
-  /** Takes over a container that ran before this process did. Before the kernel's networks are changed. */
+  /**
+   * Takes over a container that was already running when the daemon started. Must be called before
+   * the networks in the kernel are changed.
+   */
   adopt(container: Container): void;
-  /** Gives the container, by its `host.endpoints` and ports, addresses and numbers that are its own until `release`. Again after its endpoints have changed: what it has stays. */
+  /**
+   * Allocates addresses and ports for the container's `host.endpoints` and published ports, and
+   * holds them until `release`. Call it again after the endpoints change. Existing allocations are
+   * kept.
+   */
   connect(container: Container): Promise<Connection>;
-  /** The core has made it: resolves when it has its interfaces, its names answer, and its ports are open. */
+  /**
+   * Attaches a container that the core has created. Resolves when its interfaces exist, its DNS
+   * names resolve and its ports are open.
+   */
   attach(containerId: string): Promise<void>;
-  /** It has ended, or was never made. Resolves when its addresses are free, or after a bounded wait while no manager answers; never rejects. */
+  /**
+   * Releases the allocations of a container that has exited or was never created. Resolves when its
+   * addresses are free, or after a timeout if no manager responds. Never rejects.
+   */
   release(containerId: string): Promise<void>;
 }

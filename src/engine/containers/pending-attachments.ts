@@ -1,4 +1,7 @@
-/** Clients that attach to a container before it runs: their streams wait, and lead to the program once there is one. */
+/**
+ * Holds the streams of clients that attach before a container runs, and connects them once its
+ * process exists.
+ */
 import { Duplex } from "node:stream";
 import type { AttachRequest, ProgramStream } from "../../backend/containers.ts";
 
@@ -10,91 +13,97 @@ interface Attachment {
 export class PendingAttachments {
   readonly #waiting = new Map<string, readonly Attachment[]>();
 
-  /** A stream that is held until `open`. A client that leaves before is forgotten. */
+  /**
+   * Returns a stream that stays pending until `open` is called. The attachment is removed if the
+   * client disconnects first.
+   */
   add(containerId: string, terminal: boolean, request: AttachRequest): ProgramStream {
     const stream = new WaitingStream();
-    this.#waiting.set(containerId, [...this.#of(containerId), { request, stream }]);
-    stream.once("close", () => this.#forget(containerId, stream));
+    this.#waiting.set(containerId, [...this.#getPending(containerId), { request, stream }]);
+    stream.once("close", () => this.#remove(containerId, stream));
     return { terminal, stream };
   }
 
-  /** Connects all that wait with the program's own streams. */
+  /** Connects every pending client to the streams of the container's process. */
   async open(
     containerId: string,
     attach: (request: AttachRequest) => Promise<Duplex>,
   ): Promise<void> {
-    for (const { request, stream } of this.#of(containerId)) {
-      const program = await attach(request);
-      this.#forget(containerId, stream);
-      stream.connect(program);
+    for (const { request, stream } of this.#getPending(containerId)) {
+      const target = await attach(request);
+      this.#remove(containerId, stream);
+      stream.connect(target);
     }
   }
 
-  /** There will be no program: the clients see the end of its output. */
+  /** Closes the output of every pending client, because the container will not start. */
   end(containerId: string): void {
-    for (const { stream } of this.#of(containerId)) {
-      this.#forget(containerId, stream);
+    for (const { stream } of this.#getPending(containerId)) {
+      this.#remove(containerId, stream);
       stream.push(null);
     }
   }
 
-  #of(containerId: string): readonly Attachment[] {
+  #getPending(containerId: string): readonly Attachment[] {
     return this.#waiting.get(containerId) ?? [];
   }
 
-  #forget(containerId: string, stream: WaitingStream): void {
-    const left = this.#of(containerId).filter((attachment) => attachment.stream !== stream);
-    if (left.length > 0) this.#waiting.set(containerId, left);
+  #remove(containerId: string, stream: WaitingStream): void {
+    const remaining = this.#getPending(containerId).filter(
+      (attachment) => attachment.stream !== stream,
+    );
+    if (remaining.length > 0) this.#waiting.set(containerId, remaining);
     else this.#waiting.delete(containerId);
   }
 }
 
-/** A stream whose other end comes later; what is written until then waits for it. */
+/** A stream that is connected to its target later. Writes are held until then. */
 class WaitingStream extends Duplex {
-  #program: Duplex | null = null;
-  /** The write, or the end, that waits. */
-  #held: ((program: Duplex) => void) | null = null;
+  #target: Duplex | null = null;
+  /** The write or end call that is waiting for the target. */
+  #pendingOperation: ((target: Duplex) => void) | null = null;
 
-  connect(program: Duplex): void {
-    if (this.destroyed) return void program.destroy();
-    this.#program = program;
+  connect(target: Duplex): void {
+    if (this.destroyed) return void target.destroy();
+    this.#target = target;
     let ended = false;
     const end = () => {
       if (!ended) this.push(null);
       ended = true;
     };
-    program.on("data", (chunk: Buffer) => {
-      if (!this.push(chunk)) program.pause();
+    target.on("data", (chunk: Buffer) => {
+      if (!this.push(chunk)) target.pause();
     });
-    program.on("end", end);
-    program.on("close", end);
-    // The close that follows tells it.
-    program.on("error", () => {});
-    this.#held?.(program);
-    this.#held = null;
-    program.resume();
+    target.on("end", end);
+    target.on("close", end);
+    // The close event that follows an error ends the stream.
+    target.on("error", () => {});
+    this.#pendingOperation?.(target);
+    this.#pendingOperation = null;
+    target.resume();
   }
 
   override _read(): void {
-    this.#program?.resume();
+    this.#target?.resume();
   }
 
   override _write(chunk: Buffer, _encoding: BufferEncoding, done: () => void): void {
-    // A program that has ended reads no more, and its output is still to be taken.
-    this.#pass((program) => program.write(chunk, () => done()));
+    // Write errors are ignored, because the client must still be able to read the output of a
+    // process that has exited.
+    this.#runWhenConnected((target) => target.write(chunk, () => done()));
   }
 
   override _final(done: () => void): void {
-    this.#pass((program) => program.end(() => done()));
+    this.#runWhenConnected((target) => target.end(() => done()));
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    this.#program?.destroy();
+    this.#target?.destroy();
     done(error);
   }
 
-  #pass(act: (program: Duplex) => void): void {
-    if (this.#program === null) this.#held = act;
-    else act(this.#program);
+  #runWhenConnected(operation: (target: Duplex) => void): void {
+    if (this.#target === null) this.#pendingOperation = operation;
+    else operation(this.#target);
   }
 }

@@ -1,92 +1,127 @@
-/** The engine's records of containers beside the core's own state, and the host's facts that it needs; io/ implements both. */
+/**
+ * The interfaces for the engine's container records, which are separate from the core's state, and
+ * for information about the host. Both are implemented in io/.
+ */
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import type { Container } from "../../model/container.ts";
 import type { DeviceFile } from "../oci/cdi.ts";
 import type { ResolvConf } from "./etc-files.ts";
 
-/** A file that a container reads and no disk holds: a secret or a config. */
+/** A secret or config file for a container. It is never written to disk. */
 export interface ContainerFile {
-  /** Absolute path in the container. */
+  /** The absolute path in the container. */
   readonly target: string;
   readonly content: Uint8Array;
   readonly uid: number;
   readonly gid: number;
-  /** Permission bits. */
+  /** The permission bits. */
   readonly mode: number;
 }
 
 export interface ContainerRecords {
   readonly dataRoot: string;
-  /** Every record; what was being made or removed when the process died is cleaned up. Throws naming a damaged file. */
+  /**
+   * Loads all records, and cleans up containers whose creation or removal was interrupted by a
+   * crash. Throws an error that names the file if a record is corrupt.
+   */
   load(): Promise<readonly Container[]>;
-  /** Durable: on disk, synced, before it resolves; otherwise it survives this process but not the machine. */
+  /**
+   * Saves a record. If `durable` is true, it is synced to disk first. Otherwise it survives a
+   * daemon crash but not necessarily a host crash.
+   */
   save(container: Container, durable: boolean): Promise<void>;
-  /** Small files of a container; answers the path of each. */
+  /** Writes small files for a container and returns their paths. */
   writeFiles<N extends string>(
     containerId: string,
     files: Readonly<Record<N, string>>,
   ): Promise<Readonly<Record<N, string>>>;
-  /** Rewrites a file of `writeFiles` in place, because a running container has it mounted and may have changed it. */
+  /**
+   * Rewrites a file created by `writeFiles` in place, because a running container has it mounted
+   * and may have changed it.
+   */
   editFile(containerId: string, name: string, edit: (text: string) => string): Promise<void>;
-  /** Keeps the files in memory alone, for as long as there is the container; answers the path of each, in order. */
+  /**
+   * Stores the files in memory only, for the lifetime of the container. Returns their paths in the
+   * same order.
+   */
   writeInMemory(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
-  /** The /dev/shm that a container shares with others. `bytes`: it is made, empty, for a run that begins. */
+  /**
+   * Returns the path of the /dev/shm that a container shares with others. If `bytes` is not null,
+   * an empty one of that size is created for a new run.
+   */
   sharedMemory(containerId: string, bytes: number | null): Promise<string>;
-  /** Its run has ended: who still has the memory keeps it. */
+  /**
+   * Releases the shared /dev/shm after the container exits. Containers that still have it mounted
+   * can continue to use it.
+   */
   closeSharedMemory(containerId: string): Promise<void>;
-  /** The directory of a container: its log, and the core's `upper` and `work`. */
+  /**
+   * Returns the container's directory, which holds its log and the core's `upper` and `work`
+   * directories.
+   */
   directoryOf(containerId: string): string;
-  /** The layer below every image's: files that programs expect in each container. It is there after `load`. */
+  /**
+   * The layer below all image layers, with the files that programs expect in every container. It
+   * exists after `load`.
+   */
   readonly baseLayer: string;
-  /** Bytes that are free on the disk of the records. */
+  /** Returns the free space on the disk that holds the records. */
   freeBytes(): Promise<number>;
-  /** The record and all files of the container. */
+  /** Removes the container's record and all of its files. */
   remove(containerId: string): Promise<void>;
 }
 
-/** A device node of this machine. */
+/** A device node on the host. */
 export interface HostDevice {
   readonly path: string;
   readonly kind: "c" | "b";
   readonly major: number;
   readonly minor: number;
-  /** Permission bits. */
+  /** The permission bits. */
   readonly mode: number;
   readonly uid: number;
   readonly gid: number;
 }
 
 export interface HostFacts {
-  /** The content of /etc/resolv.conf. */
+  /** Returns the parsed /etc/resolv.conf. */
   resolvConf(): Promise<ResolvConf>;
-  /** Text of /etc/hosts. */
+  /** Returns the contents of /etc/hosts. */
   hostsFile(): Promise<string>;
   hostname(): string;
-  /** The address at which containers reach the host. Absent: its address on uplinks. */
+  /**
+   * Returns the address at which containers reach the host. If absent, the host's address on the
+   * uplink interfaces is used.
+   */
   gateway?(): string;
   exists(path: string): Promise<boolean>;
-  /** Creates a directory with its parents, unless something of any type is at the path. */
+  /** Creates a directory and its parents, unless the path already exists as any type of file. */
   createBindSource(path: string): Promise<void>;
   /**
-   * Resolves the source of a bind mount. On a host without dockerd, its socket and data directories stand for this engine's.
-   * Throws "unavailable" for this engine's socket while the API does not listen yet.
+   * Resolves the source of a bind mount. On a host without dockerd, the paths of dockerd's socket
+   * and data directories map to this engine's. Throws "unavailable" for this engine's socket if the
+   * API is not listening yet.
    */
   bindSource(path: string): Promise<string>;
-  /** The most open files that a process may have here. */
+  /** Returns the maximum number of open files for a process on this host. */
   openFilesMax(): Promise<number>;
   cgroupSupport(): CgroupSupport;
   /** Returns the AppArmor profile to apply, or "" for none. Throws "invalid" for a custom profile that is not loaded. */
   appArmorProfile(requested: string): Promise<string>;
-  /** Where the kernel tells how often each processor was too hot. */
-  heatPaths(): Promise<readonly string[]>;
-  /** The device at a path, or all below a directory but terminals and the like; links are followed at the path itself. Rejects with the system's own error when nothing is there. */
+  /** Returns the paths at which the kernel reports the thermal throttling counters of each CPU. */
+  thermalThrottlePaths(): Promise<readonly string[]>;
+  /**
+   * Returns the device at a path, or all devices below a directory except terminals and similar
+   * special files. Symlinks are followed only at the path itself. Rejects with the system error if
+   * the path does not exist.
+   */
   devices(path: string): Promise<readonly HostDevice[]>;
-  /** Descriptions of devices on this machine, those that count more last. */
+  /** Returns the host's device description files, in increasing order of priority. */
   deviceFiles(): Promise<readonly DeviceFile[]>;
-  /** The path without links. */
+  /** Returns the path with all symlinks resolved. */
   realPath(path: string): Promise<string>;
-  /** Text of /proc/self/mountinfo. */
+  /** Returns the contents of /proc/self/mountinfo. */
   mountInfo(): Promise<string>;
-  /** Output of `ps` with these arguments. Throws invalid when ps refuses them. */
+  /** Returns the output of `ps` with these arguments. Throws "invalid" if `ps` rejects them. */
   ps(args: readonly string[]): Promise<string>;
 }

@@ -1,4 +1,6 @@
-/** From a request to a container: what it needs is found or refused, its record and its files are made. */
+/**
+ * Validates a request to create a container, resolves its image and user, and builds its record.
+ */
 import { posix } from "node:path";
 import { platformProblem } from "../../image/format/config.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -19,47 +21,55 @@ import { type ContainerUser, findUser } from "../oci/user.ts";
 import { mountPointsOf } from "../volumes/mount-points.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
-import { healthcheckOf } from "./health.ts";
+import { mergeHealthcheck } from "./health.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
 
 const defaultStopTimeoutSeconds = 10;
-/** Digits of an id that stand for it where it is shown; also the default host name. */
+/** The length of the short form of a container ID, which is also the default hostname. */
 export const shortIdDigits = 12;
 
-/** A request to make a container. */
+/** A request to create a container. */
 export interface ContainerRequest {
-  /** 64 hex digits; the same request again finds what it made before. */
+  /**
+   * The container ID, as 64 hex digits. Repeating a request with the same ID returns the existing
+   * container.
+   */
   readonly id: string;
   readonly name: string;
   readonly spec: ContainerSpec;
-  /** Added to the spec's and the image's. */
+  /** Labels to add to those of the spec and the image. */
   readonly labels: Labels;
   readonly limits: Limits | null;
   readonly logDriver: TaskSpec["logDriver"];
   readonly networks: Container["networks"];
-  /** Secrets and configs, asked for when the container is made: what holds a request on disk never holds them. */
+  /**
+   * Returns the secrets and configs when the container is created. This is a function so that a
+   * request stored on disk never contains them.
+   */
   readonly files: () => readonly ContainerFile[];
-  /** True: no network namespace of its own. */
+  /** If true, the container uses the host's network namespace. */
   readonly hostNetwork: boolean;
   readonly ports: readonly PublishedPort[];
-  /** Devices of the node that it gets; absent: none. */
+  /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
 }
 
-/** The engine's options that this needs. */
+/** The engine's dependencies and settings that are needed to process a request. */
 export interface RequestContext {
-  /** This node's settings for containers that say nothing of them; absent: none. */
+  /** The node's defaults for settings that a container does not specify. */
   readonly defaults?: ContainerDefaults;
   readonly images: ImageStore;
   readonly records: ContainerRecords;
   readonly volumes: VolumeStore;
   readonly host: HostFacts;
   readonly clock: Clock;
-  /** Go's name: amd64. */
+  /** The host's architecture as Go names it, such as `amd64`. */
   readonly architecture: string;
 }
 
-/** Finds everything that a container needs and that may be missing or wrong. Throws ShoalError in docker's words. */
+/**
+ * Validates the request and resolves its image and user. Throws a ShoalError with Docker's wording.
+ */
 export async function prepareContainer(
   { images, host, architecture }: RequestContext,
   request: ContainerRequest,
@@ -70,11 +80,11 @@ export async function prepareContainer(
   const problem = platformProblem(image, spec.image, architecture);
   if (problem !== null) throw failure("invalid", problem);
   await checkRequest(host, request, image);
-  const user = await userOf(images, image, spec.user ?? image.config.user, spec.groups);
+  const user = await resolveImageUser(images, image, spec.user ?? image.config.user, spec.groups);
   return { image, user };
 }
 
-/** Refuses in docker's words what this image and this machine cannot give. */
+/** Throws Docker's error if the request cannot be satisfied with this image on this host. */
 export async function checkRequest(
   host: HostFacts,
   request: Pick<ContainerRequest, "spec" | "logDriver">,
@@ -83,12 +93,15 @@ export async function checkRequest(
   const { spec } = request;
   argumentsOf(image.config, spec);
   parseLogOptions(request.logDriver);
-  // A container whose stop signal nobody knows could never be told to stop.
-  stopSignalOf(spec, image);
+  // Reject an unknown stop signal now, because it would make a graceful stop impossible.
+  resolveStopSignal(spec, image);
   await checkBinds(host, spec.mounts);
 }
 
-/** Throws invalid if the requested working directory is a file of the image that no mount covers. */
+/**
+ * Throws "invalid" if the requested working directory is a file in the image and no mount covers
+ * it.
+ */
 export async function checkWorkingDirectory(
   images: ImageStore,
   image: Image,
@@ -101,20 +114,23 @@ export async function checkWorkingDirectory(
     throw failure("invalid", `Cannot mkdir: ${path} is not a directory`);
 }
 
-/** Resolves `user` by the image's own files. Throws invalid in docker's words. */
-export async function userOf(
+/**
+ * Resolves `user` with the image's /etc/passwd and /etc/group. Throws "invalid" with Docker's
+ * wording.
+ */
+export async function resolveImageUser(
   images: ImageStore,
   image: Image,
   user: string,
   groups: readonly string[],
 ): Promise<ContainerUser> {
-  const text = async (path: string) => {
+  const readText = async (path: string) => {
     const bytes = await images.readFile(image, path);
     return bytes === null ? null : new TextDecoder().decode(bytes);
   };
   return findUser(user, groups, {
-    passwd: await text("/etc/passwd"),
-    group: await text("/etc/group"),
+    passwd: await readText("/etc/passwd"),
+    group: await readText("/etc/group"),
   });
 }
 
@@ -130,8 +146,11 @@ async function checkBinds(host: HostFacts, mounts: readonly Mount[]): Promise<vo
   }
 }
 
-/** The record of a container that is about to be made. `inherited` are mounts that its spec does not name. */
-export function containerOf(
+/**
+ * Builds the record of a new container. `inherited` holds the mounts from `--volumes-from`, which
+ * are not in its spec.
+ */
+export function buildContainerRecord(
   { records, volumes, clock, host, defaults }: RequestContext,
   request: ContainerRequest,
   image: Image,
@@ -150,14 +169,14 @@ export function containerOf(
     labels: { ...image.config.labels, ...spec.labels, ...request.labels },
     createdAt: clock.now(),
     ...argumentsOf(image.config, spec),
-    env: settingsOf(spec.env, image.config.env),
+    env: mergeEnv(spec.env, image.config.env),
     workingDir: spec.dir ? posix.resolve("/", spec.dir) : image.config.workingDir,
     user: spec.user ?? image.config.user,
     hostname,
-    stopSignal: stopSignalOf(spec, image),
+    stopSignal: resolveStopSignal(spec, image),
     stopTimeoutSeconds:
       spec.stopGraceNs === null ? defaultStopTimeoutSeconds : spec.stopGraceNs / 1e9,
-    healthcheck: healthcheckOf(spec.health, image.config.health),
+    healthcheck: mergeHealthcheck(spec.health, image.config.health),
     health: null,
     mounts: mountPointsOf(
       request.id,
@@ -191,13 +210,16 @@ export function containerOf(
   };
 }
 
-/** Returns `Config.Env`: the request's entries as given, then the image's for other names. */
-function settingsOf(own: readonly string[], image: readonly string[]): readonly string[] {
-  const nameOf = (entry: string) => entry.replace(/=.*/s, "");
-  const named = new Set(own.map(nameOf));
-  return [...own, ...image.filter((entry) => !named.has(nameOf(entry)))];
+/**
+ * Returns `Config.Env`: the request's entries unchanged, followed by the image's entries that they
+ * do not override.
+ */
+function mergeEnv(requested: readonly string[], image: readonly string[]): readonly string[] {
+  const variableName = (entry: string) => entry.replace(/=.*/s, "");
+  const overridden = new Set(requested.map(variableName));
+  return [...requested, ...image.filter((entry) => !overridden.has(variableName(entry)))];
 }
 
-function stopSignalOf(spec: ContainerSpec, image: Image): string {
+function resolveStopSignal(spec: ContainerSpec, image: Image): string {
   return signalName(spec.stopSignal || image.config.stopSignal || "SIGTERM");
 }

@@ -1,10 +1,13 @@
-/** Goal: `docker update` changes what it says, and nothing that contradicts it. How: a container's limits, a change, and what becomes of both. */
+/**
+ * Tests that `docker update` changes only the requested settings and rejects conflicting ones. Each
+ * case applies a change to a container's limits.
+ */
 import { expect, test } from "vitest";
 import type { ResourceChange } from "../../backend/containers.ts";
 import type { HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import { aHostConfig, someHostResources } from "../../model/testing/host-config.ts";
-import { resourceUpdateOf } from "./resource-update.ts";
+import { computeResourceUpdate } from "./resource-update.ts";
 
 const nothing: ResourceChange = {
   memoryBytes: null,
@@ -27,10 +30,10 @@ function update(
     limits: { memoryBytes: 0, nanoCpus: 0, pids: 0, ...limits },
     host: aHostConfig({ resources: someHostResources(resources) }),
   };
-  return resourceUpdateOf(container, { ...nothing, ...change });
+  return computeResourceUpdate(container, { ...nothing, ...change });
 }
 
-test("memory below the swap that was set stays below it", () => {
+test("a memory limit below the configured swap limit keeps that swap limit", () => {
   const { container, resources } = update({ memoryBytes: 150 }, { memoryBytes: 100 });
   expect(resources.memory).toEqual({ limit: 150, reservation: null, swap: 200 });
   expect(container.limits.memoryBytes).toBe(150);
@@ -40,12 +43,12 @@ test("memory below the swap that was set stays below it", () => {
 test.each([
   [{}, 600],
   [{ memorySwapBytes: -1 }, -1],
-])("the first limit of memory, with %j, has swap %i", (resources, swap) => {
+])("setting the first memory limit with %j results in the swap limit %i", (resources, swap) => {
   const changed = update({ memoryBytes: 300 }, {}, resources);
   expect(changed.resources.memory).toEqual({ limit: 300, reservation: null, swap });
 });
 
-test("what is not named stays as it is", () => {
+test("unspecified limits are unchanged", () => {
   const { container, resources } = update({ cpuShares: 512, pids: -1 }, { pids: 9 });
   expect(resources).toEqual({
     memory: null,
@@ -56,25 +59,25 @@ test("what is not named stays as it is", () => {
   expect(container.host?.resources).toMatchObject({ cpuShares: 512, memorySwapBytes: 0 });
 });
 
-test("further limits", () => {
+test("updates the other limits", () => {
   const { container, resources } = update({ blockWeight: 300, memoryNodes: "0", cpus: "1" });
   expect(resources).toMatchObject({ cpu: { cpus: "1", mems: "0" }, blockIO: { weight: 300 } });
   expect(container.host?.resources).toMatchObject({ cpusetMems: "0", blockWeight: 300 });
 });
 
-test("the restart policy", () => {
+test("updates the restart policy", () => {
   const restart = { name: "on-failure", maximumRetryCount: 4 } as const;
   expect(update({ restart }).container.host?.restart).toEqual(restart);
   const container = { id: "c", limits: { memoryBytes: 0, nanoCpus: 0, pids: 0 } };
   const host = aHostConfig({ autoRemove: true });
-  expect(() => resourceUpdateOf({ ...container, host }, { ...nothing, restart })).toThrow(
+  expect(() => computeResourceUpdate({ ...container, host }, { ...nothing, restart })).toThrow(
     "Cannot update container c: Restart policy cannot be updated because AutoRemove is enabled",
   );
 });
 
-test("a task's container has a record without options", () => {
+test("updates a task's container, whose record has no host config", () => {
   const limits = { memoryBytes: 100, nanoCpus: 0, pids: 0 };
-  const { container } = resourceUpdateOf({ id: "c", limits }, { ...nothing, nanoCpus: 5 });
+  const { container } = computeResourceUpdate({ id: "c", limits }, { ...nothing, nanoCpus: 5 });
   expect(container).toEqual({ limits: { ...limits, nanoCpus: 5 } });
 });
 
@@ -84,6 +87,6 @@ test.each<[Partial<ResourceChange>, Partial<Limits>, Partial<HostResources>, str
   [{ nanoCpus: 1 }, {}, { cpuQuota: 1 }, "Nano CPUs cannot be updated as CPU Quota"],
   [{ cpuPeriod: 1 }, { nanoCpus: 1 }, {}, "CPU Period cannot be updated as NanoCPUs"],
   [{ cpuQuota: 1 }, { nanoCpus: 1 }, {}, "CPU Quota cannot be updated as NanoCPUs"],
-])("%j contradicts %j and %j", (change, limits, resources, message) => {
+])("%j conflicts with %j and %j", (change, limits, resources, message) => {
   expect(() => update(change, limits, resources)).toThrow(message);
 });

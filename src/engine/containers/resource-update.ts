@@ -1,4 +1,8 @@
-/** A change of a container's limits and restart policy, as `docker update` asks for it: what is recorded, and what the core is told (moby container/container_unix.go UpdateContainer). */
+/**
+ * Applies `docker update` to a container's limits and restart policy. The result holds the new
+ * record fields and the resources to send to the core (moby container/container_unix.go
+ * UpdateContainer).
+ */
 import type { ResourceChange } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -11,19 +15,23 @@ export interface ResourceUpdate {
   readonly resources: OciResources;
 }
 
-/** Throws conflict, in docker's words, for what contradicts the limits that the container has. */
-export function resourceUpdateOf(
+/**
+ * Computes the update. Throws "conflict" with Docker's wording if the change conflicts with the
+ * container's current settings.
+ */
+export function computeResourceUpdate(
   container: Pick<Container, "id" | "limits" | "host">,
   change: ResourceChange,
 ): ResourceUpdate {
   const { limits, host } = container;
-  const problem = conflictOf(container, change);
+  const problem = findConflict(container, change);
   if (problem !== null) {
     throw failure("conflict", `Cannot update container ${container.id}: ${problem}`);
   }
-  // Without a number for swap, it may double the memory, as at the start.
+  // If no swap limit is set, memory plus swap defaults to twice the memory limit, as it does at
+  // creation.
   const memorySwapBytes =
-    change.memorySwapBytes ?? (swapOf(container) || 2 * (change.memoryBytes ?? 0));
+    change.memorySwapBytes ?? (currentSwapLimit(container) || 2 * (change.memoryBytes ?? 0));
   const changesMemory = change.memoryBytes !== null || change.memorySwapBytes !== null;
   const resources = host && {
     ...host.resources,
@@ -50,38 +58,39 @@ export function resourceUpdateOf(
       ...(host &&
         resources && { host: { ...host, resources, restart: change.restart ?? host.restart } }),
     },
-    // v2 counts swap by itself: it has to hear the sum again when the memory below it changes.
+    // cgroup v2 limits swap separately from memory, so the core needs the combined limit again
+    // whenever the memory limit changes.
     resources: resourcesOf({ ...change, memorySwapBytes: changesMemory ? memorySwapBytes : null }),
   };
 }
 
-/** Memory and swap together, as the container has it now; 0: no limit was ever set. */
-function swapOf({ limits, host }: Pick<Container, "limits" | "host">): number {
+/** Returns the container's current limit on memory plus swap, or 0 if no limit was ever set. */
+function currentSwapLimit({ limits, host }: Pick<Container, "limits" | "host">): number {
   return host?.resources.memorySwapBytes || memorySwapLimit(limits);
 }
 
-function conflictOf(
+function findConflict(
   container: Pick<Container, "limits" | "host">,
   change: ResourceChange,
 ): string | null {
-  const has: Partial<HostResources> = container.host?.resources ?? {};
-  const swap = swapOf(container);
-  const asks = (value: number | null) => (value ?? 0) > 0;
+  const current: Partial<HostResources> = container.host?.resources ?? {};
+  const swap = currentSwapLimit(container);
+  const isPositive = (value: number | null) => (value ?? 0) > 0;
   const conflicts: readonly (readonly [boolean, string])[] = [
     [
-      asks(change.nanoCpus) && (has.cpuPeriod ?? 0) > 0,
+      isPositive(change.nanoCpus) && (current.cpuPeriod ?? 0) > 0,
       "Conflicting options: Nano CPUs cannot be updated as CPU Period has already been set",
     ],
     [
-      asks(change.nanoCpus) && (has.cpuQuota ?? 0) > 0,
+      isPositive(change.nanoCpus) && (current.cpuQuota ?? 0) > 0,
       "Conflicting options: Nano CPUs cannot be updated as CPU Quota has already been set",
     ],
     [
-      asks(change.cpuPeriod) && container.limits.nanoCpus > 0,
+      isPositive(change.cpuPeriod) && container.limits.nanoCpus > 0,
       "Conflicting options: CPU Period cannot be updated as NanoCPUs has already been set",
     ],
     [
-      asks(change.cpuQuota) && container.limits.nanoCpus > 0,
+      isPositive(change.cpuQuota) && container.limits.nanoCpus > 0,
       "Conflicting options: CPU Quota cannot be updated as NanoCPUs has already been set",
     ],
     [
@@ -97,5 +106,5 @@ function conflictOf(
       "Restart policy cannot be updated because AutoRemove is enabled for the container",
     ],
   ];
-  return conflicts.find(([is]) => is)?.[1] ?? null;
+  return conflicts.find(([applies]) => applies)?.[1] ?? null;
 }

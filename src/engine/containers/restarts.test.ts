@@ -3,7 +3,7 @@ import type { Container } from "../../model/container.ts";
 import type { ContainerRestart } from "../../model/host-config.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
 import { instant } from "../../model/testing/rows.ts";
-import { nextWaitMs, restartWaitMs, startsWithDaemon } from "./restarts.ts";
+import { nextDelayMs, restartDelayMs, startsWithDaemon } from "./restarts.ts";
 
 function having(
   name: ContainerRestart["name"],
@@ -27,21 +27,21 @@ test.each([
   "%s:%i after %i restarts and exit code %i",
   (name, most, restartCount, exitCode, want) => {
     const end = { exitCode, ranMs: 5, waitedMs: 0 };
-    expect(restartWaitMs(having(name, most, { restartCount }), end)).toBe(want);
+    expect(restartDelayMs(having(name, most, { restartCount }), end)).toBe(want);
     expect(
-      restartWaitMs(having(name, most, { restartCount, stoppedByUser: true }), end),
+      restartDelayMs(having(name, most, { restartCount, stoppedByUser: true }), end),
     ).toBeNull();
   },
 );
 
-test("waits double up to a minute, and begin anew after ten seconds of work", () => {
+test("the delay doubles up to one minute and resets after a run of ten seconds", () => {
   const waits = [0];
-  while (waits.length < 13) waits.push(nextWaitMs(waits.at(-1) ?? 0));
+  while (waits.length < 13) waits.push(nextDelayMs(waits.at(-1) ?? 0));
   expect(waits.slice(1, 4)).toEqual([100, 200, 400]);
   expect(waits.slice(-2)).toEqual([60_000, 60_000]);
   const end = { exitCode: 1, waitedMs: 3_200 };
-  expect(restartWaitMs(having("always"), { ...end, ranMs: 9_999 })).toBe(6_400);
-  expect(restartWaitMs(having("always"), { ...end, ranMs: 10_000 })).toBe(100);
+  expect(restartDelayMs(having("always"), { ...end, ranMs: 9_999 })).toBe(6_400);
+  expect(restartDelayMs(having("always"), { ...end, ranMs: 10_000 })).toBe(100);
 });
 
 test.each([
@@ -53,6 +53,9 @@ test.each([
   ["unless-stopped", { stoppedByUser: true }, false],
   ["on-failure", {}, false],
   ["on-failure", { restarting: true }, true],
-] as const)("with the daemon starts %s %j: %s", (name, over, want) => {
-  expect(startsWithDaemon(having(name, 0, over))).toBe(want);
-});
+] as const)(
+  "whether a container with policy %s and state %j starts with the daemon: %s",
+  (name, over, want) => {
+    expect(startsWithDaemon(having(name, 0, over))).toBe(want);
+  },
+);

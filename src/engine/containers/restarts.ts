@@ -1,47 +1,50 @@
-/** Restart policies of containers that users make, in docker's ways: whether a container starts again after its end, and when. */
+/**
+ * Implements Docker's restart policies for standalone containers, which decide whether and when a
+ * container restarts after it exits.
+ */
 import type { Container } from "../../model/container.ts";
 
-/** Wait before the first restart in a row, in milliseconds; each further one doubles it. */
-const firstWaitMs = 100;
-const waitMsMax = 60_000;
-/** A container that ran this long, in milliseconds, has worked: its waits begin anew. */
-const steadyMs = 10_000;
+/** The delay before the first restart. It doubles with each consecutive restart. */
+const initialDelayMs = 100;
+const delayMsMax = 60_000;
+/** The backoff resets after a container has run for this long. */
+const backoffResetMs = 10_000;
 
-export interface RunEnd {
+export interface RunResult {
   readonly exitCode: number;
   readonly ranMs: number;
-  /** Wait before this run; 0: somebody started it by hand. */
+  /** The delay that preceded this run, or 0 if the container was started manually. */
   readonly waitedMs: number;
 }
 
-/** How long to wait before the next start, in milliseconds; null: the container stays as it is. */
-export function restartWaitMs(
+/** Returns the delay before the next start, or null if the container should not restart. */
+export function restartDelayMs(
   { host, restartCount = 0, stoppedByUser = false }: Container,
-  { exitCode, ranMs, waitedMs }: RunEnd,
+  { exitCode, ranMs, waitedMs }: RunResult,
 ): number | null {
   if (host === undefined || stoppedByUser) return null;
-  const { name, maximumRetryCount: most } = host.restart;
-  const wanted =
+  const { name, maximumRetryCount: retriesMax } = host.restart;
+  const shouldRestart =
     name === "always" ||
     name === "unless-stopped" ||
-    (name === "on-failure" && exitCode !== 0 && (most === 0 || restartCount < most));
-  if (!wanted) return null;
-  return nextWaitMs(ranMs >= steadyMs ? 0 : waitedMs);
+    (name === "on-failure" && exitCode !== 0 && (retriesMax === 0 || restartCount < retriesMax));
+  if (!shouldRestart) return null;
+  return nextDelayMs(ranMs >= backoffResetMs ? 0 : waitedMs);
 }
 
-/** The wait that follows one of `waitedMs`. */
-export function nextWaitMs(waitedMs: number): number {
-  return waitedMs === 0 ? firstWaitMs : Math.min(2 * waitedMs, waitMsMax);
+/** Returns the backoff delay that follows a delay of `waitedMs`. */
+export function nextDelayMs(waitedMs: number): number {
+  return waitedMs === 0 ? initialDelayMs : Math.min(2 * waitedMs, delayMsMax);
 }
 
-/** Whether a container that does not run is started when the daemon has started. */
+/** Returns true if a stopped container should be started when the daemon starts. */
 export function startsWithDaemon({
   host,
   startedAt,
   restarting = false,
   stoppedByUser = false,
 }: Container): boolean {
-  // One that was only created waits for its first start.
+  // A container that has never run is not started automatically.
   if (host === undefined || startedAt === null) return false;
   if (host.restart.name === "always") return true;
   return restarting || (host.restart.name === "unless-stopped" && !stoppedByUser);

@@ -1,4 +1,7 @@
-/** One run of a container that a user made: what it needs before its program starts, and what is given back after its end. */
+/**
+ * Manages one run of a standalone container: acquires its resources before the process starts, and
+ * releases them after it exits.
+ */
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -10,11 +13,11 @@ import { withLinks } from "./links.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
-import { userOf } from "./request.ts";
-import { joinsOf } from "./shared-namespaces.ts";
+import { resolveImageUser } from "./request.ts";
+import { resolveJoinedNamespaces } from "./shared-namespaces.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
-/** Between two looks at a start that another core has begun, in milliseconds. */
+/** The interval for polling a start that a previous core process initiated. */
 const startPollMs = 5;
 
 export interface RunsOptions {
@@ -34,21 +37,25 @@ export class ContainerRuns {
     this.#options = options;
   }
 
-  /** Everything but the start of the program. After a failure `release` gives back what there is. */
+  /**
+   * Does everything except start the process. After a failure, call `release` to free what was
+   * acquired.
+   */
   async prepare(entry: Entry): Promise<void> {
     const { native, context, table, networks } = this.#options;
     const { id } = entry.container;
-    const joins = joinsOf(entry.container, table.containers());
-    const { image, user } = await this.#imageOf(entry.container);
+    const joins = resolveJoinedNamespaces(entry.container, table.containers());
+    const { image, user } = await this.#resolveImageAndUser(entry.container);
     const requested = requestedAppArmorProfile(entry.container);
     const appArmorProfile = await context.host.appArmorProfile(requested);
-    await this.#resolveNetworks(entry).catch(notNetworked);
-    const connection = await this.#despiteDeaths(() => networks.connect(entry.container)).catch(
-      notNetworked,
+    await this.#resolveNetworks(entry).catch(rethrowAsNetworkingError);
+    const connection = await this.#retryOnCoreCrash(() => networks.connect(entry.container)).catch(
+      rethrowAsNetworkingError,
     );
-    // The error of an earlier start goes: a daemon that finds the container running takes it over.
+    // Clear the error of an earlier start, so that a restarted daemon adopts the container if it
+    // finds it running.
     table.change(entry, { ...connection, appArmorProfile, error: "" });
-    // It has to know the networks, too.
+    // Save the record now, because a restarted daemon also needs the container's networks.
     await context.records.save(entry.container, false);
     const linked = withLinks(entry.container, table.containers());
     const request = await prepareCreate(context, linked, {
@@ -57,57 +64,64 @@ export class ContainerRuns {
       joins,
       files: [],
     });
-    const { pid } = await this.#despiteDeaths(async () => {
-      if (entry.made) await this.delete(entry);
-      entry.made = true;
+    const { pid } = await this.#retryOnCoreCrash(async () => {
+      if (entry.existsInCore) await this.delete(entry);
+      entry.existsInCore = true;
       return await native.call("create", request);
     });
     table.change(entry, { pid });
-    await this.#despiteDeaths(() => this.openAttachments(id));
-    await this.#despiteDeaths(() => networks.attach(id)).catch(notNetworked);
+    await this.#retryOnCoreCrash(() => this.openAttachments(id));
+    await this.#retryOnCoreCrash(() => networks.attach(id)).catch(rethrowAsNetworkingError);
   }
 
-  /** Finds the networks that did not exist yet when the container was created or connected. */
+  /** Resolves the networks that did not exist yet when the container was created or connected. */
   async #resolveNetworks(entry: Entry): Promise<void> {
     const { networks, table } = this.#options;
-    const asked = entry.container.host?.endpoints ?? [];
-    if (asked.every(({ networkId }) => networkId !== "")) return;
+    const configured = entry.container.host?.endpoints ?? [];
+    if (configured.every(({ networkId }) => networkId !== "")) return;
     const found = await Promise.all(
-      asked.map((endpoint) =>
+      configured.map((endpoint) =>
         endpoint.networkId === "" ? networks.resolve([endpoint]) : [endpoint],
       ),
     );
-    // A name and an id may turn out to be the same network.
-    const endpoints = [...new Map(found.flat().map((one) => [one.networkId, one])).values()];
+    // A name and an ID may resolve to the same network.
+    const endpoints = [
+      ...new Map(found.flat().map((endpoint) => [endpoint.networkId, endpoint])).values(),
+    ];
     const { host } = entry.container;
     if (host !== undefined) table.change(entry, { host: { ...host, endpoints } });
   }
 
-  /** Starts the program of a container that is prepared: once, however often the core dies. */
+  /**
+   * Starts the process of a prepared container exactly once, even if the core crashes repeatedly.
+   */
   async start(id: string): Promise<void> {
     const { native, clock } = this.#options;
-    await this.#despiteDeaths(async () => {
+    await this.#retryOnCoreCrash(async () => {
       for (;;) {
         try {
           await native.call("start", { containerId: id });
           return;
         } catch (error) {
           if (!isNative(error, "conflict")) throw error;
-          // A core that has died since has started it, or was about to.
+          // A core that crashed has already started the container, or was in the middle of starting
+          // it.
           const { status, startedAtMs } = await native.call("state", { containerId: id });
           if (startedAtMs !== null) return;
           if (status !== "created") throw error;
-          await new Promise<void>((next) => clock.wakeAt(after(clock.now(), startPollMs), next));
+          await new Promise<void>((resolve) =>
+            clock.wakeAt(after(clock.now(), startPollMs), resolve),
+          );
         }
       }
     });
   }
 
-  #despiteDeaths<T>(step: () => Promise<T>): Promise<T> {
+  #retryOnCoreCrash<T>(step: () => Promise<T>): Promise<T> {
     return despiteDeaths(this.#options.native, this.#options.clock, step);
   }
 
-  /** Connects clients that came before there was a program. */
+  /** Connects the clients that attached before the process existed. */
   async openAttachments(id: string): Promise<void> {
     const { native, attachments } = this.#options;
     await attachments.open(id, async (request) => {
@@ -116,43 +130,50 @@ export class ContainerRuns {
     });
   }
 
-  /** Gives back networks, volumes and, unless `staysInCore`, what the core has of it; its files stay. */
+  /**
+   * Releases the container's networks and volumes, and deletes it from the core unless
+   * `staysInCore` is set. Its files are kept.
+   */
   async release(entry: Entry, staysInCore = false): Promise<void> {
     const { networks, context, log } = this.#options;
     const { id } = entry.container;
-    const isFree = networks.release(id);
-    // The next start, or the next meeting with the core, tries again.
-    const tell = (error: unknown) =>
-      log.warn({ id, error: errorMessage(error) }, "giving back what a container had failed");
-    if (!staysInCore) await this.delete(entry).catch(tell);
-    await isFree;
+    const networksReleased = networks.release(id);
+    // Failures are only logged. The next start, or the next synchronization with the core, tries
+    // again.
+    const logFailure = (error: unknown) =>
+      log.warn(
+        { id, error: errorMessage(error) },
+        "failed to release the resources of a container",
+      );
+    if (!staysInCore) await this.delete(entry).catch(logFailure);
+    await networksReleased;
     await context.volumes.rest(entry.container);
     if (entry.container.host?.ipcMode === "shareable") {
-      await context.records.closeSharedMemory(id).catch(tell);
+      await context.records.closeSharedMemory(id).catch(logFailure);
     }
   }
 
-  /** The core forgets it, and kills it where it runs. */
+  /** Deletes the container from the core, killing it if it is running. */
   async delete(entry: Entry): Promise<void> {
-    if (!entry.made) return;
+    if (!entry.existsInCore) return;
     try {
       await this.#options.native.call("delete", { containerId: entry.container.id, force: true });
     } catch (error) {
       if (!isNative(error, "not-found")) throw error;
     }
-    entry.made = false;
+    entry.existsInCore = false;
   }
 
-  async #imageOf({ imageId, user, spec }: Container) {
+  async #resolveImageAndUser({ imageId, user, spec }: Container) {
     const { images } = this.#options.context;
     const image = images.find(imageId);
     if (image === null) throw failure("not-found", `No such image: ${imageId}`);
-    return { image, user: await userOf(images, image, user, spec.groups) };
+    return { image, user: await resolveImageUser(images, image, user, spec.groups) };
   }
 }
 
-/** Docker's words for a start that its networks prevent. */
-function notNetworked(error: unknown): never {
+/** Rethrows a networking error with the prefix that Docker uses when it prevents a start. */
+function rethrowAsNetworkingError(error: unknown): never {
   if (!(error instanceof ShoalError) || error instanceof NativeError) throw error;
   throw failure(error.code, `failed to set up container networking: ${error.message}`, error);
 }

@@ -1,4 +1,7 @@
-/** Namespaces that a container shares with others: `--network`, `--pid` and `--ipc` of `container:NAME`. */
+/**
+ * Resolves the namespaces that a container shares through `--network`, `--pid` or `--ipc` with the
+ * value `container:NAME`.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
@@ -7,43 +10,52 @@ import { findByReference } from "./lookup.ts";
 
 const prefix = "container:";
 
-/** Id of the container whose namespace `mode` means; null: it means none. */
-export function joinedId(mode: string): string | null {
+/** Returns the container reference in a `container:ID` mode, or null for any other mode. */
+export function joinedContainerId(mode: string): string | null {
   return mode.startsWith(prefix) ? mode.slice(prefix.length) : null;
 }
 
-/** The options with the ids of the containers that they name. Throws not-found in docker's words. */
+/**
+ * Replaces the container references in the namespace modes with full IDs. Throws "not-found" for an
+ * unknown container.
+ */
 export function withJoinedIds(host: HostConfig, containers: readonly Container[]): HostConfig {
-  const resolved = (mode: string) => {
-    const reference = joinedId(mode);
+  const resolveMode = (mode: string) => {
+    const reference = joinedContainerId(mode);
     return reference === null ? mode : `${prefix}${findByReference(containers, reference).id}`;
   };
   return {
     ...host,
-    networkMode: resolved(host.networkMode),
-    pidMode: resolved(host.pidMode),
-    ipcMode: resolved(host.ipcMode),
+    networkMode: resolveMode(host.networkMode),
+    pidMode: resolveMode(host.pidMode),
+    ipcMode: resolveMode(host.ipcMode),
   };
 }
 
-/** The namespaces of others that a container enters when it starts. Throws in docker's words when one does not run. */
-export function joinsOf({ id, host }: Container, containers: readonly Container[]): Joins {
+/**
+ * Returns the paths of the namespaces that a container joins when it starts. Throws Docker's error
+ * if an owning container is not running.
+ */
+export function resolveJoinedNamespaces(
+  { id, host }: Container,
+  containers: readonly Container[],
+): Joins {
   const joins: { -readonly [K in keyof Joins]: Joins[K] } = {};
-  const network = joinedId(host?.networkMode ?? "");
+  const network = joinedContainerId(host?.networkMode ?? "");
   if (network === id) throw failure("invalid", "cannot join own network");
   if (network !== null) {
-    const what = `cannot join network of a non running container: ${network}`;
-    joins.network = namespaceOf(containers, network, "net", what);
+    const notRunningMessage = `cannot join network of a non running container: ${network}`;
+    joins.network = namespacePath(containers, network, "net", notRunningMessage);
   }
-  const pid = joinedId(host?.pidMode ?? "");
+  const pid = joinedContainerId(host?.pidMode ?? "");
   if (pid !== null) {
-    const what = `failed to join PID namespace: container ${pid} is not running`;
-    joins.pid = namespaceOf(containers, pid, "pid", what);
+    const notRunningMessage = `failed to join PID namespace: container ${pid} is not running`;
+    joins.pid = namespacePath(containers, pid, "pid", notRunningMessage);
   }
-  const ipc = joinedId(host?.ipcMode ?? "");
+  const ipc = joinedContainerId(host?.ipcMode ?? "");
   if (ipc !== null) {
-    const what = `failed to join IPC namespace: container ${ipc} is not running`;
-    joins.ipc = namespaceOf(containers, ipc, "ipc", what);
+    const notRunningMessage = `failed to join IPC namespace: container ${ipc} is not running`;
+    joins.ipc = namespacePath(containers, ipc, "ipc", notRunningMessage);
     const owner = containers.find((container) => container.id === ipc);
     if (owner?.host?.ipcMode !== "shareable") {
       throw failure(
@@ -55,17 +67,18 @@ export function joinsOf({ id, host }: Container, containers: readonly Container[
   return joins;
 }
 
-function namespaceOf(
+function namespacePath(
   containers: readonly Container[],
   id: string,
   kind: string,
-  whyNot: string,
+  notRunningMessage: string,
 ): string {
   const owner = findByReference(containers, id);
   if (owner.restarting === true) {
     throw failure("conflict", `Container ${id} is restarting, wait until the container is running`);
   }
   // The status codes are dockerd's, which differ between the namespaces.
-  if (owner.state !== "running") throw failure(kind === "pid" ? "internal" : "conflict", whyNot);
+  if (owner.state !== "running")
+    throw failure(kind === "pid" ? "internal" : "conflict", notRunningMessage);
   return `/proc/${owner.pid}/ns/${kind}`;
 }

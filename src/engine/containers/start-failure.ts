@@ -1,34 +1,39 @@
-/** Why a container did not start: the exit code and the error that docker would give it. */
+/** Maps a failure to start a container to the exit code and error that Docker would report. */
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { NativeError } from "../native-core.ts";
 
-/** Exit codes of a shell for a program that it does not find, and for one that it cannot run. */
+/**
+ * The shell's exit codes for a command that is not found and for a command that is not executable.
+ */
 const notFound = 127;
 const notExecutable = 126;
-/** Exit code of every other failure. */
-const failed = 128;
+/** The exit code for all other failures. */
+const otherFailure = 128;
 
 export interface StartFailure {
   readonly exitCode: number;
   readonly error: ShoalError;
 }
 
-/** True for a file that is there and cannot be run: without permission, or a directory. */
-export function cannotBeRun(text: string): boolean {
+/**
+ * Returns true if the error text says that the file exists but is not executable, because
+ * permission is denied or it is a directory.
+ */
+export function isNotExecutableError(text: string): boolean {
   return /permission denied|EACCES|is a directory|EISDIR/i.test(text);
 }
 
 export function startFailure(error: unknown): StartFailure {
-  // Refusals of the engine itself are in docker's words already.
+  // The engine's own errors already use Docker's wording.
   if (error instanceof ShoalError && !(error instanceof NativeError)) {
-    return { exitCode: failed, error };
+    return { exitCode: otherFailure, error };
   }
   const reason = error instanceof NativeError ? error.reason : errorMessage(error);
   const text = `failed to create task for container: OCI runtime create failed: ${reason}`;
-  if (cannotBeRun(text)) {
-    // Older clients exit with 126 only if they find these words.
-    const words = /permission denied/i.test(text) ? "" : ": permission denied";
-    return { exitCode: notExecutable, error: failure("invalid", `${text}${words}`, error) };
+  if (isNotExecutableError(text)) {
+    // Older clients exit with 126 only if the message contains "permission denied".
+    const suffix = /permission denied/i.test(text) ? "" : ": permission denied";
+    return { exitCode: notExecutable, error: failure("invalid", `${text}${suffix}`, error) };
   }
   if (/not a directory|ENOTDIR/i.test(text)) {
     const hint =
@@ -38,5 +43,5 @@ export function startFailure(error: unknown): StartFailure {
   if (/executable file not found|no such file or directory/i.test(text)) {
     return { exitCode: notFound, error: failure("invalid", text, error) };
   }
-  return { exitCode: failed, error: failure("internal", text, error) };
+  return { exitCode: otherFailure, error: failure("internal", text, error) };
 }

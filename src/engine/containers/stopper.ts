@@ -1,4 +1,7 @@
-/** Stopping a container: it is asked with a signal, killed when it takes too long, and its end is waited for. */
+/**
+ * Stops a container: sends its stop signal, kills it after the grace period, and waits for it to
+ * exit.
+ */
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalNumber } from "../../lib/signals.ts";
@@ -7,7 +10,7 @@ import { isNative, type NativeCore } from "../native-core.ts";
 import { shortIdDigits } from "./request.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
-/** How long a container may take to end after SIGKILL, in milliseconds. */
+/** How long to wait for a container to exit after SIGKILL. */
 const killTimeoutMs = 10_000;
 
 export interface StopperOptions {
@@ -17,7 +20,9 @@ export interface StopperOptions {
 }
 
 /** Returns the container's grace period. A negative stop timeout waits without limit, as in Docker. */
-export function ownGraceMs({ stopTimeoutSeconds }: Pick<Container, "stopTimeoutSeconds">): number {
+export function gracePeriodMs({
+  stopTimeoutSeconds,
+}: Pick<Container, "stopTimeoutSeconds">): number {
   return stopTimeoutSeconds < 0 ? Number.POSITIVE_INFINITY : stopTimeoutSeconds * 1_000;
 }
 
@@ -28,30 +33,33 @@ export class Stopper {
     this.#options = options;
   }
 
-  /** Null: the container's own signal and grace. One that does not run is left alone. */
+  /**
+   * Stops a container, or does nothing if it is not running. A null `graceMs` or `signal` selects
+   * the container's own setting.
+   */
   async stop(id: string, graceMs: number | null, signal: string | null): Promise<void> {
-    if (await this.#end(id, graceMs, signal)) this.#options.table.publish(id, "stop", {});
+    if (await this.#terminate(id, graceMs, signal)) this.#options.table.publish(id, "stop", {});
   }
 
-  /** Ends it at once. Nobody is told that it was stopped, as in docker. */
+  /** Kills a container immediately. As in Docker, no `stop` event is published. */
   async kill(id: string): Promise<void> {
-    await this.#end(id, 0, null);
+    await this.#terminate(id, 0, null);
   }
 
-  /** False: it did not run. */
-  async #end(id: string, graceMs: number | null, signal: string | null): Promise<boolean> {
+  /** Signals the container and waits for it to exit. Returns false if it was not running. */
+  async #terminate(id: string, graceMs: number | null, signal: string | null): Promise<boolean> {
     const entry = this.#options.table.find(id);
     if (entry === undefined || entry.exit !== null || entry.container.state !== "running") {
       return false;
     }
-    const grace = graceMs ?? ownGraceMs(entry.container);
+    const grace = graceMs ?? gracePeriodMs(entry.container);
     if (grace > 0) await this.#signal(entry, signal ?? entry.container.stopSignal, false);
-    if (grace > 0 && (await this.#endsWithin(entry, grace))) return true;
+    if (grace > 0 && (await this.#exitsWithin(entry, grace))) return true;
     await this.#signal(entry, "SIGKILL", true);
-    if (!(await this.#endsWithin(entry, killTimeoutMs))) {
+    if (!(await this.#exitsWithin(entry, killTimeoutMs))) {
       throw failure(
         "unavailable",
-        `stopping container ${id.slice(0, shortIdDigits)}: it did not end ${killTimeoutMs} ms after SIGKILL; a process may hang in the kernel`,
+        `stopping container ${id.slice(0, shortIdDigits)}: it did not exit within ${killTimeoutMs} ms after SIGKILL; a process may be stuck in the kernel`,
       );
     }
     return true;
@@ -69,21 +77,21 @@ export class Stopper {
         table.change(entry, { paused: false });
       }
     } catch (error) {
-      // Ended in the meantime: its exit is told in its own event.
+      // The container has exited in the meantime. A separate event reports its exit.
       if (!isNative(error, "not-found") && !isNative(error, "conflict")) throw error;
     }
   }
 
-  async #endsWithin(entry: Entry, durationMs: number): Promise<boolean> {
+  async #exitsWithin(entry: Entry, durationMs: number): Promise<boolean> {
     const { clock, table } = this.#options;
-    const late = new AbortController();
-    const cancel = clock.wakeAt(after(clock.now(), durationMs), () => late.abort());
+    const timeout = new AbortController();
+    const cancel = clock.wakeAt(after(clock.now(), durationMs), () => timeout.abort());
     try {
-      await table.until(entry.container.id, late.signal, ({ exit }) => exit);
+      await table.until(entry.container.id, timeout.signal, ({ exit }) => exit);
       return true;
     } catch {
-      // Removed by somebody else is ended, too.
-      return !late.signal.aborted;
+      // A container that was removed concurrently also counts as exited.
+      return !timeout.signal.aborted;
     } finally {
       cancel();
     }

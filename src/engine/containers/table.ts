@@ -1,4 +1,6 @@
-/** The containers that the engine knows, and who waits for a change of one. */
+/**
+ * The engine's in-memory table of containers, with support for waiting until a container changes.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -6,23 +8,23 @@ import { containerEvent, type EventLog } from "../event-log.ts";
 
 export interface ContainerExit {
   readonly exitCode: number;
-  /** False when nobody could know the code. */
+  /** False if the real exit code could not be determined. */
   readonly known: boolean;
   readonly oomKilled: boolean;
   readonly finishedAt: InstantMs;
-  /** Why it never started; empty otherwise. */
+  /** The reason why the container failed to start, or an empty string if it started. */
   readonly error: string;
 }
 export interface Entry {
   container: Container;
-  /** The core has it. */
-  made: boolean;
-  /** Steps under way; the core's list may not know of them yet. */
-  busy: number;
+  /** Whether the container exists in the core. */
+  existsInCore: boolean;
+  /** The number of operations in flight. The core's container list may not reflect them yet. */
+  operationsInFlight: number;
   exit: ContainerExit | null;
-  /** Its record is going: nothing is written to it any more. */
+  /** Whether the record is being removed, in which case it must not be written again. */
   removing: boolean;
-  /** Told at every change. */
+  /** The callbacks that run at every change. */
   readonly watchers: Set<() => void>;
 }
 
@@ -47,8 +49,8 @@ export class ContainerTable {
         : null;
     const entry: Entry = {
       container,
-      made: exit !== null,
-      busy: 0,
+      existsInCore: exit !== null,
+      operationsInFlight: 0,
       exit,
       removing: false,
       watchers: new Set(),
@@ -75,51 +77,55 @@ export class ContainerTable {
     return this.entries().map((entry) => entry.container);
   }
 
-  /** Changes the entry's container, and tells its waiters. */
+  /** Updates the entry's container and notifies its watchers. */
   change(entry: Entry, changes: Partial<Container>): void {
     entry.container = { ...entry.container, ...changes };
-    this.tell(entry);
+    this.notify(entry);
   }
 
-  tell(entry: Entry): void {
+  notify(entry: Entry): void {
     for (const watcher of [...entry.watchers]) watcher();
   }
 
   drop(entry: Entry): void {
     const { id } = entry.container;
     if (this.#entries.get(id) === entry) this.#entries.delete(id);
-    this.tell(entry);
+    this.notify(entry);
   }
 
-  /** Waits until `look` finds something; it looks at every change. Rejects not-found when the container is removed before. */
-  async until<T>(id: string, signal: AbortSignal, look: (entry: Entry) => T | null): Promise<T> {
+  /**
+   * Calls `check` now and at every change, and resolves with its first non-null result. Rejects
+   * with "not-found" if the container is removed first.
+   */
+  async until<T>(id: string, signal: AbortSignal, check: (entry: Entry) => T | null): Promise<T> {
     const entry = this.require(id);
     signal.throwIfAborted();
     return await new Promise<T>((resolve, reject) => {
-      const end = () => {
-        entry.watchers.delete(changed);
-        signal.removeEventListener("abort", aborted);
+      const cleanUp = () => {
+        entry.watchers.delete(onChange);
+        signal.removeEventListener("abort", onAbort);
       };
-      const changed = () => {
-        const found = look(entry);
+      const onChange = () => {
+        const found = check(entry);
         if (found === null && this.#entries.get(id) === entry) return;
-        end();
+        cleanUp();
         if (found === null) reject(noSuchContainer(id));
         else resolve(found);
       };
-      const aborted = () => {
-        end();
+      const onAbort = () => {
+        cleanUp();
         reject(signal.reason);
       };
-      entry.watchers.add(changed);
-      signal.addEventListener("abort", aborted, { once: true });
-      changed();
+      entry.watchers.add(onChange);
+      signal.addEventListener("abort", onAbort, { once: true });
+      onChange();
     });
   }
 
-  publish(id: string, action: string, more: Readonly<Record<string, string>>): void {
+  publish(id: string, action: string, attributes: Readonly<Record<string, string>>): void {
     const container = this.#entries.get(id)?.container;
-    if (container !== undefined) this.#events.publish(containerEvent(container, action, more));
+    if (container !== undefined)
+      this.#events.publish(containerEvent(container, action, attributes));
   }
 }
 

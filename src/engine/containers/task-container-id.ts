@@ -1,7 +1,10 @@
-/** The id of a task's container follows from the task's id: made once, however often we crash, and every node knows it. */
+/**
+ * Derives a container ID from a task ID. As a result, the container is created only once even after
+ * a crash, and every node can compute its ID.
+ */
 import { createHash } from "node:crypto";
 
-/** 64 hex digits. */
-export function containerIdOf(taskId: string): string {
+/** Returns the container ID for a task, as 64 hex digits. */
+export function taskContainerId(taskId: string): string {
   return createHash("sha256").update(`shoal task ${taskId}`).digest("hex");
 }

@@ -9,13 +9,13 @@ import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNative, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
-import { dieAttributes, endOf, exitOf, getStartTime, lostExit } from "./exit.ts";
+import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import type { ContainerRecords } from "./records.ts";
 import {
+  buildContainerRecord,
   type ContainerRequest,
-  containerOf,
   prepareContainer,
   type RequestContext,
 } from "./request.ts";
@@ -68,16 +68,16 @@ export class TaskContainers {
     const { native, records, context, requests, table, logDriver } = this.#options;
     const request = withDefaultLog(asked, logDriver);
     const known = table.find(request.id);
-    if (known?.made) return known.container;
+    if (known?.existsInCore) return known.container;
     const { image, user } = await prepareContainer(requests, request);
     const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
-    const container = { ...containerOf(requests, request, image), appArmorProfile };
+    const container = { ...buildContainerRecord(requests, request, image), appArmorProfile };
     // In the same turn as the last look at the image: from here on it is held.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);
     }
     const entry = table.add(container);
-    entry.busy++;
+    entry.operationsInFlight++;
     try {
       await records.save(entry.container, true);
       const parts = { image, user, files: request.files(), joins: {} };
@@ -88,7 +88,7 @@ export class TaskContainers {
           if (!isNative(error, "already-exists")) throw error;
           return await native.call("state", { containerId: request.id });
         });
-      entry.made = true;
+      entry.existsInCore = true;
       entry.container = { ...entry.container, pid: created.pid };
       if ("status" in created) await this.take(entry, created);
       table.publish(request.id, "create", {});
@@ -100,7 +100,7 @@ export class TaskContainers {
       }
       throw error;
     } finally {
-      entry.busy--;
+      entry.operationsInFlight--;
     }
   }
 
@@ -109,7 +109,7 @@ export class TaskContainers {
     const { native, records, table, clock } = this.#options;
     const { id } = entry.container;
     if (entry.container.state !== "created") return entry.container;
-    entry.busy++;
+    entry.operationsInFlight++;
     // Before the start: a quick program must not end before it has begun.
     const startedAt = clock.now();
     try {
@@ -135,13 +135,13 @@ export class TaskContainers {
       }
       throw error;
     } finally {
-      entry.busy--;
+      entry.operationsInFlight--;
     }
   }
 
   /** Kills it where it runs. */
   async remove(entry: Entry, keepsVolumes: boolean): Promise<void> {
-    entry.busy++;
+    entry.operationsInFlight++;
     entry.removing = true;
     try {
       await this.#options.native
@@ -152,13 +152,13 @@ export class TaskContainers {
       await this.#forgetContainer(entry, "destroy", keepsVolumes);
     } finally {
       entry.removing = false;
-      entry.busy--;
+      entry.operationsInFlight--;
     }
   }
 
   /** Takes over what the core says of a container; never back from its end. */
   async take(entry: Entry, item: NativeContainer): Promise<void> {
-    entry.made = true;
+    entry.existsInCore = true;
     if (entry.exit !== null) return;
     if (item.status === "stopped") {
       await this.exited(entry, item.exit ?? lostExit(this.#options.clock.now()));
@@ -185,8 +185,8 @@ export class TaskContainers {
     if (entry.exit !== null) return;
     const { records, table, log, onEnd } = this.#options;
     const { id } = entry.container;
-    entry.exit = exitOf(exit, entry.container.error);
-    entry.container = { ...entry.container, ...endOf(exit) };
+    entry.exit = toContainerExit(exit, entry.container.error);
+    entry.container = { ...entry.container, ...toExitedFields(exit) };
     try {
       if (!entry.removing) await records.save(entry.container, true);
     } catch (error) {
@@ -195,7 +195,7 @@ export class TaskContainers {
     }
     onEnd(id);
     table.publish(id, "die", dieAttributes(entry.container));
-    table.tell(entry);
+    table.notify(entry);
   }
 
   /** The container's record, its files, and what only it had. */

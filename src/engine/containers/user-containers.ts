@@ -7,14 +7,21 @@ import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { isNative, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
-import { dieAttributes, endOf, exitOf, getStartTime, lostExit, ranMs } from "./exit.ts";
+import {
+  dieAttributes,
+  getStartTime,
+  lostExit,
+  runDurationMs,
+  toContainerExit,
+  toExitedFields,
+} from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import type { ContainerRecords } from "./records.ts";
-import { nextWaitMs, restartWaitMs, startsWithDaemon } from "./restarts.ts";
+import { nextDelayMs, restartDelayMs, startsWithDaemon } from "./restarts.ts";
 import type { ContainerRuns } from "./runs.ts";
-import { joinedId } from "./shared-namespaces.ts";
+import { joinedContainerId } from "./shared-namespaces.ts";
 import { startFailure } from "./start-failure.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
@@ -137,7 +144,7 @@ export class UserContainers {
     const entry = this.#options.table.find(id);
     if (entry === undefined) return;
     const there = await this.#askCore(id);
-    entry.made = there !== null;
+    entry.existsInCore = there !== null;
     if (there !== null && isFirst && hasUnknownRun(entry.container, there)) {
       await this.#takeOver(entry, there);
     }
@@ -156,7 +163,7 @@ export class UserContainers {
     if (container.host?.autoRemove && (container.state === "exited" || container.error !== "")) {
       await this.#remove(entry, false);
     } else if (isFirst && this.#lifeOf(id).cancelRestart === null && startsWithDaemon(container)) {
-      this.#planRestart(entry, nextWaitMs(0));
+      this.#planRestart(entry, nextDelayMs(0));
     }
   }
 
@@ -214,12 +221,12 @@ export class UserContainers {
     const { id } = entry.container;
     const life = this.#lifeOf(id);
     life.expectsEnd = false;
-    const ended = { ...entry.container, ...endOf(exit) };
-    const end = { exitCode: exit.exitCode, ranMs: ranMs(ended), waitedMs: life.waitedMs };
-    const waitMs = life.isBetweenRuns ? null : restartWaitMs(ended, end);
+    const ended = { ...entry.container, ...toExitedFields(exit) };
+    const end = { exitCode: exit.exitCode, ranMs: runDurationMs(ended), waitedMs: life.waitedMs };
+    const waitMs = life.isBetweenRuns ? null : restartDelayMs(ended, end);
     const { restartCount = 0 } = ended;
     const changes: Partial<Container> = {
-      ...endOf(exit),
+      ...toExitedFields(exit),
       networks: [],
       ports: [],
       restarting: waitMs !== null,
@@ -235,10 +242,10 @@ export class UserContainers {
     }
     this.#options.onEnd(id);
     await runs.release(entry, life.isEndUnwritten);
-    entry.exit = exitOf(exit, ended.error);
+    entry.exit = toContainerExit(exit, ended.error);
     entry.container = { ...entry.container, ...changes };
     table.publish(id, "die", dieAttributes(entry.container));
-    table.tell(entry);
+    table.notify(entry);
     if (waitMs !== null) this.#planRestart(entry, waitMs);
     else if (entry.container.host?.autoRemove && !life.isBetweenRuns) {
       await this.#remove(entry, false);
@@ -259,7 +266,7 @@ export class UserContainers {
       } catch (error) {
         log.warn({ id, error: errorMessage(error) }, "starting a container again failed");
         if (!this.#isTemporary(entry, error)) return;
-        this.#planRestart(entry, nextWaitMs(waitMs));
+        this.#planRestart(entry, nextDelayMs(waitMs));
       }
     };
     table.change(entry, { restarting: true });
@@ -270,7 +277,7 @@ export class UserContainers {
   /** A core or a network that is away, a full disk, or a container whose namespaces it shares and that starts too, says nothing about it. */
   #isTemporary({ container: { host } }: Entry, error: unknown): boolean {
     const others = [host?.networkMode, host?.pidMode, host?.ipcMode].map((mode) =>
-      this.#options.table.find(joinedId(mode ?? "") ?? ""),
+      this.#options.table.find(joinedContainerId(mode ?? "") ?? ""),
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||

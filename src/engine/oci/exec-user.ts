@@ -2,7 +2,7 @@
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { userOf } from "../containers/request.ts";
+import { resolveImageUser } from "../containers/request.ts";
 import { type ContainerUser, findUser } from "./user.ts";
 
 /** Text of a file as the container has it now; null: there is none. */
@@ -18,7 +18,7 @@ export async function execUser(
   const image = images.find(imageId);
   if (image === null) throw failure("not-found", `No such image: ${imageId}`);
   try {
-    return await userOf(images, image, wanted || user, spec.groups);
+    return await resolveImageUser(images, image, wanted || user, spec.groups);
   } catch (error) {
     if (!(error instanceof ShoalError && error.message.startsWith("unable to find"))) throw error;
     const [passwd, group] = [await readFile(id, "/etc/passwd"), await readFile(id, "/etc/group")];

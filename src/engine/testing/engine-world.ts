@@ -176,7 +176,7 @@ function hostFacts(): HostFacts {
     bindSource: async (path) => path,
     openFilesMax: async () => 1_024,
     cgroupSupport: () => fullCgroupSupport,
-    heatPaths: async () => [],
+    thermalThrottlePaths: async () => [],
     appArmorProfile: async (requested) => requested,
     devices: async () => [],
     deviceFiles: async () => [],

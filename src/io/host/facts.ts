@@ -63,7 +63,7 @@ export const hostFacts: StaticFacts = {
     return /^\d+$/.test(hard) ? Number(hard) : openFilesUnlimited;
   },
   cgroupSupport,
-  heatPaths() {
+  thermalThrottlePaths() {
     heatPaths ??= heatPathsBelow(processorsDirectory);
     return heatPaths;
   },

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { containerIdOf } from "../../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
@@ -20,7 +20,7 @@ const task: AssignedTask = anAssigned("t1", {
     },
   ],
 });
-const id = containerIdOf("t1");
+const id = taskContainerId("t1");
 function peer(digit: number, named = true): NetworkPeer {
   return {
     key: `net/p${digit}`,
@@ -179,7 +179,7 @@ test("a task without networks reaches the world by the node's own, with an addre
     { networkName: "bridge", address: "172.17.0.2", gateway: "172.17.0.1" },
   ]);
   expect((await networks.connect(second)).networks[0]?.address).toBe("172.17.0.3");
-  await networks.attach(first, containerIdOf("a"));
+  await networks.attach(first, taskContainerId("a"));
   expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", gateway: "172.17.0.1" });
   node.stop();
 });
@@ -216,7 +216,7 @@ test("a task in its node's own namespace has neither networks nor ports", async 
   });
   await networks.prepare(one);
   expect(await networks.connect(one)).toEqual({ host: true, networks: [], ports: [] });
-  await networks.attach(one, containerIdOf("a"));
+  await networks.attach(one, taskContainerId("a"));
   expect(ops()).toEqual([]);
   node.stop();
 });
@@ -267,7 +267,7 @@ test("a container whose names are refused waits alone", async () => {
   setBadClient(id);
   await expect(networks.attach(task, id)).rejects.toThrow("telling names: no");
   const other = { ...task, id: "t2" };
-  await networks.attach(other, containerIdOf("t2"));
+  await networks.attach(other, taskContainerId("t2"));
   node.stop();
 });
 

@@ -1,6 +1,6 @@
 /** Keeps the containers' resolver as assigned: the names of each network in use, and who may ask for them. */
 
-import { containerIdOf } from "../../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { NativeArguments, NativeCore } from "../../engine/native-core.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
@@ -115,7 +115,7 @@ function zonesOf({
   users,
 }: ResolverInput): readonly ResolverZone[] {
   const { endpoints, networks, peers } = assignment;
-  const shortIdOf = (taskId: string) => containerIdOf(taskId).slice(0, shortIdDigits);
+  const shortIdOf = (taskId: string) => taskContainerId(taskId).slice(0, shortIdDigits);
   const attached = users.filter(({ containerId }) => containerId !== null);
   return [
     // Services find each other on networks that they share by choice: the ingress network is none.

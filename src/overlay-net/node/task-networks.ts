@@ -1,6 +1,6 @@
 /** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
 
-import { containerIdOf } from "../../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
@@ -52,7 +52,7 @@ export class TaskNetworks implements Networks {
     this.#put(task, [...(container.host ? [] : task.attachments), ...local]);
     this.#connected.add(task.id);
     this.#users.change(task.id, {
-      containerId: container.running ? containerIdOf(task.id) : null,
+      containerId: container.running ? taskContainerId(task.id) : null,
       hostPorts: container.ports,
     });
   }
@@ -96,7 +96,7 @@ export class TaskNetworks implements Networks {
       if (!problem.isFinal) throw failure("unavailable", `waiting for ${problem.why}`);
       throw failure(
         "conflict",
-        `starting container failed: driver failed programming external connectivity on endpoint ${taskName(task)} (${containerIdOf(task.id)}): ${problem.why}`,
+        `starting container failed: driver failed programming external connectivity on endpoint ${taskName(task)} (${taskContainerId(task.id)}): ${problem.why}`,
       );
     }
   }

@@ -1,6 +1,6 @@
 /** An executor, networks and a database in memory, which a test can make fail. */
 
-import { containerIdOf } from "../../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
@@ -104,7 +104,7 @@ export class FakeExecutor implements Executor {
       this.containers.set(task.id, { state: "created", exit: null, waiters: [] });
     }
     return {
-      containerId: containerIdOf(task.id),
+      containerId: taskContainerId(task.id),
       hasEnded: this.#of(task.id).state === "exited",
     };
   }
@@ -113,7 +113,7 @@ export class FakeExecutor implements Executor {
     await this.#step("start", taskId);
     const container = this.#of(taskId);
     if (container.state === "created") container.state = "running";
-    return { containerId: containerIdOf(taskId), pid: 42 };
+    return { containerId: taskContainerId(taskId), pid: 42 };
   }
 
   async works(taskId: string, signal: AbortSignal): Promise<boolean> {
@@ -149,7 +149,7 @@ export class FakeExecutor implements Executor {
     return Promise.resolve(
       [...this.containers].map(([taskId, { state }]) => ({
         taskId,
-        containerId: containerIdOf(taskId),
+        containerId: taskContainerId(taskId),
         state,
         networking: unconnected,
       })),
