@@ -1,6 +1,6 @@
 /** etcd's transcripts of membership changes against our membership.ts: simple, entering and leaving a joint membership. */
 import {
-  changeSimply,
+  applySimpleChange,
   EMPTY_MEMBERSHIP,
   enterJoint,
   isVoter,
@@ -35,7 +35,7 @@ function change(membership: Membership, command: Command): MembershipResult {
     .flatMap((token) => changeOf(token, command.line));
   switch (command.name) {
     case "simple":
-      return changeSimply(membership, changes);
+      return applySimpleChange(membership, changes);
     case "enter-joint": {
       const auto = command.args.find(({ key }) => key === "autoleave");
       return enterJoint(membership, changes, auto?.values[0] === "true");

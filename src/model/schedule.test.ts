@@ -38,11 +38,11 @@ test.each([
 
 test.each([
   [{ "shoal.schedule": "* * * *" }, "five fields"],
-  [{ "shoal.schedule": "60 * * * *" }, '"60" is not in the form'],
-  [{ "shoal.schedule": "5-1 * * * *" }, '"5-1" is not in the form'],
-  [{ "shoal.schedule": "*/0 * * * *" }, '"*/0" is not in the form'],
-  [{ "shoal.schedule": "* * * 0 *" }, '"0" is not in the form'],
-  [{ "shoal.schedule": "* * * * someday" }, '"someday" is not in the form'],
+  [{ "shoal.schedule": "60 * * * *" }, '"60" is malformed or out of range'],
+  [{ "shoal.schedule": "5-1 * * * *" }, '"5-1" is malformed or out of range'],
+  [{ "shoal.schedule": "*/0 * * * *" }, '"*/0" is malformed or out of range'],
+  [{ "shoal.schedule": "* * * 0 *" }, '"0" is malformed or out of range'],
+  [{ "shoal.schedule": "* * * * someday" }, '"someday" is malformed or out of range'],
   [{ "shoal.schedule": "* * * * *", "shoal.schedule.timezone": "Mars" }, "expected a time zone"],
 ])("%j is rejected", (labels, why) => {
   expect(() => parseSchedule(labels as Readonly<Record<string, string>>)).toThrow(why);

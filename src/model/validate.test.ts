@@ -125,7 +125,7 @@ const bad = [
   [container({ health: { ...health, retries: -1 } }), "Retries in HealthConfig cannot be negative"],
   [container({ health: { ...health, timeoutNs: 1 } }), "Timeout in HealthConfig cannot be less"],
   [container({ hostname: "a\nb" }), "invalid hostname"],
-  [container({ hostname: "h".repeat(65) }), "it has 65 bytes, at most 64 are possible"],
+  [container({ hostname: "h".repeat(65) }), "it has 65 bytes, but the maximum is 64"],
   [container({ dir: "x" }), "working directory 'x' is invalid"],
   [container({ oomScoreAdj: 1001 }), "range for oom score adj is [-1000, 1000]"],
   [container({ capabilityAdd: ["CAP_FLY"] }), 'invalid capability: "CAP_FLY"'],

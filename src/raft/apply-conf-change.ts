@@ -11,7 +11,7 @@ import {
   isVoter,
   LEAVE_JOINT,
 } from "./membership.ts";
-import { commitByQuorum, oweAppends, sendAppend } from "./replication.ts";
+import { commitByQuorum, scheduleAppends, sendAppend } from "./replication.ts";
 import { becomeFollower, eventState, type RaftState, rebuildPeers } from "./state.ts";
 import { traceMembership } from "./trace-emit.ts";
 import type { Entry } from "./types.ts";
@@ -37,7 +37,7 @@ export function applyConfChange(r: RaftState, entry: Entry): void {
   }
   // A smaller quorum may be enough to commit more entries. Otherwise, contact new members
   // immediately.
-  if (commitByQuorum(r)) oweAppends(r);
+  if (commitByQuorum(r)) scheduleAppends(r);
   else {
     for (const peer of r.peers.values()) if (peer.id !== r.id) sendAppend(r, peer, false);
   }

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { present } from "../lib/assert.ts";
 import type { RaftConfig } from "./config.ts";
 import { createRaft } from "./core.ts";
-import { RAFT_DEFAULTS, SAVES_UNDER_WAY_MAX } from "./limits.ts";
+import { RAFT_DEFAULTS, SAVES_IN_FLIGHT_MAX } from "./limits.ts";
 import { ABC } from "./testing/by-hand.ts";
 import { startedWith } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
@@ -168,13 +168,13 @@ test("vote requests wait for the local save, because a granted vote can outlive 
 test("the number of saves in flight is limited while the disk hangs", () => {
   const core = asyncCore("a");
   let drawn = 0;
-  for (let i = 0; i < 2 * SAVES_UNDER_WAY_MAX; i += 1) {
+  for (let i = 0; i < 2 * SAVES_IN_FLIGHT_MAX; i += 1) {
     core.step(append(["b", 1], [1 + i, 1], [1, 1]));
     if (!core.hasReady()) continue;
     core.ready();
     drawn += 1;
   }
-  expect(drawn).toBe(SAVES_UNDER_WAY_MAX);
+  expect(drawn).toBe(SAVES_IN_FLIGHT_MAX);
 });
 
 test("a leader sends itself one acknowledgement for a batch of proposals", () => {

@@ -9,15 +9,15 @@ import { campaign, loseLeader } from "./election.ts";
 import { checkInvariants } from "./invariants.ts";
 import {
   acceptProposals,
-  askRead,
   flushReads,
+  handleReadRequest,
   membershipRefusal,
   type ProposeRefusal,
   startTransfer,
 } from "./leader.ts";
-import { ENTRY_BYTES_MAX, SAVES_UNDER_WAY_MAX, validateConfig } from "./limits.ts";
+import { ENTRY_BYTES_MAX, SAVES_IN_FLIGHT_MAX, validateConfig } from "./limits.ts";
 import { encodeMembershipChange } from "./membership.ts";
-import { progressOf } from "./progress.ts";
+import { toPeerProgress } from "./progress.ts";
 import { deferredThrough } from "./quorum-first.ts";
 import { endSnapshot, flushAppends, flushSelfAck, sendDeferred } from "./replication.ts";
 import { eventState, isReply, RaftState, send } from "./state.ts";
@@ -153,7 +153,7 @@ class Core implements RaftCore {
   readIndex(readId: number): void {
     const r = this.#r;
     assert(Number.isSafeInteger(readId), "a read's number is a safe integer");
-    if (r.role === "leader") askRead(r, r.id, readId);
+    if (r.role === "leader") handleReadRequest(r, r.id, readId);
     else if (r.leader !== null) {
       send(r, { kind: "read-index", from: r.id, to: r.leader, term: 0, readId });
     }
@@ -174,7 +174,10 @@ class Core implements RaftCore {
       // peers now.
       sendDeferred(r);
       if (peer !== undefined) {
-        r.config.onEvent?.({ kind: "peer-unreachable", progress: progressOf(peer) }, eventState(r));
+        r.config.onEvent?.(
+          { kind: "peer-unreachable", progress: toPeerProgress(peer) },
+          eventState(r),
+        );
       }
     } else if (r.leader === id) loseLeader(r);
     checkInvariants(r);
@@ -215,7 +218,7 @@ class Core implements RaftCore {
   }
 
   hasReady(): boolean {
-    if (!this.#advanced || this.#pendingSaves.length >= SAVES_UNDER_WAY_MAX) return false;
+    if (!this.#advanced || this.#pendingSaves.length >= SAVES_IN_FLIGHT_MAX) return false;
     const r = this.#r;
     return (
       r.messages.length > 0 ||
@@ -402,7 +405,7 @@ class Core implements RaftCore {
       firstIndex: r.log.firstIndex,
       membership: r.membership,
       transferee: r.transferee,
-      progress: r.role !== "leader" ? [] : [...r.peers.values()].map(progressOf),
+      progress: r.role !== "leader" ? [] : [...r.peers.values()].map(toPeerProgress),
     };
   }
 }

@@ -1,4 +1,7 @@
-/** Goal: leadership moves when asked, and reads are never stale. Method: small clusters, step by step. */
+/**
+ * Checks that leadership transfers work and that reads are never stale. The tests drive small
+ * clusters step by step.
+ */
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
@@ -9,7 +12,7 @@ import type { Message } from "./types.ts";
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
 describe("transferLeadership()", () => {
-  test("makes the other leader, in one term, although the old one lives", () => {
+  test("elects the target within one term while the old leader is alive", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     const { term } = cluster.core("a").status();
@@ -19,7 +22,7 @@ describe("transferLeadership()", () => {
     expect(cluster.core("c").status().term).toBe(term + 1);
   });
 
-  test("to a peer that is behind first brings it up to date; proposals wait", () => {
+  test("first catches up a lagging target, and blocks proposals in the meantime", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.isolate("c");
@@ -32,7 +35,7 @@ describe("transferLeadership()", () => {
     expect(cluster.leader()).toBe("c");
   });
 
-  test("is given up after one election timeout", () => {
+  test("is aborted after one election timeout", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.isolate("c");
@@ -94,7 +97,7 @@ describe("readIndex()", () => {
     expect(cluster.peer("a").reads).toHaveLength(100);
   });
 
-  test("asked at a follower is answered by the leader", () => {
+  test("on a follower is answered by the leader", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.propose("a", "x");
@@ -104,7 +107,7 @@ describe("readIndex()", () => {
     expect(cluster.peer("b").reads).toEqual([{ readId: 42, index: 3 }]);
   });
 
-  test("asked at a peer that joins, and knows no member yet, is answered by its leader", () => {
+  test("on a joining peer that knows no members yet is answered by the leader", () => {
     const core = lone("z", EMPTY_STATE);
     core.step({ kind: "heartbeat", from: "a", to: "z", term: 3, commit: 0, readId: null });
     core.readIndex(9);
@@ -129,7 +132,7 @@ describe("readIndex()", () => {
     expect(cluster.peer("a").reads).toEqual([]);
   });
 
-  test("at a single manager is answered after its own commit", () => {
+  test("on a single manager is answered after its own commit", () => {
     const cluster = Cluster.of(["a"]);
     cluster.core("a").readIndex(1);
     cluster.elect("a");

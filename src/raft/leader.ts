@@ -2,14 +2,14 @@
 import { assert } from "../lib/assert.ts";
 import { ENTRY_BYTES_MAX, READS_WAITING_MAX } from "./limits.ts";
 import { changeMembership, decodeMembershipChange, isJoint, leavesJoint } from "./membership.ts";
-import { type Progress, progressOf } from "./progress.ts";
+import { type Progress, toPeerProgress } from "./progress.ts";
 import type { ReadRequest } from "./read-index.ts";
 import {
   appendAsLeader,
   broadcastHeartbeat,
   commitByQuorum,
   isQuorum,
-  oweAppends,
+  scheduleAppends,
   sendAppend,
   sendDeferred,
   sendDeferredTo,
@@ -22,48 +22,52 @@ const NO_BYTES = new Uint8Array(0);
 type Proposal = Pick<Entry, "kind" | "data">;
 export type ProposeRefusal = Extract<ProposeResult, { ok: false }>["reason"];
 
-/** A peer accepted or refused an append. */
+/** Handles a peer's acceptance or rejection of an append. */
 export function onAppendReply(
   r: RaftState,
   peer: Progress,
   reply: Extract<Message, { kind: "append-reply" }>,
 ): void {
-  assert(r.role === "leader", "only a leader hears of appends");
+  assert(r.role === "leader", "only a leader receives append replies");
   peer.active = true;
   if (reply.rejected) {
     r.config.onEvent?.({ kind: "refusal-heard", reply }, eventState(r));
-    // Skip the whole run of terms that cannot match, on both sides (Raft 5.3, end).
+    // Skip all entries whose terms cannot match, in both logs (end of Raft 5.3).
     const hint =
       reply.hintTerm > 0
         ? r.log.conflictByTerm(reply.hintIndex, reply.hintTerm).index
         : reply.hintIndex;
     if (!peer.maybeDecrementTo(reply.index, hint)) return;
-    r.config.onEvent?.({ kind: "progress-lowered", progress: progressOf(peer) }, eventState(r));
+    r.config.onEvent?.({ kind: "progress-lowered", progress: toPeerProgress(peer) }, eventState(r));
     if (peer.state === "replicate") peer.becomeProbe();
     sendAppend(r, peer, true);
     return;
   }
   assert(reply.index <= r.log.lastIndex, "no peer matches beyond the leader's log");
-  if (reply.index > r.log.committed) peer.inTime = reply.index;
-  const news = peer.maybeUpdate(reply.index);
-  if (!news && !(peer.match === reply.index && peer.state === "probe")) return;
+  if (reply.index > r.log.committed) peer.lastAckBeforeCommit = reply.index;
+  const advanced = peer.maybeUpdate(reply.index);
+  if (!advanced && !(peer.match === reply.index && peer.state === "probe")) return;
   if (peer.state === "probe") peer.becomeReplicate();
   else if (peer.state === "snapshot") {
-    // Any state that the log can go on from will do, not only the snapshot that was sent.
+    // Any position from which the log can continue is enough. It need not come from the snapshot
+    // that was sent.
     if (peer.match + 1 >= r.log.firstIndex) {
-      r.config.onEvent?.({ kind: "snapshot-recovered", progress: progressOf(peer) }, eventState(r));
+      r.config.onEvent?.(
+        { kind: "snapshot-recovered", progress: toPeerProgress(peer) },
+        eventState(r),
+      );
       peer.becomeProbe();
       peer.becomeReplicate();
     }
   } else peer.inflights.freeThrough(reply.index);
   if (commitByQuorum(r)) {
     releaseReads(r);
-    oweAppends(r);
+    scheduleAppends(r);
   } else if (peer.id !== r.id && peer.canLearnCommit(r.log.committed)) {
     sendAppend(r, peer, true);
   }
   if (peer.id === r.id) return;
-  // The window opened: fill it. Each append adds to it, so this ends.
+  // Fill the inflight window. The loop terminates because each append takes up part of the window.
   while (sendAppend(r, peer, false)) {
     if (peer.state !== "replicate") break;
   }
@@ -73,7 +77,7 @@ export function onAppendReply(
   }
 }
 
-/** A peer is alive and follows this leader. */
+/** Handles a heartbeat reply, which shows that the peer is alive and follows this leader. */
 export function onHeartbeatReply(
   r: RaftState,
   peer: Progress,
@@ -82,7 +86,8 @@ export function onHeartbeatReply(
   assert(r.role === "leader", "only a leader's heartbeats are answered");
   peer.active = true;
   peer.appendFlowPaused = false;
-  // Even with a full window an empty append goes out: if all of the window was lost, its refusal says so.
+  // Send an empty append even if the window is full. If all appends in flight were lost, the peer's
+  // rejection reveals it.
   if (peer.match < r.log.lastIndex || peer.state === "probe") sendAppend(r, peer, true);
   if (reply.readId === null) return;
   acknowledgeRound(r, reply.readId, peer.id);
@@ -96,8 +101,9 @@ function acknowledgeRound(r: RaftState, round: number, from: PeerId): void {
 }
 
 /**
- * Takes proposals into the log. Null when they are in; else why not. A change of membership that may not be
- * proposed now turns into an empty entry, as its proposer hears of it only through what is applied.
+ * Appends proposals to the log. Returns null on success, or the reason for rejecting them. A
+ * membership change that is not allowed now becomes an empty entry, because its proposer learns the
+ * result only from the applied entries.
  */
 export function acceptProposals(
   r: RaftState,
@@ -111,26 +117,30 @@ export function acceptProposals(
     if (data.length > ENTRY_BYTES_MAX) return "invalid";
     bytes += data.length;
   }
-  // Bounded while no quorum answers. One proposal is let in whatever its size, and empty ones always are.
+  // Limit memory use while no quorum responds. A first proposal of any size and empty proposals are
+  // always accepted.
   const full = r.uncommittedBytes + bytes > r.config.uncommittedBytesMax;
   if (full && r.uncommittedBytes > 0 && bytes > 0) return "log-full";
-  const accepted = proposals.map((proposal, at): Proposal => {
+  const accepted = proposals.map((proposal, offset): Proposal => {
     if (proposal.kind !== "membership") return proposal;
     const refusal = r.config.disableMembershipValidation
       ? null
       : membershipRefusal(r, proposal.data);
     if (refusal !== null) {
-      if (r.config.onEvent !== undefined) noteRefusedChange(r, proposal.data);
+      if (r.config.onEvent !== undefined) emitChangeRefused(r, proposal.data);
       return { kind: "empty", data: NO_BYTES };
     }
-    r.membershipPendingIndex = r.log.lastIndex + 1 + at;
+    r.membershipPendingIndex = r.log.lastIndex + 1 + offset;
     return proposal;
   });
   appendAsLeader(r, accepted);
   return null;
 }
 
-/** Why this change of membership may not be proposed now, or null. One at a time, counted from its application. */
+/**
+ * Returns the reason why a membership change is not allowed now, or null. The previous change must
+ * be applied first.
+ */
 export function membershipRefusal(r: RaftState, data: Uint8Array): ProposeRefusal | null {
   const change = decodeMembershipChange(data);
   if (change === null) return "invalid";
@@ -141,28 +151,30 @@ export function membershipRefusal(r: RaftState, data: Uint8Array): ProposeRefusa
   return changeMembership(r.membership, change).ok ? null : "invalid";
 }
 
-function noteRefusedChange(r: RaftState, data: Uint8Array): void {
+function emitChangeRefused(r: RaftState, data: Uint8Array): void {
   const { membership, membershipPendingIndex: pendingIndex } = r;
   const change = decodeMembershipChange(data);
-  let why: "pending" | "joint" | "not-joint" | "invalid" = "invalid";
+  let reason: "pending" | "joint" | "not-joint" | "invalid" = "invalid";
   if (change !== null) {
-    if (pendingIndex > r.log.applied) why = "pending";
-    else if (isJoint(membership) && !leavesJoint(change)) why = "joint";
-    else if (!isJoint(membership) && leavesJoint(change)) why = "not-joint";
+    if (pendingIndex > r.log.applied) reason = "pending";
+    else if (isJoint(membership) && !leavesJoint(change)) reason = "joint";
+    else if (!isJoint(membership) && leavesJoint(change)) reason = "not-joint";
   }
   r.config.onEvent?.(
-    { kind: "change-refused", change, why, pendingIndex, membership },
+    { kind: "change-refused", change, why: reason, pendingIndex, membership },
     eventState(r),
   );
 }
 
-/** A read that `from` asks for under `readId`. */
-export function askRead(r: RaftState, from: PeerId, readId: number): void {
+/** Handles the read request `readId` from the peer `from`. */
+export function handleReadRequest(r: RaftState, from: PeerId, readId: number): void {
   assert(r.role === "leader", "only a leader orders reads");
-  // The read is answered when everything committed now is applied.
-  const asker = r.peers.get(from);
-  if (asker !== undefined) sendDeferredTo(r, asker);
-  // Before the first commit of its term a leader does not know what is committed: the read waits (Raft 8).
+  // The requester can serve the read only after applying all committed entries, so send it any
+  // deferred ones.
+  const requester = r.peers.get(from);
+  if (requester !== undefined) sendDeferredTo(r, requester);
+  // A leader does not know the commit index until it commits an entry of its own term, so the read
+  // must wait (Raft 8).
   if (!r.committedInTerm()) {
     if (r.readsBeforeCommit.length < READS_WAITING_MAX) {
       r.readsBeforeCommit.push({ from, readId });
@@ -174,15 +186,18 @@ export function askRead(r: RaftState, from: PeerId, readId: number): void {
   else r.reads.add(read);
 }
 
-/** Whether this leader may answer reads by itself now (raft/lease.ts). */
+/** Returns whether this leader can answer reads without a heartbeat round (raft/lease.ts). */
 function leaseHolds(r: RaftState): boolean {
   const clock = r.config.leaseClock;
   return r.lease !== null && clock !== undefined && r.lease.holds(clock.now());
 }
 
-/** The heartbeats of a tick. With lease reads each is a round of its own, so that its answers renew the lease. */
+/**
+ * Sends the periodic heartbeats. With lease reads, each broadcast is a separate round, so that the
+ * replies renew the lease.
+ */
 export function heartbeat(r: RaftState): void {
-  assert(r.role === "leader", "only a leader's heart beats");
+  assert(r.role === "leader", "only a leader sends heartbeats");
   if (r.lease === null) {
     broadcastHeartbeat(r, r.reads.newest());
     return;
@@ -192,7 +207,7 @@ export function heartbeat(r: RaftState): void {
   broadcastHeartbeat(r, round);
 }
 
-/** Sends out the round of reads that was collected since the last Ready. */
+/** Starts the heartbeat round for the reads that were collected since the last Ready. */
 export function flushReads(r: RaftState): void {
   if (r.role !== "leader") return;
   const round = r.reads.close();
@@ -206,7 +221,7 @@ function releaseReads(r: RaftState): void {
   if (r.readsBeforeCommit.length === 0 || !r.committedInTerm()) return;
   const waiting = r.readsBeforeCommit;
   r.readsBeforeCommit = [];
-  for (const { from, readId } of waiting) askRead(r, from, readId);
+  for (const { from, readId } of waiting) handleReadRequest(r, from, readId);
 }
 
 function answerReads(r: RaftState, reads: readonly ReadRequest[]): void {
@@ -226,9 +241,12 @@ function answerReads(r: RaftState, reads: readonly ReadRequest[]): void {
   }
 }
 
-/** Hands leadership to the voter `to` once it has the whole log. Given up after one election timeout. */
+/**
+ * Transfers leadership to the voter `to` once it has the whole log. The transfer is aborted after
+ * one election timeout.
+ */
 export function startTransfer(r: RaftState, to: PeerId): void {
-  assert(r.role === "leader", "only a leader hands over");
+  assert(r.role === "leader", "only a leader transfers leadership");
   const peer = r.peers.get(to);
   if (peer === undefined || peer.learner || r.transferee === to) return;
   r.transferee = null;
@@ -244,8 +262,9 @@ export function startTransfer(r: RaftState, to: PeerId): void {
 }
 
 function sendTimeoutNow(r: RaftState, to: PeerId): void {
-  assert(to !== r.id, "a leader does not hand over to itself");
-  // The receiver is elected despite a live leader, even if this message arrives late: the lease must end now.
+  assert(to !== r.id, "a leader does not transfer leadership to itself");
+  // The receiver can be elected while this leader is alive, even if the message arrives late, so
+  // the lease must end now.
   r.lease?.forfeit();
   send(r, { kind: "timeout-now", from: r.id, to, term: r.term });
 }

@@ -1,4 +1,8 @@
-/** Goal: no read under a lease is stale, whatever is paused, delayed, cut off or restarted. Method: seeded runs in one true time, with peers whose ticks are late, and the same with a clock that breaks the rule. */
+/**
+ * Checks that lease reads are never stale, despite pauses, delays, partitions and restarts. The
+ * seeded runs use a global clock and delayed ticks. They are repeated with a clock that violates
+ * the lease's assumptions.
+ */
 import { expect, test } from "vitest";
 import { assert } from "../lib/assert.ts";
 import type { Random } from "../lib/random.ts";
@@ -7,7 +11,7 @@ import type { Message, PeerId } from "./types.ts";
 
 const IDS = ["a", "b", "c"];
 const TICK_MS = 10;
-/** Of true time, in each run. */
+/** The simulated duration of each run. */
 const RUN_MS = 6_000;
 const STEP_MS = 2;
 
@@ -17,7 +21,9 @@ interface Outcome {
   readonly leaders: number;
 }
 
-/** One run. `clockStops`: the clock of a paused peer stands still, which raft/lease.ts forbids. */
+/**
+ * Performs one run. With `clockStops`, a paused peer's clock stops, which raft/lease.ts forbids.
+ */
 function run(seed: number, clockStops: boolean): Outcome {
   const world = new World(seed, clockStops);
   for (world.now = 1; world.now < RUN_MS; world.now += STEP_MS) world.step();
@@ -26,13 +32,13 @@ function run(seed: number, clockStops: boolean): Outcome {
 
 class World {
   now = 0;
-  /** The peer that runs now: its clock is the one that is read. */
+  /** The peer that is currently running, and whose clock is read. */
   #speaker: PeerId = "a";
   readonly #cluster: Cluster;
   readonly #random: Random;
   readonly #clockStops: boolean;
   readonly #nextTick = new Map<PeerId, number>();
-  /** Peers that stand still, until when; and how long each has stood still in all. */
+  /** When each paused peer resumes, and the total time for which each peer has been paused. */
   readonly #pausedUntil = new Map<PeerId, number>();
   readonly #lostMs = new Map<PeerId, number>();
   readonly #under: { readonly due: number; readonly message: Message }[] = [];
@@ -92,10 +98,10 @@ class World {
     const due = this.#nextTick.get(id) ?? 0;
     if (due <= this.now) {
       core.tick();
-      // Never sooner than a tick, often a little later.
+      // Ticks are never early, but often slightly late.
       this.#nextTick.set(id, this.now + TICK_MS + this.#random.below(2));
     }
-    // A peer that was paused asks before it has heard what came meanwhile: the worst moment.
+    // The worst case is a paused peer that reads before it processes its queued messages.
     if (this.#random.below(6) === 0) this.#ask(id);
     this.#work(id);
     for (let at = 0; at < this.#under.length; at += 1) {
@@ -151,14 +157,14 @@ function total(seeds: number): Outcome {
   return sum;
 }
 
-test("no read under a lease is stale, under pauses, cuts, restarts and hand-overs", () => {
+test("lease reads are never stale despite pauses, partitions, restarts and leadership transfers", () => {
   const { reads, stale, leaders } = total(30);
   expect(reads).toBeGreaterThan(1_000);
   expect(leaders).toBeGreaterThan(100);
   expect(stale).toBe(0);
 }, 60_000);
 
-test("the same with a clock that stands still during a pause is stale: the rule of raft/lease.ts is needed", () => {
+test("lease reads can be stale if the clock stops during a pause", () => {
   const seeds = Array.from({ length: 20 }, (_, at) => at + 1);
   expect(seeds.some((seed) => run(seed, true).stale > 0)).toBe(true);
 }, 60_000);

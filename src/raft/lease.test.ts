@@ -1,4 +1,7 @@
-/** Goal: a leader answers reads by itself only while nobody else can lead. Method: clusters with clocks of their own, paused and skewed by hand. */
+/**
+ * Checks that a leader serves lease reads only while no other peer can be the leader. The tests
+ * pause and skew the peers' clocks manually.
+ */
 import { describe, expect, test } from "vitest";
 import type { RaftConfig } from "./config.ts";
 import { createRaft } from "./core.ts";
@@ -11,7 +14,7 @@ import { seededRandom } from "./testing/seeded-random.ts";
 const TICK_MS = 100;
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
-/** Three peers on one true time, which the test moves. */
+/** Creates three peers that share a clock, which the test advances. */
 function leased(): { cluster: Cluster; pass(ms: number): void; config: Partial<RaftConfig> } {
   let now = 1_000;
   const config: Partial<RaftConfig> = {
@@ -26,7 +29,7 @@ function leased(): { cluster: Cluster; pass(ms: number): void; config: Partial<R
   return { cluster, pass, config };
 }
 
-/** Everybody ticks `count` times, in true time. */
+/** Ticks every peer `count` times and advances the clock accordingly. */
 function live(
   { cluster, pass }: ReturnType<typeof leased>,
   count: number,
@@ -38,7 +41,7 @@ function live(
   }
 }
 
-/** A leader by timeout, and ticks until its lease began. */
+/** Elects a leader by timeout, and ticks until its lease starts. */
 function elected(world: ReturnType<typeof leased>): string {
   for (let i = 0; i < 10 * TICKS && world.cluster.leader() === null; i += 1) live(world, 1);
   live(world, 2);
@@ -48,7 +51,7 @@ function elected(world: ReturnType<typeof leased>): string {
 }
 
 describe("Lease", () => {
-  test("begins with the sending of a round that a quorum answered", () => {
+  test("starts at the send time of a round that a quorum acknowledged", () => {
     const lease = new Lease(500);
     expect(lease.holds(0)).toBe(false);
     lease.sent(1, 100);
@@ -59,7 +62,7 @@ describe("Lease", () => {
     expect([lease.holds(699), lease.holds(700)]).toEqual([true, false]);
   });
 
-  test("is never longer for rounds that it forgot", () => {
+  test("is not extended by rounds that were dropped", () => {
     const lease = new Lease(10);
     for (let id = 1; id <= LEASE_ROUNDS_MAX + 5; id += 1) lease.sent(id, id);
     lease.confirmed(3);
@@ -68,7 +71,7 @@ describe("Lease", () => {
 });
 
 describe('readMode "lease"', () => {
-  test("answers at once, without a message", () => {
+  test("answers immediately, without sending a message", () => {
     const world = leased();
     const leader = elected(world);
     world.cluster.propose(leader, "x");
@@ -80,11 +83,12 @@ describe('readMode "lease"', () => {
     expect(ready.messages).toEqual([]);
   });
 
-  test("a leader that was paused knows that its lease is over (etcd #20418)", () => {
+  test("a leader that was paused detects that its lease has expired (etcd #20418)", () => {
     const world = leased();
     const old = elected(world);
     const others = ABC.filter((id) => id !== old);
-    // The old leader's process is stopped: it neither ticks nor hears anything, but its clock runs on.
+    // The old leader's process is suspended. It does not tick or receive messages, but its clock
+    // keeps running.
     world.cluster.isolate(old);
     live(world, 4 * TICKS, others);
     const next = world.cluster.leader();
@@ -97,7 +101,7 @@ describe('readMode "lease"', () => {
     expect(world.cluster.peer(old).reads, "and answers nothing").toEqual([]);
   });
 
-  test("no other leader is elected while a lease holds, however early somebody campaigns", () => {
+  test("no other leader is elected during a lease, however early a peer campaigns", () => {
     const world = leased();
     const old = elected(world);
     const other = ABC.find((id) => id !== old) ?? "";
@@ -111,7 +115,7 @@ describe('readMode "lease"', () => {
     expect(world.cluster.peer(old).reads).toHaveLength(1);
   });
 
-  test("a peer that starts votes for nobody before a lease it may have granted is over", () => {
+  test("a restarted peer does not vote until any lease that it granted has expired", () => {
     const world = leased();
     const config = { ...RAFT_DEFAULTS, ...world.config, id: "a", random: seededRandom(1) };
     const core = createRaft(config, startedWith(ABC));
@@ -132,7 +136,7 @@ describe('readMode "lease"', () => {
     );
   });
 
-  test("a heartbeat is answered when the term is saved: a restart must know that it may have granted a lease", () => {
+  test("a heartbeat reply waits until the term is saved, so that a restarted peer knows it may have granted a lease", () => {
     const { config } = leased();
     for (const readMode of ["lease", "quorum"] as const) {
       const core = createRaft(
@@ -146,7 +150,7 @@ describe('readMode "lease"', () => {
     }
   });
 
-  test("handing over ends the lease for the rest of the term: its receiver is elected despite it", () => {
+  test("a leadership transfer ends the lease for the rest of the term", () => {
     const world = leased();
     const leader = elected(world);
     const to = ABC.find((id) => id !== leader) ?? "";
@@ -161,7 +165,7 @@ describe('readMode "lease"', () => {
     expect(ready.messages.map((message) => message.kind)).toEqual(["heartbeat", "heartbeat"]);
   });
 
-  test("without a lease a round of heartbeats answers", () => {
+  test("uses a heartbeat round when there is no lease", () => {
     const world = leased();
     const leader = elected(world);
     world.pass(TICKS * TICK_MS);
@@ -174,7 +178,7 @@ describe('readMode "lease"', () => {
     { wrong: { checkQuorum: false } },
     { wrong: { leaseMarginTicks: 1 } },
     { wrong: { leaseMarginTicks: TICKS } },
-  ])("is refused with $wrong", ({ wrong }) => {
+  ])("is rejected with $wrong", ({ wrong }) => {
     const config = { ...RAFT_DEFAULTS, ...leased().config, id: "a", random: seededRandom(1) };
     expect(() => createRaft({ ...config, ...wrong }, startedWith(ABC))).toThrow("must hold");
   });

@@ -1,16 +1,25 @@
-/** The lease of a leader: for how long nobody else can have been elected, so that it may answer reads by itself. */
+/**
+ * A leader's lease is the period in which no other peer can be elected. During it, the leader
+ * answers reads without a heartbeat round.
+ */
 import { assert } from "../lib/assert.ts";
 import { LEASE_ROUNDS_MAX } from "./limits.ts";
 
 /**
- * A heartbeat round that was sent at T and answered by a quorum gives a lease until T + (electionTicks - margin) ticks:
- * each of the quorum heard its leader at T or later, and with readMode "lease" grants nobody a vote until electionTicks
- * of its own ticks have passed since. That holds if every peer's tick takes at least
- * (electionTicks - margin) / (electionTicks - 1) of what the leader's clock says that it takes, so with 10 and 2 if no
- * clock runs more than 12 % fast against another, and if the clock runs on while the process is stopped: a leader that
- * was paused sees that its lease is over. It holds over restarts too, because a peer that starts waits as if it had just
- * heard a leader. Handing over leadership is the exception that ends it: the receiver is elected despite all of this.
- * Source: Raft thesis 6.4.1; the pause is etcd #20418.
+ * A heartbeat round that is sent at time T and acknowledged by a quorum grants a lease until T +
+ * (electionTicks - margin) ticks. Each peer of the quorum received the heartbeat at T or later.
+ * With readMode "lease", it then grants no vote for electionTicks of its own ticks.
+ *
+ * This relies on two assumptions:
+ * - Every peer's tick lasts at least (electionTicks - margin) / (electionTicks - 1) of a tick on
+ *   the leader's clock. With 10 election ticks and a margin of 2, no clock may run more than 12%
+ *   faster than another.
+ * - The clock keeps running while the process is suspended, so that a paused leader detects that
+ *   its lease has expired (etcd #20418).
+ *
+ * Restarts are safe, because a starting peer waits as if it had just received a heartbeat. A
+ * leadership transfer ends the lease, because its target is elected regardless of the lease. See
+ * the Raft thesis, 6.4.1.
  */
 export class Lease {
   readonly #lengthMs: number;
@@ -20,19 +29,20 @@ export class Lease {
   #forfeited = false;
 
   constructor(lengthMs: number) {
-    assert(lengthMs > 0, "a lease lasts for some time");
+    assert(lengthMs > 0, "the lease length is positive");
     this.#lengthMs = lengthMs;
   }
 
-  /** Heartbeat round `id` goes out now. */
+  /** Records that heartbeat round `id` was sent at `now`. */
   sent(id: number, now: number): void {
-    assert(id > (this.#rounds.at(-1)?.id ?? 0), "rounds go out in order");
+    assert(id > (this.#rounds.at(-1)?.id ?? 0), "rounds are sent in order");
     this.#rounds.push({ id, sentAt: now });
-    // The oldest would give the shortest lease: forgetting it costs at most a round of heartbeats.
+    // The oldest round would grant the shortest lease. Dropping it costs at most one extra
+    // heartbeat round.
     if (this.#rounds.length > LEASE_ROUNDS_MAX) this.#rounds.shift();
   }
 
-  /** A quorum answered every round through `id`. */
+  /** Records that a quorum acknowledged all rounds up to and including `id`. */
   confirmed(id: number): void {
     let newest: number | null = null;
     while (this.#rounds[0] !== undefined && this.#rounds[0].id <= id) {
@@ -42,12 +52,12 @@ export class Lease {
     if (newest !== null) this.#until = Math.max(this.#until, newest + this.#lengthMs);
   }
 
-  /** Whether nobody else can lead at `now`. */
+  /** Returns whether the lease is valid at `now`. */
   holds(now: number): boolean {
     return !this.#forfeited && now < this.#until;
   }
 
-  /** Leadership is handed over: no lease for the rest of this term. */
+  /** Ends the lease for the rest of this term, because leadership is being transferred. */
   forfeit(): void {
     this.#forfeited = true;
   }

@@ -1,41 +1,65 @@
-/** Every limit of consensus, named with its unit, and the relations between them that must hold at start-up. */
+/** The limits and defaults of the Raft core, and the validation of its configuration. */
 import { assert } from "../lib/assert.ts";
 import type { RaftConfig } from "./config.ts";
 
-/** Largest payload of one entry. A proposal above it is refused as invalid: it would stall replication behind it. */
+/**
+ * Maximum payload size of one entry. A larger proposal is rejected as invalid, because it would
+ * stall replication.
+ */
 export const ENTRY_BYTES_MAX: number = 8 * 1024 * 1024;
-/** Bytes of an entry on the wire and on disk besides its payload; an upper estimate. */
+/** An upper estimate of an entry's size on the wire and on disk, excluding its payload. */
 export const ENTRY_OVERHEAD_BYTES: number = 32;
-/** Reads that wait for a heartbeat round or for the leader's first commit. One more is dropped; the asker asks again. */
+/**
+ * Maximum number of reads waiting for a heartbeat round or the leader's first commit. Further reads
+ * are dropped and must be retried.
+ */
 export const READS_WAITING_MAX: number = 16_384;
-/** Empty read rounds (heartbeats with a lease to renew) that wait for a quorum. */
+/** Maximum number of empty read rounds (heartbeats that renew a lease) waiting for a quorum. */
 export const READ_ROUNDS_MAX: number = 1_024;
-/** Saves that the driver is busy with at a time, with asyncStorageWrites: beyond it hasReady() waits for the disk. */
-export const SAVES_UNDER_WAY_MAX: number = 1_024;
-/** Most voters and learners together: the work for a quorum grows with them, and more managers add nothing. */
+/**
+ * Maximum number of saves in flight with asyncStorageWrites. At this limit, hasReady() returns
+ * false until a save completes.
+ */
+export const SAVES_IN_FLIGHT_MAX: number = 1_024;
+/**
+ * Maximum number of voters and learners combined. More managers would add work without any benefit.
+ */
 export const MEMBERS_MAX: number = 31;
-/** Changes in one MembershipChange. */
+/** Maximum number of changes in one MembershipChange. */
 export const MEMBERSHIP_CHANGES_MAX: number = 2 * MEMBERS_MAX;
-/** Longest PeerId, in UTF-16 code units. */
+/** Maximum length of a PeerId, in UTF-16 code units. */
 export const PEER_ID_LENGTH_MAX: number = 64;
 /**
- * Election timeouts without any word on a snapshot sent, after which it counts as lost and the peer is probed again. The
- * transport reports how each one ended, so this is only a safety net. It is long because a snapshot of gigabytes takes
- * minutes, and one that is sent again before it has arrived never arrives.
+ * The number of election timeouts after which a snapshot without a reported result is considered
+ * lost, and the peer is probed again. This is only a safety net, because the transport reports
+ * every result. It is long because a snapshot of several gigabytes takes minutes, and would never
+ * arrive if it were restarted too early.
  */
 export const SNAPSHOT_WAIT_ELECTIONS_MAX: number = 120;
-/** Most ticks that a follower waits, by its rank among the voters, after it saw its leader's connection close. */
+/**
+ * Maximum number of ticks that a follower waits before campaigning after the connection to its
+ * leader closes.
+ */
 export const CAMPAIGN_SOON_TICKS_MAX: number = 4;
 
-/** Entries that a peer may lack while more are deferred for it: one that is further behind gets them at once. */
+/**
+ * Maximum number of entries by which a peer may lag while entries are deferred for it. Beyond this,
+ * it receives them immediately.
+ */
 export const DEFERRED_LAG_MAX: number = 256;
 
-/** Heartbeat rounds that a lease waits for at a time. */
+/** Maximum number of unconfirmed heartbeat rounds that a lease tracks. */
 export const LEASE_ROUNDS_MAX: number = 1_024;
-/** Smallest leaseMarginTicks: one for the phase of ticks between two peers, one for the difference of their clock rates. */
+/**
+ * Minimum leaseMarginTicks: one tick for the offset between two peers' ticks, and one for clock
+ * drift.
+ */
 const LEASE_MARGIN_TICKS_MIN: number = 2;
 
-/** Good values for a cluster on one network with a tick of 50 to 100 ms; `id` and `random` are the caller's. */
+/**
+ * Defaults for a cluster on one network with a tick of 50 to 100 ms. The caller provides `id` and
+ * `random`.
+ */
 export const RAFT_DEFAULTS: Omit<RaftConfig, "id" | "random"> = {
   electionTicks: 10,
   heartbeatTicks: 1,
@@ -59,7 +83,7 @@ export const RAFT_DEFAULTS: Omit<RaftConfig, "id" | "random"> = {
   leaseMarginTicks: 2,
 };
 
-/** Asserts that a configuration can work: a wrong one is a bug in the daemon that made it. */
+/** Asserts that a configuration is valid. An invalid one is a bug in the daemon. */
 export function validateConfig(config: RaftConfig): void {
   const counts: readonly (keyof RaftConfig)[] = [
     "electionTicks",
@@ -78,7 +102,7 @@ export function validateConfig(config: RaftConfig): void {
   const deferred = config.deferEntriesMax;
   assert(
     Number.isSafeInteger(deferred) && deferred >= 0 && (deferred === 0 || !config.appendsAtOnce),
-    "raft deferEntriesMax is a count, and nothing is deferred where appends go at once",
+    "raft deferEntriesMax is a non-negative integer, and 0 if appendsAtOnce is set",
   );
   assert(isPeerId(config.id), "raft id is a name of 1 to 64 characters");
   assert(
@@ -92,19 +116,19 @@ export function validateConfig(config: RaftConfig): void {
   if (config.readMode === "lease") {
     assert(
       config.checkQuorum,
-      "raft lease reads need checkQuorum: else a leader may be replaced at any moment",
+      "raft lease reads need checkQuorum, because otherwise a leader may be replaced at any moment",
     );
     assert(config.leaseClock !== undefined, "raft lease reads need a leaseClock");
     assert(config.leaseClock.tickMs > 0, "raft leaseClock.tickMs is positive");
     assert(
       config.leaseMarginTicks >= LEASE_MARGIN_TICKS_MIN &&
         config.leaseMarginTicks < config.electionTicks,
-      "raft leaseMarginTicks leaves a lease, and a tick for the phase of ticks and one for clock rates",
+      "raft leaseMarginTicks is at least 2 and less than electionTicks",
     );
   }
 }
 
-/** Whether `id` can name a peer. */
+/** Returns whether `id` is a valid peer ID. */
 export function isPeerId(id: unknown): id is string {
   return typeof id === "string" && id.length > 0 && id.length <= PEER_ID_LENGTH_MAX;
 }

@@ -1,9 +1,12 @@
-/** Goal: the in-memory log appends, conflicts and forgets by Raft's rules. Method: tables over logs written as terms. */
+/**
+ * Checks that the in-memory log follows Raft's rules for appends, conflicts and compaction. Test
+ * logs are written as lists of terms.
+ */
 import { describe, expect, test } from "vitest";
 import { RaftLog } from "./log.ts";
 import type { Entry, SavedState, Snapshot } from "./types.ts";
 
-/** Entries from `from` on whose terms are given. */
+/** Creates entries with the given terms, starting at index `from`. */
 function entries(terms: readonly number[], from = 1): Entry[] {
   return terms.map((term, i) => ({
     index: from + i,
@@ -49,33 +52,33 @@ describe("appendAfter()", () => {
     { name: "the beginning", prev: [0, 0], terms: [1], after: [1, 1, 2], last: 1 },
     { name: "another term before it", prev: [3, 1], terms: [3], after: [1, 1, 2], last: null },
     { name: "a gap", prev: [4, 2], terms: [3], after: [1, 1, 2], last: null },
-  ])("of $name", ({ prev, terms, after, last }) => {
+  ])("handles $name", ({ prev, terms, after, last }) => {
     const log = logOf([1, 1, 2]);
     const [index = 0, term = 0] = prev;
     expect(log.appendAfter(index, term, entries(terms, index + 1), 0)).toBe(last);
     expect(termsOf(log)).toEqual(after);
   });
 
-  test("commits no further than what the message vouches for", () => {
+  test("commits no further than the last entry of the message", () => {
     const log = logOf([1, 1, 1]);
     log.appendAfter(1, 1, entries([1], 2), 3);
     expect(log.committed).toBe(2);
   });
 
-  test("never replaces what is committed", () => {
+  test("never replaces committed entries", () => {
     const log = logOf([1, 1, 2], 3);
     expect(() => log.appendAfter(2, 1, entries([3], 3), 0)).toThrow(
       "committed entry is never replaced",
     );
   });
 
-  test("makes what it replaced undurable", () => {
+  test("marks replaced entries as not durable", () => {
     const log = logOf([1, 1, 2]);
     expect(log.hasUndurable()).toBe(false);
     log.appendAfter(1, 1, entries([3, 3], 2), 0);
     expect(log.nextUnstable().map((entry) => entry.index)).toEqual([2, 3]);
     expect(log.nextUnstable(), "each once").toEqual([]);
-    // The answer of an older save does not count for what replaced it.
+    // The acknowledgement of an older save does not apply to the entries that replaced it.
     log.durableThrough(3, 2);
     expect(log.durable).toBe(1);
     log.durableThrough(3, 3);
@@ -101,14 +104,14 @@ test.each([
   expect(logOf([1, 1, 1, 3, 3, 3]).conflictByTerm(index, term)).toEqual(expected);
 });
 
-test("slice() gives what fits, at least one entry", () => {
+test("slice() returns the entries that fit, and at least one", () => {
   const log = logOf([1, 1, 1, 1]);
   const sizes = (bytes: number): number => log.slice(1, 4, bytes).length;
   expect([0, 42, 83, 84, 1000].map(sizes)).toEqual([1, 1, 1, 2, 4]);
 });
 
 describe("takeCommitted()", () => {
-  test("gives each entry once, in pages of what is not applied yet", () => {
+  test("returns each entry once, in batches limited by the unapplied size", () => {
     const log = logOf([1, 1, 1, 1, 1], 5);
     const take = (): number[] => log.takeCommitted(90, false).map((entry) => entry.index);
     expect(take()).toEqual([1, 2]);
@@ -122,7 +125,7 @@ describe("takeCommitted()", () => {
     expect(log.hasCommitted(false)).toBe(false);
   });
 
-  test("waits for the disk where that is asked", () => {
+  test("returns only durable entries if requested", () => {
     const log = logOf([1, 1], 0);
     log.append(entries([1, 1], 3));
     log.commitThrough(4);
@@ -134,7 +137,7 @@ describe("takeCommitted()", () => {
 });
 
 describe("compact()", () => {
-  test("keeps a suffix for slow peers and the term before it", () => {
+  test("keeps a suffix for slow peers, and the term of the entry before it", () => {
     const log = logOf([1, 1, 2, 2, 2], 5);
     log.appliedThrough(4, 1000);
     log.compact(snapshot(4, 2), 3);
@@ -144,13 +147,13 @@ describe("compact()", () => {
     expect(log.firstIndex, "an older snapshot changes nothing").toBe(3);
   });
 
-  test("of what is not applied is a bug", () => {
+  test("asserts that the compacted entries are applied", () => {
     const log = logOf([1, 1], 2);
     expect(() => log.compact(snapshot(2, 1), 3)).toThrow("only what is applied");
   });
 });
 
-test("a saved log that begins inside its snapshot goes on with one entry less", () => {
+test("a saved log that overlaps its snapshot drops its first entry", () => {
   const log = new RaftLog({
     hardState: { term: 2, vote: null, commit: 5 },
     snapshot: snapshot(4, 2),
@@ -168,12 +171,12 @@ test.each([
     why: "join on",
   },
   { name: "a commit index beyond it", terms: entries([1]), commit: 2, why: "is in the saved log" },
-])("a saved log with $name is refused", ({ terms, commit, why }) => {
+])("a saved log with $name is rejected", ({ terms, commit, why }) => {
   const saved = { hardState: { term: 1, vote: null, commit }, snapshot: null, entries: terms };
   expect(() => new RaftLog(saved)).toThrow(why);
 });
 
-test("install() replaces the log and waits for the driver before it counts as applied", () => {
+test("install() replaces the log, and the snapshot counts as applied only after the driver confirms it", () => {
   const log = logOf([1, 1, 1], 1);
   log.install(snapshot(9, 3));
   expect([log.firstIndex, log.lastIndex, log.committed, log.applied]).toEqual([10, 9, 9, 0]);

@@ -3,31 +3,40 @@ import { assert } from "../lib/assert.ts";
 import { ENTRY_OVERHEAD_BYTES } from "./limits.ts";
 import type { Entry, SavedState, Snapshot } from "./types.ts";
 
-/** The size of an entry for limits in bytes. */
+/** Returns the size of an entry in bytes, as counted by the limits. */
 export function entryBytes(entry: Pick<Entry, "data">): number {
   return entry.data.length + ENTRY_OVERHEAD_BYTES;
 }
 
 /**
- * Invariant: offset <= committed <= lastIndex, applied <= applying <= committed, durable <= inProgress <= lastIndex,
- * indexes without gaps. "In progress" and "applying" are what the driver was given and has not acknowledged yet.
+ * Invariants: offset <= committed <= lastIndex, applied <= applying <= committed, durable <=
+ * inProgress <= lastIndex, and indexes have no gaps. `inProgress` and `applying` cover entries that
+ * the driver has received but not acknowledged yet.
  */
 export class RaftLog {
-  /** Entries of index offset+1, offset+2, … */
+  /** The entries with the indexes offset+1, offset+2, and so on. */
   #entries: Entry[] = [];
-  /** The last index that is forgotten, and its term. */
+  /** The index and term of the last compacted entry. */
   #offset: number;
   #offsetTerm: number;
-  /** The last index that storage is known to hold as it is here. */
+  /** The last index up to which storage is known to match this log. */
   #durable: number;
-  /** The last index that the driver was given to save: each entry is given once, unless it was replaced. */
+  /**
+   * The last index that was passed to the driver for saving. Each entry is passed only once, unless
+   * it is replaced.
+   */
   #inProgress: number;
   #committed: number;
   #applied: number;
-  /** The last index that the driver was given to apply, and the bytes of what it has not applied of that yet. */
+  /**
+   * The last index that was passed to the driver for applying, and the size of the passed entries
+   * that are not applied yet.
+   */
   #applying: number;
   #applyingBytes = 0;
-  /** Nothing more is given to apply until something is applied: the page was full. */
+  /**
+   * True if the size limit was reached. No more entries are returned until some have been applied.
+   */
   #applyingPaused = false;
   /** The newest snapshot, for peers that are too far behind. */
   #snapshot: Snapshot | null;
@@ -35,19 +44,26 @@ export class RaftLog {
   #pendingSnapshot: Snapshot | null = null;
   #snapshotInProgress = false;
 
-  /** Takes what storage has; its entries may begin before the snapshot's end, a suffix kept for slow peers. */
+  /**
+   * Restores the log from storage. The saved entries may overlap the snapshot, because some are
+   * kept for slow peers.
+   */
   constructor(saved: SavedState) {
     const { snapshot, entries, hardState } = saved;
-    const covered = snapshot === null ? 0 : snapshot.index;
+    const snapshotIndex = snapshot === null ? 0 : snapshot.index;
     const first = entries[0];
     this.#snapshot = snapshot;
-    if (first === undefined || first.index === covered + 1) {
-      this.#offset = covered;
+    if (first === undefined || first.index === snapshotIndex + 1) {
+      this.#offset = snapshotIndex;
       this.#offsetTerm = snapshot === null ? 0 : snapshot.term;
       this.#entries = [...entries];
     } else {
-      assert(first.index <= covered, "saved entries join on to the saved snapshot");
-      // The term before the first entry is not known, so that entry only serves as the mark before the second.
+      assert(
+        first.index <= snapshotIndex,
+        "there is no gap between the saved snapshot and the saved entries",
+      );
+      // The term before the first entry is unknown, so the first entry is treated as compacted and
+      // only its index and term are kept.
       this.#offset = first.index;
       this.#offsetTerm = first.term;
       this.#entries = entries.slice(1);
@@ -59,12 +75,15 @@ export class RaftLog {
     }
     this.#durable = this.lastIndex;
     this.#inProgress = this.lastIndex;
-    this.#applied = covered;
-    this.#applying = covered;
-    this.#committed = Math.max(covered, hardState.commit);
-    assert(this.#committed <= this.lastIndex, "what was committed is in the saved log");
+    this.#applied = snapshotIndex;
+    this.#applying = snapshotIndex;
+    this.#committed = Math.max(snapshotIndex, hardState.commit);
+    assert(this.#committed <= this.lastIndex, "the saved log contains all committed entries");
     if (snapshot !== null) {
-      assert(this.term(covered) === snapshot.term, "saved entries agree with the saved snapshot");
+      assert(
+        this.term(snapshotIndex) === snapshot.term,
+        "saved entries agree with the saved snapshot",
+      );
     }
   }
 
@@ -86,42 +105,51 @@ export class RaftLog {
   get durable(): number {
     return this.#durable;
   }
-  /** The last index that the driver was given to save. */
+  /** The last index that was passed to the driver for saving. */
   get inProgress(): number {
     return this.#inProgress;
   }
-  /** The last index that the driver was given to apply. */
+  /** The last index that was passed to the driver for applying. */
   get applying(): number {
     return this.#applying;
   }
   get snapshot(): Snapshot | null {
     return this.#snapshot;
   }
-  /** The snapshot from the leader that is not installed yet; nothing is applied meanwhile. */
+  /** The snapshot from the leader that is not installed yet. No entries are applied until it is. */
   get pendingSnapshot(): Snapshot | null {
     return this.#pendingSnapshot;
   }
 
-  /** Term of the entry at `index`, or null when it is forgotten or not there yet. Index 0 has term 0. */
+  /**
+   * Returns the term of the entry at `index`, or null if the entry is compacted or does not exist
+   * yet. Index 0 has term 0.
+   */
   term(index: number): number | null {
     assert(Number.isSafeInteger(index) && index >= 0, "an index is a safe integer from 0");
     if (index === this.#offset) return this.#offsetTerm;
     return this.#entries[index - this.#offset - 1]?.term ?? null;
   }
 
-  /** Whether the log holds the entry (index, term). */
+  /** Returns whether the log has an entry with this index and term. */
   matches(index: number, term: number): boolean {
     return this.term(index) === term;
   }
 
-  /** Whether a log that ends with (index, term) is at least as good as this one (Raft 5.4.1). */
+  /**
+   * Returns whether a log that ends with (index, term) is at least as up to date as this one (Raft
+   * 5.4.1).
+   */
   upToDate(index: number, term: number): boolean {
     return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);
   }
 
-  /** Entries from `from` through `to`, as many as fit in `bytesMax`, at least one if there is one. None may be forgotten. */
+  /**
+   * Returns the entries from `from` through `to` that fit in `bytesMax`, but at least one if the
+   * range is not empty. The range must not include compacted entries.
+   */
   slice(from: number, to: number, bytesMax: number): Entry[] {
-    assert(from > this.#offset, "forgotten entries cannot be read");
+    assert(from > this.#offset, "compacted entries cannot be read");
     assert(to <= this.lastIndex, "entries beyond the log cannot be read");
     const start = from - this.#offset - 1;
     let end = start;
@@ -137,20 +165,23 @@ export class RaftLog {
   }
 
   /**
-   * The last index at or below `index` whose term is at most `term`, and that term (0: not known).
-   * With it a leader and a follower skip a whole run of terms in one round trip.
+   * Returns the last index at or below `index` whose term is at most `term`, and its term (0 if
+   * unknown). This lets a leader and a follower skip many conflicting entries in one round trip.
    */
   conflictByTerm(index: number, term: number): { readonly index: number; readonly term: number } {
     let at = index;
     for (; at > 0; at -= 1) {
-      const own = this.term(at);
-      if (own === null) return { index: at, term: 0 };
-      if (own <= term) return { index: at, term: own };
+      const localTerm = this.term(at);
+      if (localTerm === null) return { index: at, term: 0 };
+      if (localTerm <= term) return { index: at, term: localTerm };
     }
     return { index: 0, term: 0 };
   }
 
-  /** Appends `entries`, replacing what is there from the first one's index on. Never replaces what is committed. */
+  /**
+   * Appends `entries`, replacing any existing entries from the first new index onward. Committed
+   * entries are never replaced.
+   */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
@@ -161,14 +192,15 @@ export class RaftLog {
     this.#inProgress = Math.min(this.#inProgress, first.index - 1);
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, "entries are appended without gaps");
-      assert(entry.term >= this.lastTerm, "terms never fall along the log");
+      assert(entry.term >= this.lastTerm, "terms never decrease along the log");
       this.#entries.push(entry);
     }
   }
 
   /**
-   * Follower's append (Raft 5.3): the last index that now matches the leader, or null when (prevIndex, prevTerm) is not here.
-   * Entries that are here already stay, so that an old or doubled message never shortens the log.
+   * Performs a follower's append (Raft 5.3). Returns the last index that now matches the leader, or
+   * null if the log lacks (prevIndex, prevTerm). Matching entries are kept, so that a stale or
+   * duplicate message never truncates the log.
    */
   appendAfter(
     prevIndex: number,
@@ -185,7 +217,7 @@ export class RaftLog {
     return last;
   }
 
-  /** Marks everything through `index` committed; never goes back. */
+  /** Advances the commit index to `index`. It never decreases. */
   commitThrough(index: number): void {
     if (index <= this.#committed) return;
     if (index > this.lastIndex) {
@@ -197,16 +229,22 @@ export class RaftLog {
     this.#committed = index;
   }
 
-  /** Storage holds everything through (index, term). Ignored when that entry was replaced meanwhile. */
+  /**
+   * Records that storage has all entries through (index, term). It is ignored if that entry has
+   * been replaced since.
+   */
   durableThrough(index: number, term: number): void {
     if (index > this.#durable && this.matches(index, term)) this.#durable = index;
     assert(this.#durable <= this.lastIndex, "durable entries are in the log");
   }
 
-  /** The state machine has everything through `index`; `bytesMax` as in takeCommitted(). */
+  /**
+   * Records that all entries through `index` are applied. `bytesMax` is the same limit as in
+   * takeCommitted().
+   */
   appliedThrough(index: number, bytesMax: number): void {
-    assert(index >= this.#applied, "applied never goes back");
-    assert(index <= this.#committed, "only what is committed is applied");
+    assert(index >= this.#applied, "the applied index never decreases");
+    assert(index <= this.#committed, "only committed entries are applied");
     for (let at = this.#applied + 1; at <= Math.min(index, this.#applying); at += 1) {
       const entry = this.at(at);
       if (entry !== null) this.#applyingBytes -= entryBytes(entry);
@@ -217,17 +255,19 @@ export class RaftLog {
     this.#applyingPaused = this.#applyingBytes >= bytesMax;
   }
 
-  /** The entry at `index`, or null when it is forgotten or not there yet. */
+  /** Returns the entry at `index`, or null if it is compacted or does not exist yet. */
   at(index: number): Entry | null {
     return this.#entries[index - this.#offset - 1] ?? null;
   }
 
-  /** Whether something here waits for storage, in progress or not: entries, or a snapshot. */
+  /**
+   * Returns whether any entry or snapshot is not durable yet, including those that are being saved.
+   */
   hasUndurable(): boolean {
     return this.lastIndex > this.#durable || this.#pendingSnapshot !== null;
   }
 
-  /** Whether storage was not given everything yet. */
+  /** Returns whether any entry or snapshot has not been passed to storage yet. */
   hasNextUnstable(): boolean {
     return (
       this.lastIndex > this.#inProgress ||
@@ -235,14 +275,14 @@ export class RaftLog {
     );
   }
 
-  /** Entries for storage, each once. */
+  /** Returns the entries to save next. Each entry is returned only once. */
   nextUnstable(): Entry[] {
     const entries = this.#entries.slice(Math.max(0, this.#inProgress - this.#offset));
     this.#inProgress = this.lastIndex;
     return entries;
   }
 
-  /** The pending snapshot for storage and the state machine, once. */
+  /** Returns the pending snapshot to save and apply. It is returned only once. */
   nextUnstableSnapshot(): Snapshot | null {
     if (this.#snapshotInProgress) return null;
     this.#snapshotInProgress = this.#pendingSnapshot !== null;
@@ -250,12 +290,13 @@ export class RaftLog {
   }
 
   /**
-   * Committed entries to apply next, each once: at most `bytesMax` given and not yet applied, but at least one entry.
-   * None while a snapshot waits to be installed. `durableOnly`: none that storage is not known to hold.
+   * Returns the committed entries to apply next, each only once. Returned but unapplied entries are
+   * limited to `bytesMax`, but a batch has at least one entry. Returns nothing while a snapshot is
+   * pending. With `durableOnly`, only durable entries are returned.
    */
   takeCommitted(bytesMax: number, durableOnly: boolean): Entry[] {
     if (!this.hasCommitted(durableOnly)) return [];
-    const to = this.#appliable(durableOnly);
+    const to = this.#lastApplicableIndex(durableOnly);
     const entries = this.slice(this.#applying + 1, to, bytesMax - this.#applyingBytes);
     for (const entry of entries) this.#applyingBytes += entryBytes(entry);
     this.#applying += entries.length;
@@ -265,10 +306,10 @@ export class RaftLog {
 
   hasCommitted(durableOnly: boolean): boolean {
     if (this.#pendingSnapshot !== null || this.#applyingPaused) return false;
-    return this.#applying < this.#appliable(durableOnly);
+    return this.#applying < this.#lastApplicableIndex(durableOnly);
   }
 
-  #appliable(durableOnly: boolean): number {
+  #lastApplicableIndex(durableOnly: boolean): number {
     return durableOnly ? Math.min(this.#committed, this.#durable) : this.#committed;
   }
 
@@ -280,9 +321,12 @@ export class RaftLog {
     return false;
   }
 
-  /** Replaces the whole log by a snapshot from the leader. It must be beyond what is committed. */
+  /**
+   * Replaces the whole log with a snapshot from the leader. The snapshot must be ahead of the
+   * commit index.
+   */
   install(snapshot: Snapshot): void {
-    assert(snapshot.index > this.#committed, "a snapshot never takes back what is committed");
+    assert(snapshot.index > this.#committed, "a snapshot is ahead of the commit index");
     this.#entries = [];
     this.#offset = snapshot.index;
     this.#offsetTerm = snapshot.term;
@@ -297,7 +341,7 @@ export class RaftLog {
     this.#snapshotInProgress = false;
   }
 
-  /** The driver has saved and applied the pending snapshot of `index`. */
+  /** Records that the driver has saved and applied the pending snapshot at `index`. */
   installed(index: number): void {
     if (this.#pendingSnapshot === null || this.#pendingSnapshot.index !== index) return;
     this.#pendingSnapshot = null;
@@ -305,23 +349,27 @@ export class RaftLog {
     this.#applied = index;
   }
 
-  /** Forgets entries before `keepFrom`; `snapshot` covers them. An older snapshot than the one here changes nothing. */
+  /**
+   * Discards the entries before `keepFrom`, which `snapshot` must cover. Does nothing if the
+   * snapshot is older than the current one.
+   */
   compact(snapshot: Snapshot, keepFrom: number): void {
-    assert(snapshot.index <= this.#applied, "only what is applied is in a snapshot");
-    assert(keepFrom <= snapshot.index + 1, "every forgotten entry is in the snapshot");
+    assert(snapshot.index <= this.#applied, "a snapshot contains only applied entries");
+    assert(keepFrom <= snapshot.index + 1, "every compacted entry is in the snapshot");
     if (this.#snapshot !== null && snapshot.index < this.#snapshot.index) return;
-    const known = this.term(snapshot.index);
-    assert(known === snapshot.term, "a snapshot carries the term of its last entry");
+    const localTerm = this.term(snapshot.index);
+    assert(localTerm === snapshot.term, "a snapshot carries the term of its last entry");
     this.#snapshot = snapshot;
-    const forgotten = keepFrom - 1;
-    if (forgotten <= this.#offset) return;
-    const term = this.term(forgotten);
+    const lastCompacted = keepFrom - 1;
+    if (lastCompacted <= this.#offset) return;
+    const term = this.term(lastCompacted);
     assert(term !== null, "the entry before the kept ones is still here");
-    this.#entries = this.#entries.slice(forgotten - this.#offset);
-    this.#offset = forgotten;
+    this.#entries = this.#entries.slice(lastCompacted - this.#offset);
+    this.#offset = lastCompacted;
     this.#offsetTerm = term;
-    // A leader may compact entries that its quorum has before its own disk does: they need not reach its disk any more.
-    this.#durable = Math.max(this.#durable, forgotten);
-    this.#inProgress = Math.max(this.#inProgress, forgotten);
+    // A leader may compact entries that a quorum saved before its own disk did. They no longer need
+    // to be saved locally.
+    this.#durable = Math.max(this.#durable, lastCompacted);
+    this.#inProgress = Math.max(this.#inProgress, lastCompacted);
   }
 }

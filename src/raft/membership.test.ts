@@ -1,4 +1,7 @@
-/** Goal: a membership changes by the rules, and its bytes survive. Method: tables of (before, change, after or why not). */
+/**
+ * Checks the rules for membership changes and their encoding. Each case lists a membership, a
+ * change and the expected result or error.
+ */
 import { describe, expect, test } from "vitest";
 import {
   assertMembership,
@@ -11,7 +14,10 @@ import {
 } from "./membership.ts";
 import type { Membership, MembershipChange } from "./types.ts";
 
-/** "1 2|1 3 l4 n5 auto": voters, outgoing, learners, next learners, auto leave. */
+/**
+ * Parses a notation such as "1 2|1 3 l4 n5 auto", which lists voters, outgoing voters, learners,
+ * next learners and auto-leave.
+ */
 function parse(text: string): Membership {
   const [incoming = "", outgoing = ""] = text.split("|");
   const words = `${incoming} ${outgoing}`.split(" ").filter((word) => word !== "");
@@ -27,7 +33,7 @@ function parse(text: string): Membership {
   };
 }
 
-/** "v1 l2 r3": add voter 1, add learner 2, remove 3. */
+/** Parses a notation such as "v1 l2 r3", which adds voter 1, adds learner 2 and removes peer 3. */
 function change(
   text: string,
   transition: MembershipChange["transition"] = "auto",
@@ -56,7 +62,7 @@ describe("changeMembership()", () => {
     ["1 2 3", "l1 v4", "2 3 4|1 2 3 n1 auto"],
     ["1 2 3|1 auto", "", "1 2 3"],
     ["2 3|1 2 3 n1 auto", "", "2 3 l1"],
-  ])("of %j by %j is %j", (before, by, after) => {
+  ])("%j with the change %j becomes %j", (before, by, after) => {
     const result = changeMembership(parse(before), change(by));
     expect(result).toEqual({ ok: true, membership: parse(after) });
   });
@@ -68,11 +74,11 @@ describe("changeMembership()", () => {
     ["", "v1 v2", "can't make a zero-voter config joint"],
     ["1 2|1 auto", "v3", "can't apply simple config change in joint config"],
     ["1 2|1 auto", "v3 v4", "config is already joint"],
-  ])("of %j by %j is refused: %s", (before, by, why) => {
+  ])("%j with the change %j is rejected: %s", (before, by, why) => {
     expect(changeMembership(parse(before), change(by))).toEqual({ ok: false, why });
   });
 
-  test("through an explicit joint membership does not leave by itself", () => {
+  test("does not leave an explicit joint configuration automatically", () => {
     const joint = changeMembership(parse("1"), change("v2", "joint-explicit"));
     expect(joint).toEqual({ ok: true, membership: parse("1 2|1") });
     expect(joint.ok && changeMembership(joint.membership, LEAVE_JOINT)).toEqual({
@@ -81,17 +87,17 @@ describe("changeMembership()", () => {
     });
   });
 
-  test("refuses more members than a cluster may have", () => {
+  test("rejects a change that exceeds the member limit", () => {
     const many = Array.from({ length: 32 }, (_, i) => `l${10 + i}`).join(" ");
     expect(changeMembership(parse("1"), change(many))).toMatchObject({ ok: false });
   });
 });
 
-test("members() names everybody once, in order", () => {
+test("members() lists each peer once, in order", () => {
   expect(members(parse("3 1|2 1 l4"))).toEqual(["1", "2", "3", "4"]);
 });
 
-test.each(["1 l1", "1|1 l1", "1 n2", "1 auto"])("assertMembership() stops at %j", (text) => {
+test.each(["1 l1", "1|1 l1", "1 n2", "1 auto"])("assertMembership() throws for %j", (text) => {
   expect(() => assertMembership(parse(text))).toThrow("must hold");
 });
 
@@ -101,7 +107,7 @@ describe("encodeMembershipChange()", () => {
     change("v1 l2 r3", "joint-implicit"),
     change("", "joint-explicit"),
     LEAVE_JOINT,
-  ])("is undone by decodeMembershipChange(): %j", (value) => {
+  ])("round-trips through decodeMembershipChange(): %j", (value) => {
     expect(decodeMembershipChange(encodeMembershipChange(value))).toEqual(value);
   });
 
@@ -115,16 +121,16 @@ describe("encodeMembershipChange()", () => {
     '[1,"auto",[["remove",""]]]',
     '[1,"auto",[["remove",1]]]',
     '[1,"auto",[7]]',
-  ])("has no other form: %j decodes to null", (text) => {
+  ])("the malformed encoding %j decodes to null", (text) => {
     expect(decodeMembershipChange(new TextEncoder().encode(text))).toBeNull();
   });
 
-  test("bytes that are no text decode to null", () => {
+  test("bytes that are not valid text decode to null", () => {
     expect(decodeMembershipChange(Uint8Array.of(0xff, 0xfe))).toBeNull();
   });
 });
 
-test("the empty membership holds", () => {
+test("the empty membership is valid", () => {
   expect(() => assertMembership(EMPTY_MEMBERSHIP)).not.toThrow();
   expect(members(EMPTY_MEMBERSHIP)).toEqual([]);
 });

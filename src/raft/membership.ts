@@ -1,9 +1,9 @@
-/** Membership and its changes: simple and joint ones as values, and their bytes in the log. */
+/** Computes simple and joint membership changes, and encodes them for the log. */
 import { assert } from "../lib/assert.ts";
 import { isPeerId, MEMBERS_MAX, MEMBERSHIP_CHANGES_MAX } from "./limits.ts";
 import type { Membership, MembershipChange, PeerId } from "./types.ts";
 
-/** No members: the membership of a manager that no leader has contacted yet. */
+/** The membership of a manager that no leader has contacted yet. */
 export const EMPTY_MEMBERSHIP: Membership = {
   voters: [],
   outgoing: [],
@@ -27,7 +27,7 @@ export function leavesJoint(change: MembershipChange): boolean {
   return change.changes.length === 0 && change.transition === "auto";
 }
 
-/** Whether `id` votes, in either half. */
+/** Returns whether `id` is a voter in the incoming or the outgoing configuration. */
 export function isVoter(membership: Membership, id: PeerId): boolean {
   return membership.voters.includes(id) || membership.outgoing.includes(id);
 }
@@ -36,16 +36,16 @@ export function isMember(membership: Membership, id: PeerId): boolean {
   return isVoter(membership, id) || membership.learners.includes(id);
 }
 
-/** All peers that the leader replicates to, in order of their names. */
+/** Returns all peers that the leader replicates to, sorted by ID. */
 export function members(membership: Membership): PeerId[] {
   const all = new Set([...membership.voters, ...membership.outgoing, ...membership.learners]);
   return [...all].sort();
 }
 
 /**
- * The membership after `change`, or why it may not be. Simple when one change with "auto"; through a joint
- * membership otherwise; leaving it when there are no changes. A change that is already true changes nothing.
- * Source: Raft thesis chapter 4, with etcd's rules for learners.
+ * Returns the membership after `change`, or the reason why it is invalid. A single "auto" change is
+ * applied directly, an empty one leaves the joint configuration, and any other enters one. Changes
+ * are idempotent. See chapter 4 of the Raft thesis. The rules for learners follow etcd.
  */
 export function changeMembership(
   membership: Membership,
@@ -55,11 +55,11 @@ export function changeMembership(
   if (change.transition !== "auto" || change.changes.length > 1) {
     return enterJoint(membership, change.changes, change.transition !== "joint-explicit");
   }
-  return changeSimply(membership, change.changes);
+  return applySimpleChange(membership, change.changes);
 }
 
-/** Changes at most one voter, with no joint membership between. */
-export function changeSimply(
+/** Changes at most one voter, without entering a joint configuration. */
+export function applySimpleChange(
   membership: Membership,
   changes: MembershipChange["changes"],
 ): MembershipResult {
@@ -82,10 +82,13 @@ export function enterJoint(
   return applyChanges({ ...membership, outgoing: membership.voters, autoLeave }, changes);
 }
 
-/** Leaves the joint membership: the incoming half counts alone, and demoted voters become learners. */
+/**
+ * Leaves the joint configuration. Only the incoming voters remain, and demoted voters become
+ * learners.
+ */
 export function leaveJoint(membership: Membership): MembershipResult {
   if (!isJoint(membership)) return refused("can't leave a non-joint config");
-  return checked({
+  return validated({
     voters: membership.voters,
     outgoing: [],
     learners: sorted([...membership.learners, ...membership.learnersNext]),
@@ -107,19 +110,17 @@ function applyChanges(
     const wasNext = learnersNext.delete(id);
     if (kind === "add-voter") voters.add(id);
     else if (kind === "add-learner") {
-      // A voter of the outgoing half still votes: it becomes a learner only when that half is left.
+      // An outgoing voter keeps its vote. It becomes a learner only when the joint configuration
+      // ends.
       if (membership.outgoing.includes(id)) learnersNext.add(id);
       else learners.add(id);
     } else {
       assert(kind === "remove", "a membership change adds or removes");
-      assert(
-        !(wasVoter && wasLearner) && !(wasLearner && wasNext),
-        "a member has one part to play",
-      );
+      assert(!(wasVoter && wasLearner) && !(wasLearner && wasNext), "a member has only one role");
     }
   }
   if (voters.size === 0) return refused("removed all voters");
-  return checked({
+  return validated({
     ...membership,
     voters: sorted(voters),
     learners: sorted(learners),
@@ -127,13 +128,13 @@ function applyChanges(
   });
 }
 
-function checked(membership: Membership): MembershipResult {
+function validated(membership: Membership): MembershipResult {
   assertMembership(membership);
   if (members(membership).length > MEMBERS_MAX) return refused(`more than ${MEMBERS_MAX} members`);
   return { ok: true, membership };
 }
 
-/** Asserts what holds of every membership. */
+/** Asserts the invariants of a membership. */
 export function assertMembership(membership: Membership): void {
   const { voters, outgoing, learners, learnersNext, autoLeave } = membership;
   for (const id of learners) {
@@ -145,17 +146,20 @@ export function assertMembership(membership: Membership): void {
   }
   if (outgoing.length === 0) {
     assert(learnersNext.length === 0, "only a joint membership has next learners");
-    assert(!autoLeave, "only a joint membership is left by itself");
+    assert(!autoLeave, "only a joint membership is left automatically");
   }
 }
 
-/** The bytes of a change, as an entry of kind "membership" carries them. */
+/** Encodes a change as the payload of a "membership" entry. */
 export function encodeMembershipChange(change: MembershipChange): Uint8Array {
   const text = JSON.stringify([1, change.transition, change.changes.map((c) => [c.kind, c.id])]);
   return new TextEncoder().encode(text);
 }
 
-/** The change in `data`, or null when these bytes are none: they came from a peer, so nothing is taken on trust. */
+/**
+ * Decodes a change, or returns null if the data is malformed. The data comes from a peer, so every
+ * field is validated.
+ */
 export function decodeMembershipChange(data: Uint8Array): MembershipChange | null {
   let parsed: unknown;
   try {
@@ -188,7 +192,7 @@ function refused(why: string): MembershipResult {
   return { ok: false, why };
 }
 
-/** Size of the symmetric difference. */
+/** Returns the size of the symmetric difference. */
 function difference(a: readonly PeerId[], b: readonly PeerId[]): number {
   return a.filter((id) => !b.includes(id)).length + b.filter((id) => !a.includes(id)).length;
 }

@@ -1,4 +1,4 @@
-/** Goal: what went wrong in other implementations does not here. Method: one named case for each, from their issue trackers. */
+/** Regression tests for bugs that were reported in other Raft implementations. */
 import { describe, expect, test } from "vitest";
 import { createRaft } from "./core.ts";
 import { RAFT_DEFAULTS, SNAPSHOT_WAIT_ELECTIONS_MAX } from "./limits.ts";
@@ -58,7 +58,7 @@ describe("disruption", () => {
     expect(["b", "c"]).toContain(cluster.leader());
   });
 
-  test("a peer whose term ran ahead is not stuck: a refused heartbeat tells its leader (etcd #8498, canonical/raft #279)", () => {
+  test("a peer with a higher term is not stuck, because rejecting a heartbeat informs the leader (etcd #8498, canonical/raft #279)", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.crash("c");
@@ -76,7 +76,7 @@ describe("disruption", () => {
     expect(cluster.peer("c").applied.at(-1)).toBe("together again");
   });
 
-  test("a removed peer that never heard of it disturbs nobody", () => {
+  test("a peer that does not know it was removed does not disrupt the cluster", () => {
     const cluster = Cluster.of(["a", "b", "c", "d"]);
     cluster.elect("a");
     cluster.isolate("d");
@@ -88,7 +88,7 @@ describe("disruption", () => {
     expect(cluster.core("a").status()).toMatchObject({ role: "leader", term });
   });
 
-  test("what a removed peer answers raises no term", () => {
+  test("replies from a removed peer do not raise the term", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.core("a").proposeMembership(one("remove", "c"));
@@ -99,7 +99,7 @@ describe("disruption", () => {
     expect(cluster.core("a").status()).toEqual(before);
   });
 
-  test("a change of membership that is only appended changes no election: it counts when applied", () => {
+  test("a membership change affects elections only once it is applied", () => {
     const core = lone("a", withLog([2]));
     electByHand(core);
     drain(core);
@@ -129,14 +129,14 @@ describe("snapshots", () => {
     return cluster;
   }
 
-  test("a follower that every peer has compacted past gets one (camunda #4451)", () => {
+  test("a follower receives a snapshot when all peers have compacted the entries it needs (camunda #4451)", () => {
     const cluster = behind();
     cluster.heal();
     cluster.tick(3);
     expect(cluster.peer("c").applied).toEqual(cluster.peer("a").applied);
   });
 
-  test("two in a short time: the second replaces the first, also while that is being saved (etcd #18055)", () => {
+  test("a second snapshot replaces the first, even while the first is being saved (etcd #18055)", () => {
     for (const asyncStorageWrites of [false, true]) {
       const config = { ...RAFT_DEFAULTS, asyncStorageWrites, id: "a", random: seededRandom(1) };
       const core = createRaft(config, startedWith(ABC));
@@ -155,7 +155,7 @@ describe("snapshots", () => {
     }
   });
 
-  test("one that is lost and never reported, with the follower answering heartbeats, is no livelock", () => {
+  test("a snapshot that is silently lost causes no livelock while the follower answers heartbeats", () => {
     const cluster = behind();
     cluster.heal();
     let lost = 0;
@@ -173,7 +173,7 @@ describe("snapshots", () => {
     expect(cluster.peer("c").applied).toEqual(cluster.peer("a").applied);
   });
 
-  test("compacting while one is under way leaves the follower on its feet (camunda #13724)", () => {
+  test("a follower recovers if the leader compacts while a snapshot is in flight (camunda #13724)", () => {
     const cluster = behind();
     cluster.heal();
     const core = cluster.core("a");
@@ -198,8 +198,8 @@ describe("snapshots", () => {
   });
 });
 
-describe("old and doubled messages", () => {
-  test("of an earlier term change nothing but the knowledge of its sender", () => {
+describe("stale and duplicate messages", () => {
+  test("a message from an earlier term only causes its sender to learn the current term", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.core("a").transferLeadership("b");
@@ -217,7 +217,7 @@ describe("old and doubled messages", () => {
     expect(cluster.core("c").status()).toEqual(before);
   });
 
-  test("a doubled vote counts once", () => {
+  test("a duplicate vote counts once", () => {
     const core = lone("a", startedWith(["a", "b", "c", "d", "e"]));
     core.campaign();
     drain(core);
@@ -228,7 +228,7 @@ describe("old and doubled messages", () => {
     expect(core.status().role).toBe("precandidate");
   });
 
-  test("a refusal of an append that was answered long ago moves nobody back", () => {
+  test("a stale append rejection does not move a peer's progress back", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     for (let i = 0; i < 5; i += 1) cluster.propose("a", `v${i}`);
@@ -242,15 +242,18 @@ describe("old and doubled messages", () => {
   });
 });
 
-describe("a grant that outlives a crash of the candidate", () => {
-  /** a asks for votes with an entry that a crash takes back; c's grant to the longer log arrives after the restart. */
+describe("a granted vote that arrives after the candidate has crashed", () => {
+  /**
+   * Peer a requests votes with an entry that it then loses in a crash. Peer c's vote for the longer
+   * log arrives after the restart.
+   */
   function lateGrant(voteRequestsAtOnce: boolean): string | null {
     const options = { asyncStorageWrites: true, preVote: false, checkQuorum: false };
     const cluster = Cluster.of(ABC, 1, { ...options, voteRequestsAtOnce });
     cluster.elect("b");
     cluster.propose("b", "committed by b and c");
     cluster.work("b");
-    // a has the entry in memory only; b and c commit it.
+    // Peer a has the entry only in memory, while b and c commit it.
     for (const m of cluster.network.filter(({ to }) => to === "a")) cluster.core("a").step(m);
     cluster.network = cluster.network.filter(({ to }) => to !== "a");
     cluster.work("a");
@@ -287,17 +290,17 @@ describe("a grant that outlives a crash of the candidate", () => {
     }
   }
 
-  test("cannot make it leader: requests for votes wait for its disk", () => {
+  test("cannot elect the candidate, because vote requests wait for its disk", () => {
     expect(lateGrant(false)).toBeNull();
   });
 
-  test("would, without that wait, make a leader that lacks a committed entry", () => {
+  test("would elect a leader that lacks a committed entry if requests did not wait", () => {
     expect(lateGrant(true)).toContain("has committed entry");
   });
 });
 
 describe("bounds", () => {
-  test("a leader that was removed while it hands over takes no proposal", () => {
+  test("a leader that was removed during a transfer accepts no proposal", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.isolate("c");
@@ -308,7 +311,7 @@ describe("bounds", () => {
     expect(cluster.propose("a", "x").ok).toBe(true);
   });
 
-  test("a cut-off leader holds no more uncommitted bytes than its limit, for ever", () => {
+  test("a partitioned leader never exceeds its limit of uncommitted bytes", () => {
     const cluster = Cluster.of(ABC, 1, { uncommittedBytesMax: 1_000, checkQuorum: false });
     cluster.elect("a");
     cluster.isolate("a");

@@ -1,4 +1,4 @@
-/** Goal: the leader sends neither too much nor too little. Method: tables over the three states of a peer. */
+/** Checks the leader's flow control in the probe, replicate and snapshot states. */
 import { describe, expect, test } from "vitest";
 import { Inflights, Progress } from "./progress.ts";
 
@@ -7,7 +7,7 @@ function progress(match: number, next: number): Progress {
 }
 
 describe("Inflights", () => {
-  test("are full by messages, and freed through an index", () => {
+  test("enforces the message limit and frees entries up to an index", () => {
     const window = new Inflights(3, 1000);
     for (const index of [5, 7, 9]) window.add(index, 1);
     expect(window.full()).toBe(true);
@@ -17,7 +17,7 @@ describe("Inflights", () => {
     expect(window.count).toBe(0);
   });
 
-  test("are full by bytes", () => {
+  test("enforces the byte limit", () => {
     const window = new Inflights(10, 100);
     window.add(1, 99);
     expect(window.full()).toBe(false);
@@ -26,7 +26,7 @@ describe("Inflights", () => {
     expect(() => window.add(3, 1)).toThrow("open window");
   });
 
-  test("hold their bounds over a long stream", () => {
+  test("stays within its limits over a long stream", () => {
     const window = new Inflights(4, 1_000);
     for (let index = 1; index <= 1000; index += 1) {
       if (window.full()) window.freeThrough(index - 3);
@@ -55,7 +55,7 @@ describe("Progress", () => {
     expect([peer.isPaused(), peer.next]).toEqual([true, 8]);
   });
 
-  test("in snapshot sends nothing, and goes on behind it", () => {
+  test("in snapshot sends nothing, and then resumes after the snapshot", () => {
     const peer = progress(2, 3);
     peer.becomeSnapshot(10);
     expect(peer.isPaused()).toBe(true);
@@ -63,7 +63,7 @@ describe("Progress", () => {
     expect([peer.state, peer.match, peer.next]).toEqual(["probe", 2, 11]);
   });
 
-  test("whose snapshot was lost goes on from what it had", () => {
+  test("resumes from the match index if the snapshot was lost", () => {
     const peer = progress(2, 3);
     peer.becomeSnapshot(10);
     peer.pendingSnapshot = 0;
@@ -79,7 +79,7 @@ describe("Progress", () => {
     { state: "replicate", refused: 9, hint: 4, told: true, next: 4 },
     { state: "replicate", refused: 3, hint: 4, told: false, next: 10 },
   ])(
-    "in $state refused at $refused with hint $hint goes to $next",
+    "in $state, a rejection at $refused with hint $hint sets next to $next",
     ({ state, refused, hint, told, next }) => {
       const peer = progress(3, 10);
       if (state === "replicate") {
@@ -91,7 +91,7 @@ describe("Progress", () => {
     },
   );
 
-  test("learns a commit once, and only one it can use", () => {
+  test("sends a commit index only once, and only if the peer can use it", () => {
     const peer = progress(4, 5);
     expect(peer.canLearnCommit(3)).toBe(true);
     peer.sentCommitThrough(3);

@@ -6,8 +6,8 @@ import type { PeerId, RaftStatus } from "./types.ts";
 export type ProgressState = RaftStatus["progress"][number]["state"];
 
 /**
- * Appends sent and not yet acknowledged, bounded by messages and by bytes.
- * Acknowledgements are of indexes, so freeing one frees all before it.
+ * Tracks the appends that were sent but not yet acknowledged, limited by count and by size.
+ * Acknowledging an index also frees all earlier appends.
  */
 export class Inflights {
   readonly #messagesMax: number;
@@ -30,19 +30,19 @@ export class Inflights {
     return this.count >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }
 
-  /** Notes that an append whose last entry is `index` was sent. The window must not be full. */
+  /** Records that an append ending at `index` was sent. The window must not be full. */
   add(index: number, bytes: number): void {
     assert(!this.full(), "an append is sent only into an open window");
     const last = this.#queue.at(-1);
     assert(
       this.count === 0 || last === undefined || index > last.index,
-      "appends go out in order of their indexes",
+      "appends are sent in index order",
     );
     this.#queue.push({ index, bytes });
     this.#bytes += bytes;
   }
 
-  /** Frees everything up to and with `index`. */
+  /** Frees all appends up to and including `index`. */
   freeThrough(index: number): void {
     for (;;) {
       const first = this.#queue[this.#head];
@@ -65,9 +65,10 @@ export class Inflights {
 }
 
 /**
- * One peer in the leader's eyes. Probe: its log is not known, one append at a time. Replicate: appends stream
- * ahead of their acknowledgements. Snapshot: it needs a snapshot, nothing else is sent. Source: etcd-io/raft's
- * progress design; invariant match < next.
+ * A peer's replication progress, as in etcd-io/raft. The invariant is match < next. The states are:
+ * - probe: the peer's log is unknown, so one append is sent at a time.
+ * - replicate: appends are streamed without waiting for acknowledgements.
+ * - snapshot: the peer needs a snapshot, and no entries are sent.
  */
 export class Progress {
   readonly id: PeerId;
@@ -76,21 +77,30 @@ export class Progress {
   match: number;
   next: number;
   learner: boolean;
-  /** Heard from since the leader last checked its quorum. */
+  /** True if the peer has responded since the leader last checked its quorum. */
   active = false;
-  /** Nothing more goes out until a heartbeat or an append is answered. */
+  /** If true, no appends are sent until the peer answers a heartbeat or an append. */
   appendFlowPaused = false;
-  /** Index of the snapshot under way, in state "snapshot". */
+  /** The index of the snapshot in flight, in the "snapshot" state. */
   pendingSnapshot = 0;
-  /** Election timeouts that the snapshot under way has taken. */
+  /** The number of election timeouts since the snapshot was sent. */
   snapshotElections = 0;
-  /** New entries are deferred for this peer (raft/quorum-first.ts): until they are sent it gets nothing but heartbeats. */
+  /**
+   * True if new entries are deferred for this peer (raft/quorum-first.ts). It receives only
+   * heartbeats until they are sent.
+   */
   deferred = false;
-  /** Index of the last entry that this peer proposed: it waits for it, so its entries are not deferred. */
+  /**
+   * The index of the last entry that this peer proposed. The peer waits for that entry, so it is
+   * not deferred.
+   */
   proposed = 0;
-  /** The last entry that this peer acknowledged before it was committed: the fastest peers form the minimal quorum. */
-  inTime = 0;
-  /** Highest commit index in an append that is under way or has arrived. */
+  /**
+   * The last index that this peer acknowledged before it was committed. It is used to pick the
+   * fastest peers for the minimal quorum.
+   */
+  lastAckBeforeCommit = 0;
+  /** The highest commit index that has been sent to the peer. */
   sentCommit = 0;
 
   constructor(id: PeerId, match: number, next: number, learner: boolean, inflights: Inflights) {
@@ -103,7 +113,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a snapshot that was seen to arrive, go on behind it rather than from what was known before it.
+    // If a snapshot was delivered, continue after it instead of at the old match index.
     const from =
       this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) : this.match;
     this.#enter("probe");
@@ -117,7 +127,7 @@ export class Progress {
   }
 
   becomeSnapshot(index: number): void {
-    assert(index > 0, "a snapshot covers something");
+    assert(index > 0, "a snapshot has a positive index");
     this.#enter("snapshot");
     this.pendingSnapshot = index;
     this.next = Math.max(index, this.match) + 1;
@@ -133,12 +143,12 @@ export class Progress {
     this.inflights.clear();
   }
 
-  /** Whether nothing may be sent but heartbeats. */
+  /** Returns whether only heartbeats may be sent. */
   isPaused(): boolean {
     return this.state === "snapshot" || this.appendFlowPaused || this.deferred;
   }
 
-  /** Notes that `count` entries of `bytes` went out behind next-1. */
+  /** Records that `count` entries with a total size of `bytes` were sent, starting at `next`. */
   sent(count: number, bytes: number): void {
     assert(this.state !== "snapshot", "no entries are sent to a peer that gets a snapshot");
     if (this.state === "replicate") {
@@ -146,7 +156,8 @@ export class Progress {
         this.next += count;
         this.inflights.add(this.next - 1, bytes);
       }
-      // An empty append may go out though the window is full (its loss costs nothing): then, pause until answered.
+      // An empty append can be sent even if the window is full, because losing it is harmless. Then
+      // pause until the peer answers.
       this.appendFlowPaused = this.inflights.full();
     } else if (count > 0) {
       this.appendFlowPaused = true;
@@ -157,12 +168,14 @@ export class Progress {
     this.sentCommit = commit;
   }
 
-  /** Whether an empty append would tell the peer of a commit that it does not know and can use. */
+  /** Returns whether an empty append would let the peer advance its commit index. */
   canLearnCommit(commit: number): boolean {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** The peer has everything through `index`. False when that was known. */
+  /**
+   * Records that the peer has all entries through `index`. Returns false if that was already known.
+   */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -173,8 +186,8 @@ export class Progress {
   }
 
   /**
-   * The peer refused an append behind `refused`; `hint` is the last index at which its log may agree.
-   * False when that is an old answer that says nothing new.
+   * Handles the rejection of an append whose previous index was `refused`. `hint` is the last index
+   * at which the peer's log may match. Returns false for a stale rejection.
    */
   maybeDecrementTo(refused: number, hint: number): boolean {
     if (this.state === "replicate") {
@@ -191,8 +204,8 @@ export class Progress {
   }
 }
 
-/** A peer's progress as a value, for events and for the status. */
-export function progressOf(peer: Progress): PeerProgress {
+/** Returns a plain copy of a peer's progress, for events and the status. */
+export function toPeerProgress(peer: Progress): PeerProgress {
   return {
     id: peer.id,
     state: peer.state,

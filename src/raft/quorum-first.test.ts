@@ -1,4 +1,7 @@
-/** Goal: few entries go to a quorum first, the rest follow, and nobody waits in doubt. Method: small clusters, step by step. */
+/**
+ * Checks that small batches go to a minimal quorum first, that the other peers catch up, and that
+ * nothing is deferred when the cluster is unstable.
+ */
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import type { RaftConfig } from "./config.ts";
@@ -9,8 +12,8 @@ import type { Message, PeerId } from "./types.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
-/** A cluster that `a` leads; everything is settled. */
-function led(
+/** Creates an idle cluster with `a` as its leader. */
+function settledCluster(
   ids: readonly PeerId[] = ABC,
   options: Partial<RaftConfig> = { deferEntriesMax: 2 },
 ): Cluster {
@@ -20,8 +23,8 @@ function led(
   return cluster;
 }
 
-/** The peers that get entries with the leader's next Ready. */
-function told(cluster: Cluster): string[] {
+/** Returns the peers that receive entries in the leader's next Ready. */
+function recipients(cluster: Cluster): string[] {
   cluster.work("a");
   return cluster.network.filter(hasEntries).map(({ to }) => to);
 }
@@ -35,12 +38,12 @@ function lengths(cluster: Cluster): number[] {
 }
 
 describe("deferEntriesMax", () => {
-  test("sends an entry to one of two followers; it commits, and the other one gets several together", () => {
-    const cluster = led();
+  test("commits an entry with one of two followers, and sends the other follower a batch later", () => {
+    const cluster = settledCluster();
     const before = cluster.core("a").status().commit;
     for (let n = 1; n <= 3; n += 1) {
       cluster.propose("a", `v${n}`);
-      expect(told(cluster)).toEqual(["b"]);
+      expect(recipients(cluster)).toEqual(["b"]);
       cluster.settle();
       expect(cluster.core("a").status().commit).toBe(before + n);
     }
@@ -57,9 +60,9 @@ describe("deferEntriesMax", () => {
   });
 
   test("is off by default", () => {
-    const cluster = led(ABC, {});
+    const cluster = settledCluster(ABC, {});
     cluster.propose("a", "x");
-    expect(told(cluster)).toEqual(["b", "c"]);
+    expect(recipients(cluster)).toEqual(["b", "c"]);
     expect(cluster.core("a").deferredThrough()).toBeNull();
   });
 
@@ -68,14 +71,14 @@ describe("deferEntriesMax", () => {
     [3, ["b"]],
     [4, ["b", "c"]],
     [5, ["b", "c"]],
-  ])("of %i voters as many get it as a quorum needs", (count, first) => {
-    const cluster = led(["a", "b", "c", "d", "e"].slice(0, count));
+  ])("with %i voters, sends an entry only to as many as a quorum needs", (count, first) => {
+    const cluster = settledCluster(["a", "b", "c", "d", "e"].slice(0, count));
     cluster.propose("a", "x");
-    expect(told(cluster)).toEqual(first);
+    expect(recipients(cluster)).toEqual(first);
   });
 
   test("defers entries for one tick at most, whatever the driver does", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.propose("a", "x");
     cluster.settle();
     expect(new Set(lengths(cluster)).size).toBe(2);
@@ -83,8 +86,8 @@ describe("deferEntriesMax", () => {
     expect(new Set(lengths(cluster)).size).toBe(1);
   });
 
-  test("when the first peer does not answer, the other one does, and is first from then on", () => {
-    const cluster = led();
+  test("falls back to the other follower if the first does not answer, and prefers it afterward", () => {
+    const cluster = settledCluster();
     cluster.isolate("b");
     cluster.propose("a", "x");
     cluster.settle();
@@ -96,19 +99,19 @@ describe("deferEntriesMax", () => {
     cluster.heal();
     cluster.tick(2);
     cluster.propose("a", "y");
-    expect(told(cluster)).toEqual(["c"]);
+    expect(recipients(cluster)).toEqual(["c"]);
   });
 
-  test("sends entries to all when there are too many, or others are under way", () => {
-    const cluster = led();
+  test("sends entries to all peers if there are too many, or if others are in flight", () => {
+    const cluster = settledCluster();
     for (let n = 0; n < 3; n += 1) cluster.propose("a", `v${n}`);
-    expect(told(cluster)).toEqual(["b", "c"]);
+    expect(recipients(cluster)).toEqual(["b", "c"]);
     cluster.settle();
     cluster.propose("a", "alone");
-    expect(told(cluster)).toEqual(["b"]);
+    expect(recipients(cluster)).toEqual(["b"]);
     cluster.network = cluster.network.filter((message) => !hasEntries(message));
     cluster.propose("a", "behind it");
-    expect(told(cluster)).toEqual(["b", "c"]);
+    expect(recipients(cluster)).toEqual(["b", "c"]);
     expect(cluster.network.filter(hasEntries)).toMatchObject([
       { to: "b", entries: { length: 1 } },
       { to: "c", entries: { length: 2 } },
@@ -116,34 +119,34 @@ describe("deferEntriesMax", () => {
     expect(cluster.core("a").deferredThrough()).toBeNull();
   });
 
-  test("sends a change of membership, and entries before it is applied, to all", () => {
-    const cluster = led();
+  test("sends entries to all peers while a membership change is pending", () => {
+    const cluster = settledCluster();
     cluster.add("l", EMPTY_STATE);
     cluster.core("a").proposeMembership(one("add-learner", "l"));
-    expect(told(cluster)).toEqual(["b", "c"]);
+    expect(recipients(cluster)).toEqual(["b", "c"]);
     cluster.settle();
     cluster.tick(2);
     cluster.propose("a", "x");
-    expect(told(cluster)).toEqual(["b"]);
+    expect(recipients(cluster)).toEqual(["b"]);
     cluster.settle();
     cluster.tick(1);
     expect(new Set(lengths(cluster)).size).toBe(1);
   });
 
   test("sends entries to all while a follower is silent", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.isolate("c");
     cluster.core("a").peerUnreachable("c");
     cluster.tick(TICKS + 1);
     cluster.propose("a", "x");
-    expect(told(cluster)).toContain("b");
+    expect(recipients(cluster)).toContain("b");
     expect(cluster.core("a").deferredThrough()).toBeNull();
   });
 
   test("sends deferred entries when the first peer's connection closes", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.propose("a", "x");
-    expect(told(cluster)).toEqual(["b"]);
+    expect(recipients(cluster)).toEqual(["b"]);
     cluster.isolate("b");
     cluster.core("a").peerUnreachable("b");
     cluster.settle();
@@ -152,22 +155,22 @@ describe("deferEntriesMax", () => {
   });
 
   test("does not defer a follower's own proposals for it", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.propose("a", "before");
-    expect(told(cluster)).toEqual(["b"]);
+    expect(recipients(cluster)).toEqual(["b"]);
     cluster.settle();
     cluster.propose("c", "its own");
     cluster.work("c");
     while (cluster.network.length > 0) cluster.deliver();
-    expect(told(cluster)).toEqual(["b", "c"]);
+    expect(recipients(cluster)).toEqual(["b", "c"]);
     cluster.settle();
     expect(cluster.peer("c").appliedIndex).toBe(cluster.core("a").status().commit);
     cluster.propose("a", "after");
-    expect(told(cluster)).toEqual(["b"]);
+    expect(recipients(cluster)).toEqual(["b"]);
   });
 
   test("sends deferred entries to a follower that reads", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.propose("a", "x");
     cluster.settle();
     cluster.core("c").readIndex(9);
@@ -177,7 +180,7 @@ describe("deferEntriesMax", () => {
   });
 
   test("transfers leadership to a peer with deferred entries after it has everything", () => {
-    const cluster = led();
+    const cluster = settledCluster();
     cluster.propose("a", "x");
     cluster.settle();
     cluster.core("a").transferLeadership("c");
@@ -187,7 +190,11 @@ describe("deferEntriesMax", () => {
   });
 
   test(`no peer lacks more than ${DEFERRED_LAG_MAX} entries`, () => {
-    const cluster = led(ABC, { deferEntriesMax: 2, electionTicks: 50, heartbeatTicks: 40 });
+    const cluster = settledCluster(ABC, {
+      deferEntriesMax: 2,
+      electionTicks: 50,
+      heartbeatTicks: 40,
+    });
     for (let n = 0; n <= DEFERRED_LAG_MAX; n += 1) {
       cluster.propose("a", `v${n}`);
       cluster.settle();
@@ -199,8 +206,8 @@ describe("deferEntriesMax", () => {
 });
 
 describe("a lost leader", () => {
-  test("is replaced at once by the peer that has the entries, though another one's name is before it", () => {
-    const cluster = led();
+  test("is replaced immediately by the peer that has the entries, even if another peer's ID sorts first", () => {
+    const cluster = settledCluster();
     cluster.propose("a", "1");
     cluster.settle();
     cluster.tick(1);

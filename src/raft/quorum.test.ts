@@ -1,4 +1,6 @@
-/** Goal: majorities, single and joint, count right. Method: tables, and a plain count over all small cases. */
+/**
+ * Checks simple and joint majorities with tables, and by exhaustive counting for small clusters.
+ */
 import { describe, expect, test } from "vitest";
 import { jointCommitted, jointVote, majorityCommitted, majorityVote } from "./quorum.ts";
 
@@ -22,7 +24,7 @@ describe("majorityCommitted()", () => {
   });
 });
 
-test("jointCommitted() is the lower of both halves, and an empty half holds nothing back", () => {
+test("jointCommitted() returns the lower index of both configurations and ignores an empty one", () => {
   const matched = (id: string): number | null => ({ a: 13, b: 100, c: 7 })[id] ?? null;
   expect(jointCommitted({ voters: ["a"], outgoing: ["b"] }, matched)).toBe(13);
   expect(jointCommitted({ voters: ["b"], outgoing: [] }, matched)).toBe(100);

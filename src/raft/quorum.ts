@@ -1,12 +1,13 @@
-/** Majorities and pairs of majorities: what they have committed and how they have voted. */
+/** Computes the commit index and the vote result for simple and joint majorities. */
 import { assert } from "../lib/assert.ts";
 import type { Membership, PeerId } from "./types.ts";
 
 export type VoteResult = "won" | "pending" | "lost";
 
 /**
- * Largest index that a majority of `voters` is known to have. Who has told nothing counts as 0.
- * No voters commit everything (Infinity), so that an empty half of a joint membership never holds back the other.
+ * Returns the highest index that a majority of `voters` has. A voter with an unknown index counts
+ * as 0. Returns Infinity if there are no voters, so that an empty outgoing configuration never
+ * limits the result.
  */
 export function majorityCommitted(
   voters: readonly PeerId[],
@@ -20,16 +21,19 @@ export function majorityCommitted(
   return committed;
 }
 
-/** Whether a majority of `voters` said yes, or can no longer. `null` is a vote not yet heard. No voters: won. */
+/**
+ * Returns whether a majority of `voters` has granted the vote, still can, or no longer can. A null
+ * vote is still outstanding. With no voters, the result is "won".
+ */
 export function majorityVote(
   voters: readonly PeerId[],
-  voteOf: (id: PeerId) => boolean | null,
+  getVote: (id: PeerId) => boolean | null,
 ): VoteResult {
   if (voters.length === 0) return "won";
   let granted = 0;
   let missing = 0;
   for (const id of voters) {
-    const vote = voteOf(id);
+    const vote = getVote(id);
     if (vote === true) granted += 1;
     else if (vote === null) missing += 1;
   }
@@ -39,7 +43,10 @@ export function majorityVote(
   return granted + missing >= needed ? "pending" : "lost";
 }
 
-/** Largest index that both halves have committed (Raft thesis 4.3). */
+/**
+ * Returns the highest index that both the incoming and the outgoing majority have (Raft thesis
+ * 4.3).
+ */
 export function jointCommitted(
   membership: Pick<Membership, "voters" | "outgoing">,
   matched: (id: PeerId) => number | null,
@@ -50,13 +57,13 @@ export function jointCommitted(
   );
 }
 
-/** Won when both halves won, lost as soon as one lost. */
+/** A joint vote is won if both majorities grant it, and lost as soon as either rejects it. */
 export function jointVote(
   membership: Pick<Membership, "voters" | "outgoing">,
-  voteOf: (id: PeerId) => boolean | null,
+  getVote: (id: PeerId) => boolean | null,
 ): VoteResult {
-  const incoming = majorityVote(membership.voters, voteOf);
-  const outgoing = majorityVote(membership.outgoing, voteOf);
+  const incoming = majorityVote(membership.voters, getVote);
+  const outgoing = majorityVote(membership.outgoing, getVote);
   if (incoming === outgoing) return incoming;
   if (incoming === "lost" || outgoing === "lost") return "lost";
   return "pending";

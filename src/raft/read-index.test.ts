@@ -1,4 +1,7 @@
-/** Goal: a read is answered once, after a quorum confirmed its round. Method: rounds of a leader with two followers. */
+/**
+ * Checks that each read is answered once, after a quorum has confirmed its round. The tests use a
+ * leader with two followers.
+ */
 import { expect, test } from "vitest";
 import { READS_WAITING_MAX } from "./limits.ts";
 import { ReadRounds } from "./read-index.ts";
@@ -6,7 +9,7 @@ import { ReadRounds } from "./read-index.ts";
 const two = (acknowledged: ReadonlySet<string>): boolean => acknowledged.size >= 2;
 const read = (readId: number) => ({ from: "a", readId, index: readId });
 
-test("reads asked in one turn share a round", () => {
+test("reads in the same batch share a round", () => {
   const rounds = new ReadRounds();
   rounds.add(read(1));
   rounds.add(read(2));
@@ -17,7 +20,7 @@ test("reads asked in one turn share a round", () => {
   expect(rounds.acknowledge(1, "c", two)).toEqual([]);
 });
 
-test("a later round's answer confirms the rounds before it; an earlier one's says nothing of later ones", () => {
+test("acknowledging a round confirms earlier rounds, but not later ones", () => {
   const rounds = new ReadRounds();
   for (const id of [1, 2, 3]) {
     rounds.add(read(id));
@@ -31,7 +34,7 @@ test("a later round's answer confirms the rounds before it; an earlier one's say
   expect(rounds.newest()).toBeNull();
 });
 
-test("reads beyond the limit are dropped, and room comes back", () => {
+test("reads beyond the limit are dropped until there is room again", () => {
   const rounds = new ReadRounds();
   for (let id = 0; id < READS_WAITING_MAX; id += 1) expect(rounds.add(read(id))).toBe(true);
   expect(rounds.add(read(-1))).toBe(false);

@@ -1,9 +1,15 @@
-/** Linearizable reads without the log: batched into rounds, each confirmed by one round of heartbeats (Raft thesis 6.4). */
+/**
+ * Linearizable reads that do not write to the log. Reads are batched into rounds, and one heartbeat
+ * broadcast confirms each round (Raft thesis 6.4).
+ */
 import { assert } from "../lib/assert.ts";
 import { READ_ROUNDS_MAX, READS_WAITING_MAX } from "./limits.ts";
 import type { PeerId } from "./types.ts";
 
-/** One read: who asked, under which number, and what was committed when it asked. */
+/**
+ * A read request, with the requesting peer, its ID, and the commit index at the time of the
+ * request.
+ */
 export interface ReadRequest {
   readonly from: PeerId;
   readonly readId: number;
@@ -17,8 +23,9 @@ interface Round {
 }
 
 /**
- * The reads of one leader in one term. A heartbeat that carries round N was sent after every read of rounds 1..N was
- * asked, so its answer confirms all of them: at that time its sender still followed this leader.
+ * The pending reads of one leader in one term. A heartbeat for round N is sent after all reads of
+ * rounds 1 to N were requested. Its reply therefore confirms all of them, because the peer still
+ * followed this leader at that time.
  */
 export class ReadRounds {
   #collecting: ReadRequest[] = [];
@@ -27,7 +34,10 @@ export class ReadRounds {
   #waiting = 0;
   #confirmed = 0;
 
-  /** Takes a read into the next round. False when READS_WAITING_MAX wait already: the read is dropped. */
+  /**
+   * Adds a read to the next round. Drops it and returns false if READS_WAITING_MAX reads are
+   * already waiting.
+   */
   add(request: ReadRequest): boolean {
     if (this.#waiting >= READS_WAITING_MAX) return false;
     this.#collecting.push(request);
@@ -39,34 +49,43 @@ export class ReadRounds {
     return this.#collecting.length > 0;
   }
 
-  /** Closes the round that is being collected; its number goes out in heartbeats. Null when nobody asked. */
+  /**
+   * Ends the current batch and returns the ID of its round, which heartbeats carry. Returns null if
+   * the batch is empty.
+   */
   close(): number | null {
     return this.#collecting.length === 0 ? null : this.open();
   }
 
-  /** Opens a round, with whatever reads were collected, or none. */
+  /** Starts a round with the collected reads, if any, and returns its ID. */
   open(): number {
     this.#lastId += 1;
     this.#rounds.push({ id: this.#lastId, requests: this.#collecting, acknowledged: new Set() });
     this.#collecting = [];
-    // Nobody waits for an empty round that no quorum answered in so long.
+    // No read depends on an empty round, so drop the oldest one at the limit.
     if (this.#rounds.length > READ_ROUNDS_MAX && this.#rounds[0]?.requests.length === 0) {
       this.#rounds.shift();
     }
     return this.#lastId;
   }
 
-  /** The newest round that a quorum answered; 0 before the first. */
+  /** The newest round that a quorum has acknowledged, or 0. */
   get confirmed(): number {
     return this.#confirmed;
   }
 
-  /** The newest round that waits for answers, for the next periodic heartbeat: so a lost heartbeat costs no read. */
+  /**
+   * Returns the newest unconfirmed round. Periodic heartbeats repeat it, so that a lost heartbeat
+   * does not block reads.
+   */
   newest(): number | null {
     return this.#rounds.at(-1)?.id ?? null;
   }
 
-  /** `from` answered round `id`. Gives the reads that are confirmed now: those of all rounds up to the newest with a quorum. */
+  /**
+   * Records that `from` acknowledged round `id`. Returns the reads of all rounds that a quorum has
+   * now confirmed.
+   */
   acknowledge(
     id: number,
     from: PeerId,
@@ -74,10 +93,10 @@ export class ReadRounds {
   ): ReadRequest[] {
     assert(id <= this.#lastId, "only rounds that were opened are answered");
     let confirmed = 0;
-    for (const [at, round] of this.#rounds.entries()) {
+    for (const [position, round] of this.#rounds.entries()) {
       if (round.id > id) break;
       round.acknowledged.add(from);
-      if (isQuorum(round.acknowledged)) confirmed = at + 1;
+      if (isQuorum(round.acknowledged)) confirmed = position + 1;
     }
     if (confirmed > 0) this.#confirmed = this.#rounds[confirmed - 1]?.id ?? this.#confirmed;
     const reads = this.#rounds.splice(0, confirmed).flatMap((round) => round.requests);

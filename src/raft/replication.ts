@@ -1,8 +1,8 @@
-/** The leader's side of replication: what goes to whom, and what is committed by it. */
+/** The leader's side of replication, which sends entries to peers and advances the commit index. */
 import { assert, present } from "../lib/assert.ts";
 import { SNAPSHOT_WAIT_ELECTIONS_MAX } from "./limits.ts";
 import { entryBytes } from "./log.ts";
-import { type Progress, progressOf } from "./progress.ts";
+import { type Progress, toPeerProgress } from "./progress.ts";
 import { jointCommitted, jointVote } from "./quorum.ts";
 import { deferAppends } from "./quorum-first.ts";
 import { eventState, type RaftState, send, sendAfterAppend } from "./state.ts";
@@ -10,9 +10,9 @@ import { traceProposal, traceStep } from "./trace-emit.ts";
 import type { Entry, PeerId } from "./types.ts";
 
 /**
- * Appends to the leader's own log. The leader acknowledges it to itself only when it is durable, through a message
- * that waits for the Ready to be saved: a leader's own disk counts like anybody's (etcd #14370).
- * Returns the index of the first one.
+ * Appends entries to the leader's log and returns the first new index. The leader acknowledges them
+ * to itself with a message that waits until the Ready is saved. As with any peer, its copy counts
+ * only once it is durable (etcd #14370).
  */
 export function appendAsLeader(
   r: RaftState,
@@ -23,16 +23,23 @@ export function appendAsLeader(
   const first = r.log.lastIndex + 1;
   if (r.config.trace !== undefined) for (const proposal of proposals) traceProposal(r, proposal);
   r.log.append(
-    proposals.map(({ kind, data }, at) => ({ index: first + at, term: r.term, kind, data })),
+    proposals.map(({ kind, data }, offset) => ({
+      index: first + offset,
+      term: r.term,
+      kind,
+      data,
+    })),
   );
   for (const { data } of proposals) r.uncommittedBytes += data.length;
   r.selfAckDue = true;
   if (r.config.appendsAtOnce) flushSelfAck(r);
-  oweAppends(r);
+  scheduleAppends(r);
   return first;
 }
 
-/** Queues the leader's acknowledgement to itself of all it appended; one for many proposals. */
+/**
+ * Queues a single acknowledgement from the leader to itself for all entries that it has appended.
+ */
 export function flushSelfAck(r: RaftState): void {
   if (!r.selfAckDue) return;
   assert(r.role === "leader", "only a leader acknowledges itself");
@@ -49,8 +56,8 @@ export function flushSelfAck(r: RaftState): void {
   });
 }
 
-/** Every other member is owed an append: of new entries, or of a new commit index. */
-export function oweAppends(r: RaftState): void {
+/** Schedules an append to every other member, to deliver new entries or a new commit index. */
+export function scheduleAppends(r: RaftState): void {
   r.appendsDue = true;
   if (r.config.appendsAtOnce) flushAppends(r);
 }
@@ -59,7 +66,7 @@ export function oweAppends(r: RaftState): void {
 export function flushAppends(r: RaftState): void {
   if (!r.appendsDue) return;
   r.appendsDue = false;
-  assert(r.role === "leader", "only a leader owes appends");
+  assert(r.role === "leader", "only a leader has pending appends");
   deferAppends(r);
   for (const peer of r.peers.values()) {
     if (peer.id !== r.id) sendAppend(r, peer, true);
@@ -67,10 +74,11 @@ export function flushAppends(r: RaftState): void {
 }
 
 /**
- * Sends what `peer` lacks, if its window allows; a snapshot when the log no longer reaches back so far.
- * An append without entries goes only `evenEmpty`: it tells the commit index or probes. False when nothing went out.
+ * Sends `peer` its missing entries if its window allows, or a snapshot if they are compacted. An
+ * empty append, which probes or carries the commit index, is sent only with `sendIfEmpty`. Returns
+ * false if nothing was sent.
  */
-export function sendAppend(r: RaftState, peer: Progress, evenEmpty: boolean): boolean {
+export function sendAppend(r: RaftState, peer: Progress, sendIfEmpty: boolean): boolean {
   assert(r.role === "leader", "only a leader sends appends");
   assert(peer.id !== r.id, "a leader sends nothing to itself");
   if (peer.isPaused()) return false;
@@ -82,7 +90,7 @@ export function sendAppend(r: RaftState, peer: Progress, evenEmpty: boolean): bo
   const entries = windowOpen
     ? r.log.slice(peer.next, r.log.lastIndex, r.config.appendBytesMax)
     : [];
-  if (entries.length === 0 && !evenEmpty) return false;
+  if (entries.length === 0 && !sendIfEmpty) return false;
   send(r, {
     kind: "append",
     from: r.id,
@@ -113,32 +121,35 @@ export function sendDeferred(r: RaftState): void {
 }
 
 function sendSnapshot(r: RaftState, peer: Progress): boolean {
-  // A snapshot to a peer that is not heard would only be lost.
+  // A snapshot for an unresponsive peer would be lost.
   if (!peer.active) {
-    r.config.onEvent?.({ kind: "snapshot-held-back", progress: progressOf(peer) }, eventState(r));
+    r.config.onEvent?.(
+      { kind: "snapshot-held-back", progress: toPeerProgress(peer) },
+      eventState(r),
+    );
     return false;
   }
-  const snapshot = present(r.log.snapshot, "the snapshot of a log that forgot entries");
+  const snapshot = present(r.log.snapshot, "the snapshot of a compacted log");
   const { firstIndex } = r.log;
   r.config.onEvent?.(
-    { kind: "snapshot-sent", snapshot, progress: progressOf(peer), firstIndex },
+    { kind: "snapshot-sent", snapshot, progress: toPeerProgress(peer), firstIndex },
     eventState(r),
   );
   peer.becomeSnapshot(snapshot.index);
-  r.config.onEvent?.({ kind: "replication-paused", progress: progressOf(peer) }, eventState(r));
+  r.config.onEvent?.({ kind: "replication-paused", progress: toPeerProgress(peer) }, eventState(r));
   send(r, { kind: "snapshot", from: r.id, to: peer.id, term: r.term, snapshot });
   return true;
 }
 
-/** Heartbeats to every other member, confirming read round `readId` if there is one. */
+/** Sends a heartbeat to every other member. It carries the read round `readId`, if any. */
 export function broadcastHeartbeat(r: RaftState, readId: number | null): void {
-  assert(r.role === "leader", "only a leader's heart beats");
+  assert(r.role === "leader", "only a leader sends heartbeats");
   if (readId !== null && r.lease !== null && r.config.leaseClock !== undefined) {
     r.lease.sent(readId, r.config.leaseClock.now());
   }
   for (const peer of r.peers.values()) {
     if (peer.id === r.id) continue;
-    // Never beyond what this peer has: it may not have the entries that the commit index covers.
+    // Cap the commit index at the peer's match index, because the peer may lack later entries.
     const commit = Math.min(peer.match, r.log.committed);
     send(r, { kind: "heartbeat", from: r.id, to: peer.id, term: r.term, commit, readId });
     peer.sentCommit = Math.max(peer.sentCommit, commit);
@@ -146,8 +157,9 @@ export function broadcastHeartbeat(r: RaftState, readId: number | null): void {
 }
 
 /**
- * Commits what a quorum has. Only an entry of this term is committed by counting; those before it follow with it
- * (Raft 5.4.2, Figure 8). True when the commit index moved.
+ * Commits the entries that a quorum has, and returns true if the commit index advanced. Only
+ * entries of the current term are committed by counting replicas. Earlier entries are committed
+ * with them (Raft 5.4.2, Figure 8).
  */
 export function commitByQuorum(r: RaftState): boolean {
   assert(r.role === "leader", "only a leader commits by counting");
@@ -164,8 +176,8 @@ export function quorumActive(r: RaftState): boolean {
   return result === "won";
 }
 
-/** Forgets who answered, for the next check. */
-export function forgetActive(r: RaftState): void {
+/** Resets the peers' `active` flags for the next quorum check. */
+export function resetActive(r: RaftState): void {
   for (const peer of r.peers.values()) peer.active = peer.id === r.id;
 }
 
@@ -174,17 +186,23 @@ export function isQuorum(r: RaftState, acknowledged: ReadonlySet<PeerId>): boole
   return jointVote(r.membership, (id) => id === r.id || acknowledged.has(id)) === "won";
 }
 
-/** Once each election timeout: a snapshot that nobody reported on is taken for lost after a while. */
+/**
+ * Runs once per election timeout. A snapshot without a reported result is eventually treated as
+ * lost.
+ */
 export function ageSnapshots(r: RaftState): void {
   for (const peer of r.peers.values()) {
     if (peer.state !== "snapshot") continue;
-    assert(peer.pendingSnapshot > 0, "a snapshot under way has an index");
+    assert(peer.pendingSnapshot > 0, "a snapshot in flight has an index");
     peer.snapshotElections += 1;
     if (peer.snapshotElections >= SNAPSHOT_WAIT_ELECTIONS_MAX) endSnapshot(peer, false);
   }
 }
 
-/** A snapshot to `peer` ended. Either way, wait for its next word before sending more. */
+/**
+ * Handles the end of a snapshot transfer. Whatever the result, nothing more is sent until the peer
+ * responds.
+ */
 export function endSnapshot(peer: Progress, ok: boolean): void {
   if (peer.state !== "snapshot") return;
   if (!ok) peer.pendingSnapshot = 0;

@@ -1,4 +1,7 @@
-/** Goal: no order of faults breaks a promise. Method: seeded schedules over a lossy network with crashes, then healing. */
+/**
+ * Checks that no order of faults violates Raft's guarantees. Seeded schedules run over a lossy
+ * network with crashes, and then the cluster heals.
+ */
 import { expect, test } from "vitest";
 import { assert } from "../lib/assert.ts";
 import { EMPTY_STATE } from "./bootstrap.ts";
@@ -11,7 +14,7 @@ const SEEDS = 300;
 const STEPS = 9_000;
 const IDS = ["n1", "n2", "n3", "n4", "n5"];
 const CRASHES: CrashPoint[] = ["before-save", "before-send", "before-advance"];
-/** Small limits, so that every window, page and bound is met. */
+/** Small limits, so that the tests reach every one of them. */
 const TIGHT = {
   electionTicks: 5,
   appendBytesMax: 80,
@@ -23,7 +26,10 @@ const TIGHT = {
 
 const ONE_AT_A_TIME = { asyncStorageWrites: false };
 const LATE_SAVES = { asyncStorageWrites: true };
-/** As etcd without its options; but a removed leader steps down: left in office it takes no proposal, and waits for its application to act. */
+/**
+ * The defaults of etcd, except that a removed leader steps down. Otherwise it would reject all
+ * proposals until the application intervened.
+ */
 const ETCD_TIMING = {
   appendsAtOnce: true,
   preVote: false,
@@ -40,7 +46,7 @@ test.each([
   },
   { mode: "etcd's timing", options: { ...LATE_SAVES, ...ETCD_TIMING }, seeds: 100 },
 ])(
-  "$seeds seeded schedules of loss, reordering, crashes and changes keep every promise and recover: $mode",
+  "$seeds seeded schedules of loss, reordering, crashes and membership changes are safe and recover: $mode",
   ({ options, seeds }) => {
     let committed = 0;
     let crashes = 0;
@@ -148,7 +154,10 @@ function runSchedule(
   };
 }
 
-/** Safety first, then liveness: with everybody back and nothing lost, the members agree on a new entry. */
+/**
+ * Checks safety and then liveness. With all peers up and no message loss, the members must agree on
+ * a new entry.
+ */
 function recover(cluster: Cluster): void {
   cluster.heal();
   for (const peer of cluster.peers.values()) if (peer.core === null) peer.start();
@@ -183,7 +192,7 @@ function recover(cluster: Cluster): void {
 function compactSomewhere(cluster: Cluster, id: PeerId): void {
   const { applied, firstIndex } = cluster.core(id).status();
   const snapshot = cluster.peer(id).disk.state.snapshot?.index ?? 0;
-  // Not while a snapshot from the leader is about to replace the log.
+  // Skip this while a snapshot from the leader is about to replace the log.
   if (applied <= snapshot || firstIndex > applied + 1) return;
   const from = Math.max(firstIndex, applied - 3);
   cluster.compact(id, from + cluster.random.below(applied + 2 - from));

@@ -8,7 +8,7 @@ import {
   learnCommitFromRefusal,
 } from "./election.ts";
 import { onAppend, onHeartbeat, onSnapshot } from "./follower.ts";
-import { acceptProposals, askRead, onAppendReply, onHeartbeatReply } from "./leader.ts";
+import { acceptProposals, handleReadRequest, onAppendReply, onHeartbeatReply } from "./leader.ts";
 import { becomeFollower, eventState, type RaftState, sendAfterAppend } from "./state.ts";
 import { traceMessage } from "./trace-emit.ts";
 import type { Message, PeerId } from "./types.ts";
@@ -72,7 +72,7 @@ export function step(r: RaftState, message: Message): void {
       }
       return;
     case "read-index":
-      if (r.role === "leader") askRead(r, message.from, message.readId);
+      if (r.role === "leader") handleReadRequest(r, message.from, message.readId);
       return;
     default:
       message satisfies never;

@@ -1,7 +1,7 @@
 /** One tick of a peer: heartbeats and the quorum check of a leader, the election timeout of the others. */
 import { campaign } from "./election.ts";
 import { heartbeat } from "./leader.ts";
-import { ageSnapshots, forgetActive, quorumActive, sendDeferred } from "./replication.ts";
+import { ageSnapshots, quorumActive, resetActive, sendDeferred } from "./replication.ts";
 import { becomeFollower, eventState, type RaftState } from "./state.ts";
 
 /** Advances time by one tick; the driver chooses its length. */
@@ -23,7 +23,7 @@ function tickLeader(r: RaftState): void {
         becomeFollower(r, r.term, null);
         return;
       }
-      forgetActive(r);
+      resetActive(r);
     }
     r.transferee = null;
     ageSnapshots(r);

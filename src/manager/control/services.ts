@@ -204,7 +204,7 @@ function resolveNetworks(view: View, spec: ServiceSpec, before: ServiceSpec | nu
     if (networks.some((other) => other.target === network.id)) {
       throw failure(
         "invalid",
-        `network ${network.spec.name} is given twice: a task joins a network once`,
+        `network ${network.spec.name} is given twice: a task can join each network only once`,
       );
     }
     networks.push({ ...attachment, target: network.id });
