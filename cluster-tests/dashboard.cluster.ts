@@ -8,9 +8,24 @@ import { Swarm } from "./lib/swarm.ts";
 
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
 const pictures = process.env["SHOAL_PICTURES"];
+const stackFile = `
+services:
+  app:
+    image: busybox
+    command: sleep 1d
+    stop_grace_period: 0s
+    ports: ["8090:80"]
+    secrets: [password]
+    configs: [page]
+    deploy: { update_config: { order: start-first }, restart_policy: { condition: any } }
+secrets:
+  password: { file: ./password }
+configs:
+  page: { file: ./page.yml, labels: { shoal.renew: auto } }
+`;
 
 test.skipIf(!hasBrowser)(
-  `sign in, watch a deployment, scale, see why a task waits, roll back, lose the manager${hasBrowser ? "" : " (SKIPPED: there is no chromium)"}`,
+  `sign in, watch a deployment, scale, see why a task waits, roll back, deploy a stack, lose the manager${hasBrowser ? "" : " (SKIPPED: there is no chromium)"}`,
   async () => {
     const browser = await Browser.open();
     onTestFinished(() => browser.close());
@@ -71,6 +86,39 @@ test.skipIf(!hasBrowser)(
     await look("waiting");
     await confirm("Roll back", "Roll web back");
     await browser.untilShown("2/2 tasks");
+
+    const previewStack = async (page: string, password: string) => {
+      const files = { "page.yml": page, password, "stack.yml": stackFile };
+      await browser.evaluate(`location.hash = "#/services/stack"`);
+      await browser.untilShown("Deploy a stack");
+      await browser.evaluate(`{
+        const chosen = new DataTransfer();
+        for (const [name, text] of Object.entries(${JSON.stringify(files)})) chosen.items.add(new File([text], name));
+        document.querySelector("[name=files]").files = chosen.files;
+        document.querySelector("[name=name]").value = "site";
+        document.querySelector("form.new").requestSubmit();
+      }`);
+    };
+    const deployStack = async (preview: string, result: string) => {
+      await browser.untilShown(preview);
+      await browser.evaluate(`document.querySelector("dialog .main").click()`);
+      await browser.until(result);
+    };
+    const isDeployed = `location.hash === "#/services" && !document.querySelector("dialog")`;
+    await previewStack("edition: 1", "first");
+    await deployStack("create service site_app: 1 task of busybox:latest", isDeployed);
+    await previewStack("edition: 2", "first");
+    await deployStack("service site_app stays as it is", isDeployed);
+    const format = "{{(index .Spec.TaskTemplate.ContainerSpec.Configs 0).ConfigID}}";
+    const config = await swarm.docker(first, "service", "inspect", "-f", format, "site_app");
+    expect(await swarm.docker(first, "config", "inspect", "--pretty", config)).toContain(
+      "edition: 2",
+    );
+    await previewStack("edition: 2", "second");
+    const isRefused = `document.body.innerText.includes("failed to update secret site_password")`;
+    await deployStack("check secret site_password", isRefused);
+    await browser.click("Cancel");
+    await browser.evaluate(`location.hash = "#/services/${id}"`);
 
     await swarm.machine("kill", first);
     await browser.until(`${JSON.stringify(others)}.includes(location.hostname)`);

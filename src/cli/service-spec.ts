@@ -17,6 +17,7 @@ import {
   parsePreference,
   parseUlimit,
   portJson,
+  taggedImage,
 } from "../specs/service-values.ts";
 import { labelMap, nanoCpus, shellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
@@ -179,14 +180,6 @@ export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
 export function cpus(flags: Flags, name: string): number {
   const text = flags.text(name);
   return text === null ? 0 : nanoCpus(text);
-}
-
-/** An image as docker's command sends it: `latest` where nothing else is said, Docker Hub unnamed; an id stays as it is. */
-export function taggedImage(image: string): string {
-  if (/^(sha256:)?[0-9a-f]{64}$/.test(image)) return image;
-  const short = image.replace(/^docker\.io\/(library\/)?/, "");
-  const isTagged = short.includes("@") || short.slice(short.lastIndexOf("/") + 1).includes(":");
-  return isTagged || short === "" ? short : `${short}:latest`;
 }
 
 /** Variables as docker reads them: `NAME` alone takes the caller's value, or is left away. Later ones win. */

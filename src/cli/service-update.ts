@@ -13,6 +13,7 @@ import {
   parsePreference,
   parseUlimit,
   portJson,
+  taggedImage,
 } from "../specs/service-values.ts";
 import { labelMap, shellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
@@ -22,7 +23,6 @@ import {
   healthcheck,
   logDriver,
   restartPolicy,
-  taggedImage,
   updateConfig,
 } from "./service-spec.ts";
 

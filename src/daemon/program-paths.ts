@@ -28,6 +28,7 @@ export function ownPrograms(): OwnPrograms {
       "share/dashboard",
       "src/dashboard/page",
       "dist/src/dashboard/page",
+      "dist/src/deploy",
       "node_modules/preact/dist",
     ].map((folder) => join(directory, folder)),
   };

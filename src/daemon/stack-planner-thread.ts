@@ -1,9 +1,9 @@
 /** The worker thread that plans one stack file for `stack-planner.ts`. */
 import { parentPort, workerData } from "node:worker_threads";
-import { planJson } from "../dashboard/stack-plan.ts";
-import { readYaml } from "../io/files/yaml.ts";
+import { parseStackRequest } from "../dashboard/stack-plan.ts";
 import { abbreviate } from "../lib/abbreviate.ts";
 import { ShoalError } from "../lib/errors.ts";
+import { stackConverters } from "./stack-converters.ts";
 import type { PlannerReply } from "./stack-planner.ts";
 
 /** Longest error message, in characters. It may quote a value of the file. */
@@ -11,7 +11,7 @@ const messageLengthMax = 4_096;
 
 function reply(): PlannerReply {
   try {
-    return { json: planJson(workerData as string, readYaml) };
+    return { json: parseStackRequest(workerData as string, stackConverters) };
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     return { code: error.code, message: abbreviate(error.message, messageLengthMax) };

@@ -87,7 +87,7 @@ test("stack files are read for who is signed in, and what is wrong with one is t
   const headers = await signedIn();
   const body = (text: string) => JSON.stringify({ name: "s", text, files: {} });
   const read = await post("/stack", body("services: { a: { image: b } }"), headers);
-  expect(await read.json()).toMatchObject({ services: [{ name: "s_a" }] });
+  expect(await read.json()).toMatchObject({ stack: { services: [{ Name: "s_a" }] } });
   const broken = await post("/stack", body("a: b: c"), headers);
   expect([broken.status, await broken.text()]).toEqual([400, expect.stringContaining("line 1")]);
   expect((await post("/stack", "no JSON", headers)).status).toBe(400);

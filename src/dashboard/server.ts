@@ -48,7 +48,7 @@ export interface DashboardOptions {
     handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
     admit(caller: Caller, operation: Operation): Promise<void>;
   };
-  /** Runs `planJson` of stack-plan.ts off the event loop, until `signal` is aborted. */
+  /** Runs `parseStackRequest` of stack-plan.ts off the event loop, until `signal` is aborted. */
   readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
   /** Folders with the page's files; the first that has one counts. */
   readonly folders: readonly string[];
@@ -226,7 +226,8 @@ class Site {
   }
 
   async #file(path: string, response: ServerResponse): Promise<void> {
-    const name = path === "/" ? "index.html" : path.slice(1);
+    // In a checkout the page is not bundled, and it imports the modules of src/deploy.
+    const name = path === "/" ? "index.html" : path.replace(/^\/(deploy\/)?/, "");
     const type = types[name.split(".").at(-1) ?? ""];
     if (!/^[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
       throw failure("not-found", `the dashboard has no file ${path}`);

@@ -2,31 +2,31 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { readServiceSpec } from "../api/convert/service-spec.ts";
-import { readYaml } from "../io/files/yaml.ts";
+import { stackConverters } from "../daemon/stack-converters.ts";
 import { plainSpec } from "./page/differences.ts";
-import { planOf, readSource } from "./stack-plan.ts";
+import { parseStack, readSource } from "./stack-plan.ts";
 
 const demo = readFileSync("cluster-tests/demo-stack.yml", "utf8");
 const files = {
   "demo-start.sh": "c3RhcnQ=",
   "demo-password.txt": "cGFzcw==",
 };
-const plan = (text: string) => planOf({ name: "shop", text, files }, readYaml);
+const plan = (text: string) => parseStack({ name: "shop", text, files }, stackConverters);
 
 test("the demo's stack: its parts, and specs that the API takes", () => {
-  const { parts, services, ignored } = plan(demo);
-  expect(parts.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
-    "networks shop_front",
-    "secrets shop_password",
-    "configs shop_start",
+  const { stack, ignored } = plan(demo);
+  expect(stack.networks.map(({ name }) => name)).toEqual(["shop_front"]);
+  expect(stack.files.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
+    "secret shop_password",
+    "config shop_start",
   ]);
-  expect(parts[1]?.body).toEqual({
+  expect(stack.files[0]?.body).toEqual({
     Name: "shop_password",
     Data: "cGFzcw==",
     Labels: { "com.docker.stack.namespace": "shop" },
   });
   expect(ignored).toEqual([]);
-  const specs = services.map((one) => one.spec);
+  const specs = stack.services;
   for (const spec of specs) expect(() => readServiceSpec(spec, "create")).not.toThrow();
   expect(specs[0]).toMatchObject({
     Name: "shop_web",
@@ -57,7 +57,7 @@ test("the demo's stack: its parts, and specs that the API takes", () => {
 });
 
 test("the other ways to write things", () => {
-  const { parts, services, ignored } = plan(`
+  const { stack, ignored } = plan(`
 services:
   a:
     image: nginx
@@ -75,9 +75,9 @@ services:
 secrets:
   key: { external: true }
 `);
-  expect(parts.map(({ name }) => name)).toEqual(["shop_default"]);
+  expect(stack.networks.map(({ name }) => name)).toEqual(["shop_default"]);
   expect(ignored).toEqual(["links"]);
-  expect(services[0]?.spec).toMatchObject({
+  expect(stack.services[0]).toMatchObject({
     Mode: { Global: {} },
     TaskTemplate: {
       ContainerSpec: {
@@ -128,6 +128,10 @@ describe("what is wrong is named", () => {
       `${service("")}secrets:\n  key: { file: ./other.key }`,
       "choose the file ./other.key together",
     ],
+    [
+      `${service("")}secrets:\n  a: { file: ./a/demo-start.sh }\n  b: { file: b/demo-start.sh }`,
+      "a browser cannot tell b/demo-start.sh from a/demo-start.sh",
+    ],
     ["a: [", "yaml: line 1: "],
   ])("%j", (text, message) => {
     expect(() => plan(text)).toThrow(message);
@@ -140,12 +144,23 @@ test("an uploaded stack file is decoded from its bytes", () => {
       JSON.stringify({
         name: "a",
         text: "",
-        stackFile: "s.yml",
         files: { "s.yml": bytes.toString("base64") },
       }),
     );
   expect(upload(Buffer.from("\ufeffa: ü", "utf16le")).text).toBe("a: ü");
   expect(() => upload(Buffer.from("a: ü", "latin1"))).toThrow("s.yml: line 1: invalid UTF-8 bytes");
+});
+
+test("the stack file is the upload that defines services", () => {
+  const upload = (files: Record<string, string>) => {
+    const encoded = Object.entries(files).map(([name, text]) => [name, btoa(text)]);
+    return readSource(JSON.stringify({ name: "a", text: "", files: Object.fromEntries(encoded) }));
+  };
+  const stack = "# The shop\nservices: {}";
+  const config = "global: {}\njobs:\n  services: 1\n#services:";
+  expect(upload({ "prometheus.yml": config, "stack.yml": stack }).text).toBe(stack);
+  expect(() => upload({ "a.yml": stack, "b.yml": stack })).toThrow("several files define services");
+  expect(() => upload({ "a.txt": stack })).toThrow("choose a stack file");
 });
 
 test("specs that mean the same are the same, whatever is written out", () => {

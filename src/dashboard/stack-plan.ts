@@ -1,47 +1,40 @@
-/** A stack file as the requests that deploy it, for the page, whose user chose files and has no environment. */
+/** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
 import { errorMessage, failure } from "../lib/errors.ts";
 import { parseLimitedJson } from "../lib/json-limits.ts";
 import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
+import { type DesiredStack, toDesiredStack } from "../specs/stack/desired-stack.ts";
 import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
-import { isDict, Part } from "../specs/stack/part.ts";
-import { fileBody, networkBody } from "../specs/stack/parts.ts";
-import { nameOf, networkNames, serviceSpec } from "../specs/stack/services.ts";
-import { externalName, type Stack, stackOf } from "../specs/stack/stack.ts";
+import { isDict, type Part } from "../specs/stack/part.ts";
+import { stackOf } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
-
-type Kind = "networks" | "secrets" | "configs";
-const nouns = { networks: "network", secrets: "secret", configs: "config" } as const;
 
 export interface StackSource {
   readonly name: string;
   readonly text: string;
-  /** Files that it names, in base64, by the last part of their path. */
+  /** The uploaded files in base64, by file name. A browser does not send their directories. */
   readonly files: Readonly<Record<string, string>>;
 }
-/** A network, secret or config that the stack needs, by its name in the swarm. */
-export interface StackPart {
-  readonly kind: Kind;
-  readonly name: string;
-  readonly body: object;
+
+export interface StackConverters {
+  readYaml(text: string, warn: (message: string) => void): unknown;
+  /** Returns a spec as the API would return it after storing it. Throws if it is not valid. */
+  normalizeSpec(spec: ServiceSpecJson): ServiceSpecJson;
 }
-export interface StackService {
-  readonly name: string;
-  /** The spec of the Engine API, without the ids of secrets and configs, which may not be there yet. */
-  readonly spec: ServiceSpecJson;
-}
-export interface StackPlan {
-  readonly parts: readonly StackPart[];
-  readonly services: readonly StackService[];
-  /** Keys that a swarm has no use for, as docker passes over them. */
+
+export interface ParsedStack {
+  readonly stack: DesiredStack;
+  /** The service specs with their defaults, so that a preview shows only real differences. */
+  readonly normalizedServices: readonly ServiceSpecJson[];
+  /** The keys that a swarm does not use, and that Docker ignores too. */
   readonly ignored: readonly string[];
   readonly warnings: readonly string[];
 }
 
-/** Returns the plan for the body of the page's request, as JSON. Throws `invalid`, also past a limit. */
-export function planJson(body: string, readYaml: Parameters<typeof planOf>[1]): string {
+/** Returns the parsed stack for the body of the page's request, as JSON. Throws "invalid". */
+export function parseStackRequest(body: string, converters: StackConverters): string {
   const source = readSource(body);
   if (source.text.length > stackTextLengthMax) {
     throw failure(
@@ -49,35 +42,17 @@ export function planJson(body: string, readYaml: Parameters<typeof planOf>[1]): 
       `the stack file has more than ${stackTextLengthMax} characters; deploy it with \`shoal stack deploy\``,
     );
   }
-  const plan = planOf(source, readYaml);
-  // Many secrets can name one file, so the size is checked before the whole text is built.
-  let length = 0;
-  for (const entry of [...plan.parts, ...plan.services]) {
-    length += JSON.stringify(entry).length;
-    if (length <= stackPlanLengthMax) continue;
-    throw failure(
-      "invalid",
-      `the objects of the stack have more than ${stackPlanLengthMax} characters of JSON`,
-    );
-  }
-  return JSON.stringify(plan);
+  return JSON.stringify(parseStack(source, converters));
 }
 
-/** Reads the page's request. Throws `invalid`. */
+/** Reads the page's request. Without pasted text, one of the uploads is the stack file. */
 export function readSource(body: string): StackSource {
   try {
-    const { name, text, files, stackFile } = parseLimitedJson(body, "the request") as Record<
-      string,
-      unknown
-    >;
+    const request = parseLimitedJson(body, "the request");
+    const { name, text, files } = isDict(request) ? request : {};
     if (typeof name === "string" && typeof text === "string" && isDict(files)) {
-      // An uploaded stack file arrives as bytes, because the browser would decode any file as UTF-8.
-      const upload = typeof stackFile === "string" ? files[stackFile] : undefined;
-      const source =
-        typeof upload === "string"
-          ? decodeYaml(Buffer.from(upload, "base64"), String(stackFile))
-          : text;
-      return { name, text: source, files: files as StackSource["files"] };
+      const uploads = files as StackSource["files"];
+      return { name, text: text.trim() === "" ? findStackFile(uploads) : text, files: uploads };
     }
   } catch (error) {
     throw failure("invalid", `reading the stack: ${errorMessage(error)}`, error);
@@ -85,11 +60,29 @@ export function readSource(body: string): StackSource {
   throw failure("invalid", "reading the stack: it needs a name, a text and files");
 }
 
-/** Throws `invalid`, naming the key and what is wrong with it. */
-export function planOf(
+/** Returns the text of the only YAML upload, or of the only one that defines services. */
+function findStackFile(files: StackSource["files"]): string {
+  // The file arrives as bytes, because the browser would decode any file as UTF-8.
+  const uploads = Object.entries(files)
+    .filter(([name]) => /\.ya?ml$/.test(name))
+    .map(([name, data]) => ({ name, bytes: Buffer.from(data, "base64") }));
+  // Dropping the zero bytes makes the key visible in UTF-16 and UTF-32 files too.
+  const definesServices = ({ bytes }: { bytes: Buffer }) =>
+    /^[^\w\s#]{0,4}services["']? *:/m.test(bytes.toString("latin1").replaceAll("\0", ""));
+  const [stackFile, ...others] = uploads.length > 1 ? uploads.filter(definesServices) : uploads;
+  if (stackFile === undefined) throw new Error("choose a stack file, or paste one");
+  if (others.length > 0) {
+    const names = [stackFile, ...others].map(({ name }) => name).join(", ");
+    throw new Error(`several files define services (${names}); paste the text of the stack file`);
+  }
+  return decodeYaml(stackFile.bytes, stackFile.name);
+}
+
+/** Throws "invalid" with the key that is wrong. */
+export function parseStack(
   { name, text, files }: StackSource,
-  readYaml: (text: string, warn: (message: string) => void) => unknown,
-): StackPlan {
+  { readYaml, normalizeSpec }: StackConverters,
+): ParsedStack {
   if (!/^[a-zA-Z0-9][\w-]*$/.test(name)) {
     throw failure("invalid", "the stack needs a name of letters, digits, - and _");
   }
@@ -98,68 +91,57 @@ export function planOf(
   const { file, ignored, warnings } = readStack([document], null, (path) => {
     throw failure("invalid", `env_file ${path}: write the variables under environment`);
   });
-  const stack = stackOf(name, { file, path: pathOnNodes });
-  const services = new Part(file.services, "services").entries();
-  if (services.length === 0) throw failure("invalid", "services: the file has none");
-  const networks = new Set(services.flatMap(([, service]) => networkNames(service)));
-  const parts = [
-    ...made(stack, "networks", [...networks].sort(), (network, called) =>
-      networkBody(stack, network, called),
-    ),
-    ...(["secrets", "configs"] as const).flatMap((kind) =>
-      made(stack, kind, Object.keys(file[kind]), (one, called) =>
-        fileBody(stack, one, called, chosen(one, files)),
-      ),
-    ),
-  ];
-  const facts = {
-    secretIds: withoutIds(stack, "secrets"),
-    configIds: withoutIds(stack, "configs"),
+  if (Object.keys(file.services).length === 0) {
+    throw failure("invalid", "services: the file has none");
+  }
+  const definition = stackOf(name, { file, path: requireAbsolutePath });
+  const stack = toDesiredStack(name, definition, createUploadReader(files));
+  checkLength(stack);
+  const serviceWarnings = stack.services.flatMap((spec) => [
+    ...bodyLabelWarnings("service", spec.Name ?? "", spec),
+    ...bodyLabelWarnings("container", spec.Name ?? "", spec.TaskTemplate.ContainerSpec ?? {}),
+  ]);
+  return {
+    stack,
+    normalizedServices: stack.services.map(normalizeSpec),
+    ignored,
+    warnings: [...yamlWarnings, ...warnings, ...stack.warnings, ...serviceWarnings],
   };
-  const planned = services.map(([key]) => ({
-    name: stack.scoped(key),
-    spec: serviceSpec(stack, key, facts),
-  }));
-  const labels = [
-    ...parts.flatMap((part) => bodyLabelWarnings(nouns[part.kind], part.name, part.body)),
-    ...planned.flatMap(({ name, spec }) => [
-      ...bodyLabelWarnings("service", name, spec),
-      ...bodyLabelWarnings("container", name, spec.TaskTemplate.ContainerSpec ?? {}),
-    ]),
-  ];
-  return { parts, services: planned, ignored, warnings: [...yamlWarnings, ...warnings, ...labels] };
 }
 
-function pathOnNodes(given: string): string {
-  if (given.startsWith("/")) return given;
-  throw failure("invalid", `${given}: a path on the nodes begins with /`);
+/** Many secrets can refer to one file, so the size is checked before the whole JSON text is built. */
+function checkLength({ networks, files, services }: DesiredStack): void {
+  let length = 0;
+  for (const object of [...networks, ...files, ...services]) {
+    length += JSON.stringify(object).length;
+    if (length <= stackPlanLengthMax) continue;
+    throw failure(
+      "invalid",
+      `the objects of the stack have more than ${stackPlanLengthMax} characters of JSON`,
+    );
+  }
 }
 
-/** The parts of one kind that the stack makes itself. */
-function made(
-  stack: Stack,
-  kind: Kind,
-  keys: readonly string[],
-  bodyOf: (defined: Part, name: string) => object,
-): StackPart[] {
-  const all = new Part(stack.file[kind], kind);
-  return keys.flatMap((key) => {
-    const defined = all.at(key);
-    if (externalName(defined, key) !== null) return [];
-    const name = nameOf(stack, defined, key);
-    return [{ kind, name, body: bodyOf(defined, name) }];
-  });
+function requireAbsolutePath(path: string): string {
+  if (path.startsWith("/")) return path;
+  throw failure("invalid", `${path}: a path on the nodes begins with /`);
 }
 
-function chosen(defined: Part, files: StackSource["files"]): string {
-  const path = defined.at("file").text();
-  const data = files[path.split("/").at(-1) ?? ""];
-  if (data !== undefined) return data;
-  const file = path === "" ? "that it names" : path;
-  throw defined.wrong(`: choose the file ${file} together with the stack file`);
-}
-
-function withoutIds(stack: Stack, kind: "secrets" | "configs"): ReadonlyMap<string, string> {
-  const defined = new Part(stack.file[kind], kind).entries();
-  return new Map(defined.map(([key, one]) => [nameOf(stack, one, key), ""]));
+/** Returns a function that finds the upload for a path. It refuses two paths with the same file name. */
+function createUploadReader(files: StackSource["files"]) {
+  const pathsByName = new Map<string, string>();
+  return (path: string, definition: Part): string => {
+    const normalized = path.replace(/^(\.\/)+/, "");
+    const name = normalized.split("/").at(-1) ?? "";
+    const other = pathsByName.get(name) ?? normalized;
+    if (other !== normalized) {
+      throw definition.wrong(
+        `: a browser cannot tell ${normalized} from ${other}, because their file names are equal; rename one, or deploy with \`docker stack deploy\``,
+      );
+    }
+    pathsByName.set(name, normalized);
+    const data = Object.hasOwn(files, name) ? files[name] : undefined;
+    if (data !== undefined) return data;
+    throw definition.wrong(`: choose the file ${path} together with the stack file`);
+  };
 }

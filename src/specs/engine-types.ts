@@ -64,8 +64,8 @@ export interface ContainerSpecJson {
   };
   Hosts?: string[];
   DNSConfig?: { Nameservers?: string[]; Search?: string[]; Options?: string[] };
-  Secrets?: unknown[];
-  Configs?: unknown[];
+  Secrets?: { SecretID: string; SecretName: string; File?: object }[];
+  Configs?: { ConfigID: string; ConfigName: string; File?: object; Runtime?: object }[];
   Isolation?: string;
   Sysctls?: Record<string, string>;
   CapabilityAdd?: string[];

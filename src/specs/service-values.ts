@@ -236,3 +236,11 @@ export function capabilities(names: readonly string[]): string[] {
   });
   return [...new Set(full)].sort();
 }
+
+/** An image as docker's command sends it: `latest` where nothing else is said, Docker Hub unnamed; an id stays as it is. */
+export function taggedImage(image: string): string {
+  if (/^(sha256:)?[0-9a-f]{64}$/.test(image)) return image;
+  const short = image.replace(/^docker\.io\/(library\/)?/, "");
+  const isTagged = short.includes("@") || short.slice(short.lastIndexOf("/") + 1).includes(":");
+  return isTagged || short === "" ? short : `${short}:latest`;
+}

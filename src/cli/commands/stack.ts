@@ -3,6 +3,7 @@
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { readYaml } from "../../daemon/yaml.ts";
+import { resolveModes } from "../../deploy/deploy-plan.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
@@ -13,7 +14,6 @@ import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
 import { deployStack } from "../stack/deploy.ts";
-import { resolveModes } from "../stack/images.ts";
 import { waitForStack } from "../stack/wait.ts";
 import { readUserFile } from "../user-file.ts";
 import { quietFlag } from "./common-flags.ts";

@@ -1,28 +1,7 @@
 /** The page's requests to the Engine API. */
+import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import { request } from "./session.ts";
 
-/** As the API writes them; only what the page reads or changes. */
-export interface ServiceSpecJson {
-  Name: string;
-  Labels?: Record<string, string> | null;
-  TaskTemplate: {
-    ContainerSpec: { Image: string; Env?: string[] | null; [field: string]: unknown };
-    ForceUpdate?: number;
-    [field: string]: unknown;
-  };
-  Mode: {
-    Replicated?: { Replicas?: number };
-    ReplicatedJob?: { TotalCompletions?: number };
-    [mode: string]: unknown;
-  };
-  [field: string]: unknown;
-}
-export interface ServiceJson {
-  ID: string;
-  Version: { Index: number };
-  Spec: ServiceSpecJson;
-  PreviousSpec?: ServiceSpecJson | null;
-}
 export interface NodeJson {
   ID: string;
   Version: { Index: number };
@@ -52,7 +31,17 @@ export interface ExplanationJson {
   Nodes: readonly { NodeName: string; Fits: boolean; Reason: string }[];
 }
 
-/** The answer as JSON. Throws an Error with the daemon's own words. */
+/** An error response of the API, with the daemon's message. */
+export class ApiError extends Error {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** Sends a request and returns the parsed response. Throws ApiError for an error status. */
 export async function ask<T>(method: string, path: string, body?: unknown): Promise<T> {
   const response = await request(`/api${path}`, {
     method,
@@ -63,7 +52,8 @@ export async function ask<T>(method: string, path: string, body?: unknown): Prom
   });
   const text = await response.text();
   const answer = text === "" ? null : JSON.parse(text);
-  if (!response.ok) throw new Error(answer?.message ?? `status ${response.status}`);
+  if (!response.ok)
+    throw new ApiError(response.status, answer?.message ?? `status ${response.status}`);
   return answer as T;
 }
 

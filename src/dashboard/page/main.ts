@@ -122,7 +122,7 @@ class Page extends Component<object, State> {
     if (overview === null) return null;
     const propose = (proposal: Proposal) => this.setState({ proposal });
     const [, view = "", id = ""] = this.state.path.split("/");
-    if (view === "services" && id === "stack") return h(StackForm, { overview, propose });
+    if (view === "services" && id === "stack") return h(StackForm, { propose });
     if (view === "services" && id === "new") return h(NewService, { overview, propose });
     if (view === "services" && id !== "") {
       const service = overview.services[id];

@@ -1,15 +1,10 @@
 /** The changes that the page can make, each with what it will do. */
+
 import { type ComponentChild, h } from "preact";
+import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import type { Proposal } from "./dialog.ts";
 import { differences } from "./differences.ts";
-import {
-  ask,
-  getService,
-  type NodeJson,
-  type ServiceJson,
-  type ServiceSpecJson,
-  updateService,
-} from "./engine.ts";
+import { ask, getService, type NodeJson, updateService } from "./engine.ts";
 import type { NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
 import { byServiceText, plural } from "./words.ts";
 

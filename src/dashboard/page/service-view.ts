@@ -1,5 +1,7 @@
 /** A service's page: its update, its tasks with the reason why each is where it is, its past and its logs. */
+
 import { Component, type ComponentChild, createRef, h } from "preact";
+import type { ServiceJson } from "../../specs/engine-types.ts";
 import type { Proposal } from "./dialog.ts";
 import {
   ask,
@@ -7,7 +9,6 @@ import {
   getService,
   type LogLine,
   logs,
-  type ServiceJson,
   type TaskJson,
 } from "./engine.ts";
 import { table } from "./lists.ts";

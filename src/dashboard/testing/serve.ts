@@ -6,8 +6,8 @@ import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { ownPrograms } from "../../daemon/program-paths.ts";
+import { stackConverters } from "../../daemon/stack-converters.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
-import { readYaml } from "../../io/files/yaml.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -21,7 +21,7 @@ import {
   aTaskSpec,
 } from "../../model/testing/rows.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
-import { planJson } from "../stack-plan.ts";
+import { parseStackRequest } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";
 
 export interface ServedDashboard extends Dashboard {
@@ -55,7 +55,7 @@ export async function serveDashboard(
     signIns,
     limitConnections: () => {},
     engineApi: api,
-    planStack: async (body) => planJson(body, readYaml),
+    planStack: async (body) => parseStackRequest(body, stackConverters),
     clock: systemClock,
     log: silentLog,
   });

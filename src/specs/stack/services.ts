@@ -12,21 +12,14 @@ import type {
   TaskTemplateJson,
   UpdateConfigJson,
 } from "../engine-types.ts";
-import { capabilities, compact } from "../service-values.ts";
+import { capabilities, compact, taggedImage } from "../service-values.ts";
 import { nanoCpus } from "../values.ts";
 import { mountOf } from "./mounts.ts";
 import { Part } from "./part.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
 
-/** Facts of a service that are not in the stack file. */
-export interface ServiceFacts {
-  /** Ids of secrets and configs by name. */
-  readonly secretIds: ReadonlyMap<string, string>;
-  readonly configIds: ReadonlyMap<string, string>;
-}
-
 /** The spec of the service called `name` in the file. Throws `invalid`. */
-export function serviceSpec(stack: Stack, name: string, facts: ServiceFacts): ServiceSpecJson {
+export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   const service = new Part(stack.file.services, "services").at(name);
   const deploy = service.at("deploy");
   const image = imageOf(service, name);
@@ -42,7 +35,7 @@ export function serviceSpec(stack: Stack, name: string, facts: ServiceFacts): Se
       [imageLabel]: image,
     },
     TaskTemplate: {
-      ContainerSpec: { Image: image, ...containerSpec(stack, service, facts) },
+      ContainerSpec: { Image: taggedImage(image), ...containerSpec(stack, service) },
       Resources: resources(deploy.at("resources")),
       ...(restart !== null && { RestartPolicy: restart }),
       Placement: compact({
@@ -111,7 +104,7 @@ function dependencies(service: Part): Record<string, string> {
   return { [dependsOnLabel]: words.join(",") };
 }
 
-function containerSpec(stack: Stack, service: Part, facts: ServiceFacts): ContainerSpecJson {
+function containerSpec(stack: Stack, service: Part): ContainerSpecJson {
   const grace = service.at("stop_grace_period").duration();
   const init = service.at("init");
   const health = healthcheck(service.at("healthcheck"));
@@ -148,8 +141,16 @@ function containerSpec(stack: Stack, service: Part, facts: ServiceFacts): Contai
       Hosts: service.at("extra_hosts").texts(),
       Privileges: compact({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
-      Secrets: files(stack, service.at("secrets"), "secrets", facts.secretIds),
-      Configs: files(stack, service.at("configs"), "configs", facts.configIds),
+      Secrets: files(stack, service.at("secrets"), "secrets").map(({ name, file }) => ({
+        File: file,
+        SecretID: "",
+        SecretName: name,
+      })),
+      Configs: files(stack, service.at("configs"), "configs").map(({ name, file }) => ({
+        File: file,
+        ConfigID: "",
+        ConfigName: name,
+      })),
       Isolation: service.at("isolation").text(),
       Sysctls: service.at("sysctls").map(),
       CapabilityAdd: added,
@@ -189,33 +190,24 @@ function healthcheck(check: Part): NonNullable<ContainerSpecJson["Healthcheck"]>
   });
 }
 
-function files(
-  stack: Stack,
-  given: Part,
-  kind: "secrets" | "configs",
-  ids: ReadonlyMap<string, string>,
-): object[] {
-  const noun = kind === "secrets" ? "Secret" : "Config";
+function files(stack: Stack, given: Part, kind: "secrets" | "configs") {
+  const noun = kind === "secrets" ? "secret" : "config";
   const references = given.list().map((one) => {
     const source = one.at("source").text();
     if (!Object.hasOwn(stack.file[kind], source)) {
-      throw one.wrong(`: undefined ${noun.toLowerCase()} ${JSON.stringify(source)}`);
+      throw one.wrong(`: undefined ${noun} ${JSON.stringify(source)}`);
     }
     const name = nameOf(stack, new Part(stack.file[kind], kind).at(source), source);
-    const id = ids.get(name);
-    if (id === undefined) throw one.wrong(`: ${noun.toLowerCase()} not found: ${name}`);
     const file = {
       Name: one.at("target").text() || source,
       UID: one.at("uid").text() || "0",
       GID: one.at("gid").text() || "0",
       Mode: one.at("mode").numberOrNull() ?? 0o444,
     };
-    return { name, reference: { File: file, [`${noun}ID`]: id, [`${noun}Name`]: name } };
+    return { name, file };
   });
   // In one order, so that a file written anew restarts nothing.
-  return references
-    .sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
-    .map(({ reference }) => reference);
+  return references.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
 }
 
 function ulimits(given: Part): NonNullable<ContainerSpecJson["Ulimits"]> {

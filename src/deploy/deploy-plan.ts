@@ -1,0 +1,195 @@
+/**
+ * Computes the steps that deploy a stack, from the stack and the state of the cluster. The CLI and
+ * the dashboard's page both use it. The page loads this file directly, so it imports only types.
+ */
+import type { Platform, ServiceJson, ServiceSpecJson, Version } from "../specs/engine-types.ts";
+import type { DesiredStack } from "../specs/stack/desired-stack.ts";
+
+/** The values of `--resolve-image`, which says when an image's digest is looked up. */
+export const resolveModes = ["always", "changed", "never"] as const;
+
+export interface DeployOptions {
+  /** Removes the stack's services that the file no longer defines. */
+  readonly prune: boolean;
+  readonly resolveImage: (typeof resolveModes)[number];
+}
+
+export type FileKind = "secret" | "config";
+
+export interface ExistingFile {
+  readonly ID: string;
+  readonly Version: Version;
+  readonly Spec: { readonly Name: string };
+}
+
+export interface PinnedImage {
+  readonly image: string;
+  readonly platforms: readonly Platform[];
+}
+
+export interface ClusterState {
+  /** The services that carry the stack's label. */
+  readonly services: readonly ServiceJson[];
+  /** The networks that carry the stack's label, and its external networks that exist. */
+  readonly networks: ReadonlyMap<string, { readonly Id: string; readonly Scope: string }>;
+  readonly files: Readonly<Record<FileKind, readonly ExistingFile[]>>;
+  /** The lookup results for the images that `listImagesToResolve` returns. */
+  readonly images: ReadonlyMap<string, PinnedImage>;
+}
+
+export type DeployStep =
+  | { readonly kind: "remove-service"; readonly name: string; readonly id: string }
+  | { readonly kind: "create-network"; readonly name: string; readonly body: object }
+  /** The manager decides whether new content for an existing file is renewed or refused. */
+  | {
+      readonly kind: "write-file";
+      readonly file: FileKind;
+      readonly name: string;
+      readonly body: object;
+      readonly existing: ExistingFile | null;
+    }
+  | {
+      readonly kind: "write-service";
+      readonly name: string;
+      readonly spec: ServiceSpecJson;
+      readonly existing: ServiceJson | null;
+    };
+
+export interface DeployPlan {
+  /** The reasons why the stack cannot be deployed. There are no steps if there is a problem. */
+  readonly problems: readonly string[];
+  readonly steps: readonly DeployStep[];
+}
+
+const imageLabel = "com.docker.stack.image";
+
+/** Orders the steps as the Docker CLI does: removals, networks, secrets, configs and services. */
+export function planDeploy(
+  stack: DesiredStack,
+  state: ClusterState,
+  options: DeployOptions,
+): DeployPlan {
+  const problems = [...findMissingFiles(stack, state), ...findNetworkProblems(stack, state)];
+  if (problems.length > 0) return { problems, steps: [] };
+
+  const steps: DeployStep[] = [];
+  for (const { ID: id, Spec } of options.prune ? state.services : []) {
+    if (stack.services.some(({ Name }) => Name === Spec.Name)) continue;
+    steps.push({ kind: "remove-service", name: Spec.Name ?? "", id });
+  }
+  for (const { name, body } of stack.networks) {
+    if (!state.networks.has(name)) steps.push({ kind: "create-network", name, body });
+  }
+  for (const { kind: file, name, body } of stack.files) {
+    const existing = findFile(state, file, name) ?? null;
+    steps.push({ kind: "write-file", file, name, body, existing });
+  }
+  for (const desired of stack.services) {
+    const existing = findService(state.services, desired);
+    const spec = completeSpec(desired, existing, state, options);
+    steps.push({ kind: "write-service", name: desired.Name ?? "", spec, existing });
+  }
+  return { problems, steps };
+}
+
+/** Returns the images whose digests must be looked up before the deployment is planned. */
+export function listImagesToResolve(
+  stack: DesiredStack,
+  services: ClusterState["services"],
+  options: DeployOptions,
+): readonly string[] {
+  if (options.resolveImage === "never") return [];
+  const images = stack.services
+    .filter((spec) => !keepsImage(spec, findService(services, spec), options))
+    .map(getImage);
+  return [...new Set(images)].filter((image) => !image.includes("@"));
+}
+
+function findMissingFiles(stack: DesiredStack, state: ClusterState): string[] {
+  return stack.services.flatMap(({ Name, TaskTemplate: { ContainerSpec: container } }) => {
+    const references = [
+      ...(container?.Secrets ?? []).map(({ SecretName }) => ["secret", SecretName] as const),
+      ...(container?.Configs ?? []).map(({ ConfigName }) => ["config", ConfigName] as const),
+    ];
+    return references
+      .filter(([kind, name]) => findFile(state, kind, name) === undefined)
+      .filter(
+        ([kind, name]) => !stack.files.some((file) => file.kind === kind && file.name === name),
+      )
+      .map(([kind, name]) => `service ${Name}: ${kind} not found: ${name}`);
+  });
+}
+
+function findNetworkProblems(stack: DesiredStack, state: ClusterState): string[] {
+  return stack.externalNetworks.flatMap((name) => {
+    const scope = state.networks.get(name)?.Scope;
+    if (scope === "swarm") return [];
+    const prefix = `network ${JSON.stringify(name)} is declared as external, but`;
+    return scope === undefined
+      ? `${prefix} could not be found. You need to create a swarm-scoped network before the stack is deployed`
+      : `${prefix} it is not in the right scope: ${JSON.stringify(scope)} instead of "swarm"`;
+  });
+}
+
+/** Adds what the stack file does not say: the pinned image, and the IDs of secrets and configs. */
+function completeSpec(
+  spec: ServiceSpecJson,
+  existing: ServiceJson | null,
+  state: ClusterState,
+  options: DeployOptions,
+): ServiceSpecJson {
+  const template = spec.TaskTemplate;
+  const { Secrets: secrets, Configs: configs } = template.ContainerSpec ?? {};
+  const { image, platforms } =
+    existing !== null && keepsImage(spec, existing, options)
+      ? {
+          image: getImage(existing.Spec),
+          platforms: existing.Spec.TaskTemplate.Placement?.Platforms ?? [],
+        }
+      : (state.images.get(getImage(spec)) ?? { image: getImage(spec), platforms: [] });
+  const findId = (kind: FileKind, name: string) => findFile(state, kind, name)?.ID ?? "";
+  return {
+    ...spec,
+    TaskTemplate: {
+      ...template,
+      ContainerSpec: {
+        ...template.ContainerSpec,
+        Image: image,
+        ...(secrets && {
+          Secrets: secrets.map((use) => ({ ...use, SecretID: findId("secret", use.SecretName) })),
+        }),
+        ...(configs && {
+          Configs: configs.map((use) => ({ ...use, ConfigID: findId("config", use.ConfigName) })),
+        }),
+      },
+      Placement: {
+        ...template.Placement,
+        ...(platforms.length > 0 && { Platforms: [...platforms] }),
+      },
+      // Resetting the counter of `service update --force` would restart the tasks.
+      ForceUpdate: (existing?.Spec ?? spec).TaskTemplate.ForceUpdate,
+    },
+  };
+}
+
+/** Returns true if the service keeps its pinned image, because the file still names the same one. */
+function keepsImage(
+  spec: ServiceSpecJson,
+  existing: ServiceJson | null,
+  { resolveImage }: DeployOptions,
+): boolean {
+  if (existing === null || resolveImage === "always") return false;
+  return existing.Spec.Labels?.[imageLabel] === spec.Labels?.[imageLabel];
+}
+
+export function getImage(spec: ServiceSpecJson): string {
+  return spec.TaskTemplate.ContainerSpec?.Image ?? "";
+}
+
+function findService(services: ClusterState["services"], { Name }: ServiceSpecJson) {
+  return services.find(({ Spec }) => Spec.Name === Name) ?? null;
+}
+
+function findFile(state: ClusterState, kind: FileKind, name: string): ExistingFile | undefined {
+  return state.files[kind].find(({ Spec }) => Spec.Name === name);
+}
