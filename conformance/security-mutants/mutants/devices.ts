@@ -33,7 +33,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "            program.extend(verdict(true));\n            return program;",
       },
     ],
-    test: groups("devices_of_v2_are_denied_by_a_program_that_the_kernel_runs"),
+    test: groups("v2_devices_are_denied_by_a_bpf_program"),
   },
   {
     name: "devices-that-no-rule-names",
@@ -59,7 +59,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "block.push(instruction(AND, RIGHTS, 0, 0, 0));",
       },
     ],
-    test: groups("devices_of_v2_are_denied_by_a_program_that_the_kernel_runs"),
+    test: groups("v2_devices_are_denied_by_a_bpf_program"),
   },
   {
     name: "devices-without-rules",
@@ -72,7 +72,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "            0\n",
       },
     ],
-    test: places("without_device_rules_no_node_of_the_image_or_the_container_opens"),
+    test: places("without_device_rules_image_and_container_nodes_cannot_be_opened"),
   },
   {
     name: "tmpfs-devices-without-rules",
@@ -85,7 +85,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: places("without_device_rules_no_node_of_the_image_or_the_container_opens"),
+    test: places("without_device_rules_image_and_container_nodes_cannot_be_opened"),
   },
   {
     name: "bound-device-not-proven",
@@ -124,7 +124,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: 'Err(error) if is(&error, libc::EEXIST) && name == "ptmx?" => calls',
       },
     ],
-    test: places("a_ptmx_of_the_image_is_replaced"),
+    test: places("the_image_ptmx_is_replaced"),
   },
   {
     name: "copied-up-devices",
@@ -143,6 +143,6 @@ export const deviceMutants: readonly SecurityMutant[] = [
       },
     ],
     because: "a link is told from a file before and while it is opened",
-    test: files("a_tmpfs_takes_over_mode_and_contents_when_asked"),
+    test: files("a_tmpfs_copies_the_mode_and_contents_on_request"),
   },
 ];

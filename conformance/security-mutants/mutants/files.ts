@@ -22,7 +22,7 @@ const root: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: places("nothing_of_the_host_is_left_in_the_namespace"),
+    test: places("no_host_mounts_remain_in_the_namespace"),
   },
   {
     name: "procfs-under-moved-root",
@@ -48,7 +48,7 @@ const root: readonly SecurityMutant[] = [
         replace: "            _ => libc::MS_SHARED | libc::MS_REC,\n        }\n    }\n}",
       },
     ],
-    test: files("mount_points_are_made_as_their_sources_are"),
+    test: files("mount_points_get_the_file_type_of_their_source"),
   },
   {
     name: "volume-tells-the-host",
@@ -61,7 +61,7 @@ const root: readonly SecurityMutant[] = [
         replace: "if false && from_outside {",
       },
     ],
-    test: places("a_volume_that_was_opened_outside_tells_the_host_nothing"),
+    test: places("a_volume_opened_on_the_host_does_not_propagate_mounts_back"),
   },
   {
     name: "read-only-root-writable",
@@ -74,7 +74,7 @@ const root: readonly SecurityMutant[] = [
         replace: "        if self.plan.readonly && false {",
       },
     ],
-    test: files("what_is_masked_is_empty_and_what_is_read_only_takes_nothing"),
+    test: files("masked_paths_are_empty_and_read_only_paths_reject_writes"),
   },
   {
     name: "root-of-the-host",
@@ -280,7 +280,7 @@ const masks: readonly SecurityMutant[] = [
         replace: "        calls.mount_setattr(tree.as_fd(), &READ_ONLY, false)?;\n",
       },
     ],
-    test: places("a_mount_below_a_read_only_path_takes_nothing"),
+    test: places("a_mount_under_a_read_only_path_rejects_writes"),
   },
 ];
 
@@ -352,7 +352,7 @@ const proc: readonly SecurityMutant[] = [
           'let proc_root = self.calls.openat2(self.root.as_fd(), "proc", libc::O_PATH, 0).doing("opening /proc")?;',
       },
     ],
-    test: places("settings_are_made_by_a_procfs_of_our_own"),
+    test: places("sysctls_are_written_through_a_private_procfs"),
   },
   {
     name: "sysctl-through-a-link",
@@ -365,7 +365,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "    let resolve = file::NO_XDEV;\n",
       },
     ],
-    test: places("settings_are_written_to_a_bare_procfs_only"),
+    test: places("sysctls_are_written_only_to_an_unmodified_procfs"),
   },
   {
     name: "sysctl-through-a-mount",
@@ -378,7 +378,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "    let resolve = file::NO_SYMLINKS;\n",
       },
     ],
-    test: places("settings_are_written_to_a_bare_procfs_only"),
+    test: places("sysctls_are_written_only_to_an_unmodified_procfs"),
   },
   {
     name: "sysctl-to-another-file-system",
@@ -391,7 +391,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: places("settings_are_written_to_a_bare_procfs_only"),
+    test: places("sysctls_are_written_only_to_an_unmodified_procfs"),
   },
   {
     name: "label-through-links-and-mounts",
@@ -456,7 +456,7 @@ const proc: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: places("links_of_an_image_lead_nowhere"),
+    test: places("image_symlinks_cannot_escape_the_root"),
   },
 ];
 
@@ -512,7 +512,7 @@ const links: readonly SecurityMutant[] = [
           'self.put(tree.as_fd(), self.calls.open(&format!("{}/{}", crate::sys::file::proc_path(self.root.fd), planned.destination.join("/")), libc::O_PATH)?.as_fd(), options)',
       },
     ],
-    test: places("a_link_of_the_image_leads_no_mount_out"),
+    test: places("an_image_symlink_cannot_redirect_a_mount_out_of_the_root"),
   },
   {
     name: "missing-target-made-by-string",

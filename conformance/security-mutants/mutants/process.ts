@@ -99,7 +99,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    test: runtime("user::tests::ids_are_numbers_and_nothing_else"),
+    test: runtime("user::tests::ids_accepts_only_decimal_numbers"),
   },
   {
     name: "exec-user-with-a-sign",
@@ -112,7 +112,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "let digits = !text.is_empty();",
       },
     ],
-    test: runtime("user::tests::find_refuses_what_it_does_not_know_and_never_makes_it_root"),
+    test: runtime("user::tests::find_rejects_unknown_users_and_never_falls_back_to_root"),
   },
   {
     name: "exec-user-unknown-is-root",
@@ -125,7 +125,7 @@ const privilege: readonly SecurityMutant[] = [
         replace: "(None, None) => (0, 0),",
       },
     ],
-    test: runtime("user::tests::find_refuses_what_it_does_not_know_and_never_makes_it_root"),
+    test: runtime("user::tests::find_rejects_unknown_users_and_never_falls_back_to_root"),
   },
   {
     name: "passwd-of-the-host",

@@ -1,6 +1,8 @@
-//! Which user and groups `NAME[:GROUP]` or `UID[:GID]` stands for: strictly read, and looked up in the container's own files by descriptor.
+//! Resolves `NAME[:GROUP]` or `UID[:GID]` to a user and its groups. Parsing is strict, and names
+//! are looked up in the container's own files through a descriptor.
 //!
-//! A user that is no number and no name in these files is refused; nothing is ever taken for root because it could not be read (CVE-2026-30892).
+//! A user that is neither a number nor a name in those files is rejected. An unparsable value never
+//! falls back to root (CVE-2026-30892).
 
 use crate::sys::file::{self, IN_ROOT};
 use shoal_protocol::{Doing, Failure};
@@ -8,69 +10,74 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Highest user or group id. The next one, -1, means "leave as it is" to setresuid(2), so that the process would stay root.
+/// The highest valid user or group ID. The next value, -1, means "unchanged" to setresuid(2), which
+/// would leave the process running as root.
 pub const ID_MAX: u32 = u32::MAX - 1;
-/// How much of /etc/passwd and /etc/group is read; later lines count as not there.
+/// The maximum number of bytes read from /etc/passwd and /etc/group. Later lines are ignored.
 pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Most supplementary groups that Linux takes (NGROUPS_MAX).
+/// The maximum number of supplementary groups on Linux (NGROUPS_MAX).
 const GROUPS_MAX: usize = 65_536;
-/// The home of a user without a line of its own.
+/// The home directory of a user that has no entry in /etc/passwd.
 const HOME_DEFAULT: &str = "/";
 
-/// A user and its groups, by number.
+/// A resolved user, with numeric IDs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     pub uid: u32,
     pub gid: u32,
-    /// Groups that list the user as a member; none when a group was asked for.
+    /// The groups that list the user as a member. Empty if a group was specified explicitly.
     pub additional_gids: Vec<u32>,
     pub home: String,
 }
 
-fn refuse(text: &str, why: &str) -> Failure {
-    Failure::invalid("reading the user", format!("{text:?} {why}"))
+fn refuse(text: &str, reason: &str) -> Failure {
+    Failure::invalid("reading the user", format!("{text:?} {reason}"))
 }
 
-/// Reads `UID` or `UID:GID`, decimal numbers and nothing else, as runc's and crun's `exec --user` has it.
+/// Parses `UID` or `UID:GID`. Only decimal numbers are accepted, as in `exec --user` of runc and
+/// crun.
 pub fn ids(text: &str) -> Result<(u32, Option<u32>), Failure> {
-    let whole = |part: &str| {
+    let parse_id = |part: &str| {
         id(part).ok_or_else(|| {
             refuse(
                 text,
-                &format!("is not UID or UID:GID with numbers of 0 to {ID_MAX}"),
+                &format!("is not UID or UID:GID with numbers from 0 to {ID_MAX}"),
             )
         })
     };
     match text.split_once(':') {
-        None => Ok((whole(text)?, None)),
-        Some((user, group)) => Ok((whole(user)?, Some(whole(group)?))),
+        None => Ok((parse_id(text)?, None)),
+        Some((user, group)) => Ok((parse_id(user)?, Some(parse_id(group)?))),
     }
 }
 
-/// A decimal number without sign, blank or surplus; `None` for anything else.
+/// Parses a decimal ID. Returns `None` if the text has a sign, whitespace or other characters, or
+/// is out of range.
 fn id(text: &str) -> Option<u32> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    digits
+    let is_numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_numeric
         .then(|| text.parse().ok())
         .flatten()
         .filter(|id| *id <= ID_MAX)
 }
 
-/// Looks `NAME`, `UID`, `NAME:GROUP` and their mixtures up in /etc/passwd and /etc/group below `root` (empty: user 0). A missing file is an empty one.
+/// Resolves `USER[:GROUP]` against /etc/passwd and /etc/group under `root`. Each part is a name or
+/// a number, and an empty user means UID 0. A missing file is treated as empty.
 pub fn look_up(root: BorrowedFd<'_>, text: &str) -> Result<User, Failure> {
     let read =
         |path: &str| read_file(root, path).doing(format_args!("reading /{path} of the container"));
     find(&read("etc/passwd")?, &read("etc/group")?, text)
 }
 
-/// The home of a user by number, from the /etc/passwd of this process's root; `/` for one that has none.
+/// Returns the home directory for a UID from /etc/passwd in this process's root, or `/` if there is
+/// none.
 pub(crate) fn home(uid: u32) -> String {
     let root = file::open("/", libc::O_PATH | libc::O_DIRECTORY);
     let passwd = root.and_then(|root| read_file(root.as_fd(), "etc/passwd"));
-    home_of(&passwd.unwrap_or_default(), uid).to_owned()
+    find_home(&passwd.unwrap_or_default(), uid).to_owned()
 }
 
-fn home_of(passwd: &[u8], uid: u32) -> &str {
+fn find_home(passwd: &[u8], uid: u32) -> &str {
     lines(passwd)
         .filter_map(account)
         .filter(|account| account.uid == uid)
@@ -78,9 +85,9 @@ fn home_of(passwd: &[u8], uid: u32) -> &str {
         .unwrap_or(HOME_DEFAULT)
 }
 
-/// A regular file below `root`, as far as it counts; links are followed inside only.
+/// Reads a regular file under `root`, up to the size limit. Symlinks are resolved inside the root.
 fn read_file(root: BorrowedFd<'_>, path: &str) -> io::Result<Vec<u8>> {
-    // Not waiting for the writer of a pipe.
+    // O_NONBLOCK avoids blocking if the file is a FIFO.
     let flags = libc::O_RDONLY | libc::O_NONBLOCK | libc::O_NOCTTY;
     let fd = match file::openat2(root, path, flags, IN_ROOT) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR)) => {
@@ -101,38 +108,48 @@ fn read_file(root: BorrowedFd<'_>, path: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The same on the files' bytes. A number needs no line; of several lines the first counts; a broken line is none.
+/// Like `look_up`, given the contents of the files. A numeric ID needs no entry. The first matching
+/// line wins, and malformed lines are skipped.
 pub fn find(passwd: &[u8], group: &[u8], text: &str) -> Result<User, Failure> {
-    let (wanted, wanted_group) = match text.split_once(':') {
+    let (name_or_id, group_spec) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
         None => (text, None),
     };
-    if wanted_group.is_some_and(|group| group.is_empty() || group.contains(':')) {
+    if group_spec.is_some_and(|group| group.is_empty() || group.contains(':')) {
         return Err(refuse(text, "is not USER or USER:GROUP"));
     }
-    let wanted = if wanted.is_empty() { "0" } else { wanted };
-    let number = id(wanted);
+    let name_or_id = if name_or_id.is_empty() {
+        "0"
+    } else {
+        name_or_id
+    };
+    let number = id(name_or_id);
     let account = lines(passwd)
         .filter_map(account)
-        .find(|account| account.name == wanted.as_bytes() || Some(account.uid) == number);
+        .find(|account| account.name == name_or_id.as_bytes() || Some(account.uid) == number);
     let (uid, mut gid) = match (&account, number) {
         (Some(account), _) => (account.uid, account.gid),
         (None, Some(uid)) => (uid, 0),
-        (None, None) => return Err(refuse(wanted, "is no user of the container's /etc/passwd")),
+        (None, None) => {
+            return Err(refuse(
+                name_or_id,
+                "is not a user in the container's /etc/passwd",
+            ));
+        }
     };
     let mut additional_gids = Vec::new();
-    if let Some(wanted) = wanted_group {
-        let number = id(wanted);
-        let known = lines(group)
-            .filter_map(membership)
-            .find(|group| group.name == wanted.as_bytes() || Some(group.gid) == number);
-        gid = known
+    if let Some(name_or_id) = group_spec {
+        let number = id(name_or_id);
+        let entry = lines(group)
+            .filter_map(parse_group_entry)
+            .find(|group| group.name == name_or_id.as_bytes() || Some(group.gid) == number);
+        gid = entry
             .map(|group| group.gid)
             .or(number)
-            .ok_or_else(|| refuse(wanted, "is no group of the container's /etc/group"))?;
+            .ok_or_else(|| refuse(name_or_id, "is not a group in the container's /etc/group"))?;
     } else if let Some(account) = &account {
         additional_gids = lines(group)
-            .filter_map(membership)
+            .filter_map(parse_group_entry)
             .filter(|group| group.members().any(|member| member == account.name))
             .map(|group| group.gid)
             .take(GROUPS_MAX)
@@ -147,7 +164,7 @@ pub fn find(passwd: &[u8], group: &[u8], text: &str) -> Result<User, Failure> {
     })
 }
 
-/// A line of passwd(5).
+/// An entry in passwd(5).
 struct Account<'a> {
     name: &'a [u8],
     uid: u32,
@@ -162,14 +179,14 @@ impl<'a> Account<'a> {
     }
 }
 
-/// A line of group(5).
-struct Membership<'a> {
+/// An entry in group(5).
+struct GroupEntry<'a> {
     name: &'a [u8],
     gid: u32,
     list: &'a [u8],
 }
 
-impl<'a> Membership<'a> {
+impl<'a> GroupEntry<'a> {
     fn members(&self) -> impl Iterator<Item = &'a [u8]> {
         self.list.split(|byte| *byte == b',')
     }
@@ -191,11 +208,11 @@ fn account(line: &[u8]) -> Option<Account<'_>> {
     })
 }
 
-fn membership(line: &[u8]) -> Option<Membership<'_>> {
+fn parse_group_entry(line: &[u8]) -> Option<GroupEntry<'_>> {
     let mut fields = line.split(|byte| *byte == b':');
     let name = fields.next().filter(|name| !name.is_empty())?;
     let (_, gid) = (fields.next()?, fields.next()?);
-    Some(Membership {
+    Some(GroupEntry {
         name,
         gid: number(gid)?,
         list: fields.next().unwrap_or_default(),

@@ -1,4 +1,5 @@
-//! User namespaces: mappings written by the parent, becoming root inside, namespaces that only carry a mapping; and clock offsets.
+//! Sets up user namespaces: writing ID mappings, becoming root inside, and creating namespaces for
+//! ID-mapped mounts. Also sets time namespace offsets.
 
 use crate::namespaces::Namespaces;
 use crate::streams;
@@ -11,15 +12,16 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::process::Command;
 
-/// Most ranges of one mapping that the kernel takes (user_namespaces(7), Linux 4.15).
+/// The maximum number of ranges in an ID mapping (user_namespaces(7), Linux 4.15).
 pub const MAPPINGS_MAX: usize = 340;
 
-/// Refuses what the kernel would: no range, an empty one, one past the last id, ranges that overlap.
+/// Rejects mappings that the kernel would reject: too many ranges, an empty range, a range beyond
+/// the maximum ID, or overlapping ranges.
 pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
     let refuse = |message: String| Err(Failure::invalid(format!("reading {field}"), message));
     if mappings.len() > MAPPINGS_MAX {
         return refuse(format!(
-            "{} ranges are over the limit of {MAPPINGS_MAX}",
+            "{} ranges exceed the limit of {MAPPINGS_MAX}",
             mappings.len()
         ));
     }
@@ -30,15 +32,16 @@ pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
         }
         if end(mapping.container_id).is_none() || end(mapping.host_id).is_none() {
             return refuse(format!(
-                "range {index} ({}:{}:{}) ends after the last id",
+                "range {index} ({}:{}:{}) exceeds the maximum ID",
                 mapping.container_id, mapping.host_id, mapping.size
             ));
         }
-        for (other, before) in mappings[..index].iter().enumerate() {
-            let overlap =
-                |ours, theirs| ours < theirs + before.size && theirs < ours + mapping.size;
-            if overlap(mapping.container_id, before.container_id)
-                || overlap(mapping.host_id, before.host_id)
+        for (other, earlier) in mappings[..index].iter().enumerate() {
+            let overlap = |ours, other_start| {
+                ours < other_start + earlier.size && other_start < ours + mapping.size
+            };
+            if overlap(mapping.container_id, earlier.container_id)
+                || overlap(mapping.host_id, earlier.host_id)
             {
                 return refuse(format!("ranges {other} and {index} overlap"));
             }
@@ -47,7 +50,7 @@ pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The text of uid_map and gid_map.
+/// Formats mappings for uid_map or gid_map.
 fn lines(mappings: &[IdMapping]) -> String {
     mappings
         .iter()
@@ -60,8 +63,9 @@ fn lines(mappings: &[IdMapping]) -> String {
         .collect()
 }
 
-/// Maps the ids of the user namespace that `pid` has just made. Without privilege by newuidmap(1) and newgidmap(1), or, for one own id
-/// only, by giving up setgroups(2).
+/// Writes the ID mappings for the user namespace that `pid` has just created. An unprivileged
+/// caller uses newuidmap(1) and newgidmap(1). To map only its own ID, it can instead disable
+/// setgroups(2).
 pub fn write_maps(pid: i32, uids: &[IdMapping], gids: &[IdMapping]) -> Result<(), Failure> {
     write_map(pid, "uid", "newuidmap", uids)?;
     write_map(pid, "gid", "newgidmap", gids)
@@ -70,37 +74,39 @@ pub fn write_maps(pid: i32, uids: &[IdMapping], gids: &[IdMapping]) -> Result<()
 fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
     let doing = format!("writing linux.{kind}Mappings");
     let write = |name: &str, text: &str| fs::write(format!("/proc/{pid}/{name}"), text);
-    let refused = match write(&format!("{kind}_map"), &lines(mappings)) {
+    let write_error = match write(&format!("{kind}_map"), &lines(mappings)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => describe(&error),
         other => return other.doing(&doing),
     };
-    let helped = Command::new(helper)
+    let helper_result = Command::new(helper)
         .arg(pid.to_string())
         .args(lines(mappings).split_whitespace())
         .output();
-    let words = match helped {
+    let helper_error = match helper_result {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr)
             .trim()
             .replace('\n', "; "),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            "it is not installed, and without it a caller who is not root maps nothing but its own id, with size 1".to_owned()
+            "it is not installed; without it, a non-root caller can map only its own ID, with size 1".to_owned()
         }
         Err(error) => describe(&error),
     };
     if kind == "gid" && mappings.len() == 1 && mappings[0].size == 1 {
-        // Without privilege a group can be mapped only by who gives up dropping groups (user_namespaces(7)).
+        // An unprivileged process can map a group only after it disables setgroups
+        // (user_namespaces(7)).
         return write("setgroups", "deny")
             .and_then(|()| write("gid_map", &lines(mappings)))
             .doing(&doing);
     }
     Err(Failure::system(
         doing,
-        format!("{refused}; {helper} said: {words}"),
+        format!("{write_error}; {helper}: {helper_error}"),
     ))
 }
 
-/// Why a process could not be cloned into its namespaces (user_namespaces(7), clone(2)).
+/// Builds the error for a failed clone into new namespaces, with a hint about the likely cause
+/// (user_namespaces(7), clone(2)).
 pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
     let mut failure = Failure::io("cloning init", error);
     let error = describe(error);
@@ -112,10 +118,10 @@ pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
             );
         }
         (true, Some(libc::EPERM | libc::ENOSPC | libc::EUSERS)) => {
-            // Not a disk that is full.
+            // Here, ENOSPC does not mean that a disk is full.
             failure.code = FailureCode::System;
             failure.message = format!(
-                "the machine allows no user namespace, which linux.namespaces asks for; look at the sysctls user.max_user_namespaces and kernel.unprivileged_userns_clone ({error})"
+                "the host does not allow the user namespace that linux.namespaces requests; check the sysctls user.max_user_namespaces and kernel.unprivileged_userns_clone ({error})"
             );
         }
         _ => {}
@@ -123,7 +129,8 @@ pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
     failure
 }
 
-/// Becomes root of the user namespace that this process is in, or the process's own user where root is not mapped.
+/// Switches to root in the current user namespace, or to the container's user if root is not
+/// mapped.
 pub(crate) fn become_root(user: &User) -> Result<(), Failure> {
     let become_id = |uid: u32, gid: u32| process::set_ids(uid, gid);
     match become_id(0, 0) {
@@ -141,10 +148,11 @@ pub(crate) fn become_root(user: &User) -> Result<(), Failure> {
     }
 }
 
-/// A user namespace with these mappings in which nothing runs: what an idmapped mount is made with. One thread only.
+/// Creates an empty user namespace with these mappings, for use in an ID-mapped mount. The caller
+/// must be single-threaded.
 pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Failure> {
-    let doing = "making a user namespace for mappings";
-    let (ours, theirs) = socket::pair().doing(doing)?;
+    let doing = "creating a user namespace for an ID mapping";
+    let (parent_end, child_end) = socket::pair().doing(doing)?;
     let pid = match process::clone(&process::Clone {
         namespaces: libc::CLONE_NEWUSER,
         ..process::Clone::default()
@@ -153,21 +161,23 @@ pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Fail
     {
         process::Side::Parent(pid) => pid,
         process::Side::Child => {
-            // Only copies of our own ends: the parent's end of file is to end this process.
-            streams::close_all_but(&mut [theirs.as_raw_fd()]);
-            drop(socket::receive(theirs.as_fd(), &mut [0u8; 1]));
+            // Close the inherited copy of the parent's end, so that this process sees EOF and exits
+            // when the parent closes it.
+            streams::close_all_but(&mut [child_end.as_raw_fd()]);
+            drop(socket::receive(child_end.as_fd(), &mut [0u8; 1]));
             process::exit_now(0)
         }
     };
-    drop(theirs);
+    drop(child_end);
     let opened = write_maps(pid, uids, gids)
         .and_then(|()| file::open(format!("/proc/{pid}/ns/user"), libc::O_RDONLY).doing(doing));
-    drop(ours);
+    drop(parent_end);
     drop(process::wait(pid, 0));
     opened
 }
 
-/// Sets the clocks of the time namespace that this process has unshared and not entered (time_namespaces(7)).
+/// Sets the clock offsets of a time namespace that this process has unshared but not yet entered
+/// (time_namespaces(7)).
 pub(crate) fn set_time_offsets(offsets: &BTreeMap<String, TimeOffset>) -> Result<(), Failure> {
     if offsets.is_empty() {
         return Ok(());

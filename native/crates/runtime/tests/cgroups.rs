@@ -1,5 +1,6 @@
-//! Control groups on the machine's own kernel: limits, devices, freezing, killing, removal, memory that runs out.
-//! Needs root; says so and passes otherwise. Everything is made below `shoal-test-PID` and removed, also when a test fails.
+//! Tests cgroups on the host's kernel: limits, devices, freezing, killing, removal and OOM events.
+//! The tests need root and report themselves as skipped without it. All cgroups are created under
+//! `shoal-test-PID` and are removed even if a test fails.
 
 mod groups;
 
@@ -11,7 +12,7 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
 #[test]
-fn a_process_puts_itself_into_every_group_by_what_admit_gives() {
+fn a_process_joins_every_cgroup_through_attach_fds() {
     let Some(group) = group("admit") else { return };
     group.create(r#"{"pids":{"limit":7}}"#);
     let mut shell = Shell::new();
@@ -19,7 +20,7 @@ fn a_process_puts_itself_into_every_group_by_what_admit_gives() {
     let own = own.expect("admitted");
     assert_eq!(own.is_empty(), !is_v1(), "only v1 needs them");
     for entrance in &own {
-        // The shell writes itself, through what this process has opened.
+        // The shell moves itself by writing to the descriptor that this process opened.
         let (pid, number) = (std::process::id(), entrance.as_raw_fd());
         assert_eq!(
             shell.ask(&format!("echo 0 >/proc/{pid}/fd/{number}; echo $?")),
@@ -38,7 +39,7 @@ fn a_process_puts_itself_into_every_group_by_what_admit_gives() {
 }
 
 #[test]
-fn limits_are_what_the_kernel_then_says() {
+fn the_kernel_reports_the_configured_limits() {
     let Some(group) = group("limits") else { return };
     group.create(
         r#"{"memory":{"limit":33554432,"reservation":25165824,"swap":50331648,"swappiness":10},
@@ -61,10 +62,10 @@ fn limits_are_what_the_kernel_then_says() {
         ] {
             assert_eq!(group.read(file), want, "{file}");
         }
-        // Newer kernels take a soft limit and ignore it.
+        // Newer kernels accept a soft limit but ignore it.
         let soft = group.read("memory.soft_limit_in_bytes");
         assert!(["25165824", "9223372036854771712"].contains(&&*soft));
-        // Raised and lowered together, in whichever order the kernel takes.
+        // Raise and lower both limits together, which the kernel accepts only in the right order.
         for (limit, swap) in [(60, 80), (30, 50), (90, 90), (10, 20)] {
             let json = format!(
                 r#"{{"memory":{{"limit":{},"swap":{}}}}}"#,
@@ -98,7 +99,7 @@ fn limits_are_what_the_kernel_then_says() {
         );
         assert_eq!(group.read("pids.max"), "max");
         assert_eq!(group.read("cpu.cfs_quota_us"), "-1");
-        // A period that is too long for the quota of before comes with one that fits.
+        // The new period may be invalid with the previous quota, but is valid with the new one.
         for (period, quota) in [(100_000, 20_000), (20_000, 5_000), (1_000_000, 900_000)] {
             let json = format!(r#"{{"cpu":{{"period":{period},"quota":{quota}}}}}"#);
             group
@@ -112,7 +113,7 @@ fn limits_are_what_the_kernel_then_says() {
 }
 
 #[test]
-fn update_gives_a_group_in_a_hierarchy_that_the_container_was_not_in() {
+fn update_adds_a_cgroup_in_a_hierarchy_that_the_container_did_not_use() {
     if !requires_v1() {
         return;
     }
@@ -140,7 +141,7 @@ fn update_gives_a_group_in_a_hierarchy_that_the_container_was_not_in() {
 }
 
 #[test]
-fn values_that_the_kernel_refuses_name_their_field_and_leave_nothing() {
+fn values_that_the_kernel_rejects_name_their_field_and_leave_no_cgroup() {
     let Some(group) = group("refused") else {
         return;
     };
@@ -161,7 +162,7 @@ fn values_that_the_kernel_refuses_name_their_field_and_leave_nothing() {
         );
         assert!(gone(&group), "{json} left a group");
     }
-    // Kept where the machine has the controller, and else refused by name.
+    // The limit is applied if the host has the controller. Otherwise, the error names the field.
     let marked = group
         .driver
         .create(&group.path, &resources(r#"{"network":{"classID":7}}"#));
@@ -177,7 +178,7 @@ fn values_that_the_kernel_refuses_name_their_field_and_leave_nothing() {
 }
 
 #[test]
-fn a_group_with_processes_or_frozen_is_not_taken() {
+fn a_cgroup_that_is_frozen_or_has_processes_is_not_reused() {
     let Some(group) = group("taken") else { return };
     group.create("{}");
     let mut shell = group.shell();
@@ -214,7 +215,7 @@ fn a_group_with_processes_or_frozen_is_not_taken() {
 fn freeze_and_kill(group: &Group) {
     group.create("{}");
     let mut shell = group.shell();
-    // Children in the group, and one in a group made inside.
+    // Start children in the cgroup, and one in a sub-cgroup.
     assert_eq!(
         shell.ask("sleep 1000 & sleep 1000 & echo started"),
         "started"
@@ -228,14 +229,14 @@ fn freeze_and_kill(group: &Group) {
     assert!(!group.driver.is_frozen(&group.path));
     group.driver.freeze(&group.path).expect("frozen");
     assert!(group.driver.is_frozen(&group.path));
-    // Told while frozen, answered only once it runs again.
+    // A command that is sent while the shell is frozen runs only after it is thawed.
     shell.tell("echo thawed");
     group.driver.thaw(&group.path).expect("thawed");
     assert!(!group.driver.is_frozen(&group.path));
     let mut answer = String::new();
     shell.out.read_line(&mut answer).expect("an answer");
     assert_eq!(answer, "thawed\n");
-    // Another signal than SIGKILL reaches everything, and leaves a paused container paused.
+    // A signal other than SIGKILL reaches all processes and leaves a paused container paused.
     assert_eq!(shell.ask("trap 'echo heard' USR1; echo ready"), "ready");
     group.driver.freeze(&group.path).expect("frozen");
     group
@@ -244,11 +245,11 @@ fn freeze_and_kill(group: &Group) {
         .expect("signalled");
     assert!(group.driver.is_frozen(&group.path));
     group.driver.thaw(&group.path).expect("thawed");
-    // USR1 ends the sleeps; the shell waits for a line before it runs the trap.
+    // SIGUSR1 terminates the sleeps. The shell runs the trap only after it reads the next line.
     assert_eq!(shell.ask("wait"), "heard");
     shell.tell("sleep 1000 &");
     assert_eq!(shell.ask("echo again"), "again");
-    // A frozen group dies too.
+    // A frozen cgroup can be killed too.
     group.driver.freeze(&group.path).expect("frozen");
     group
         .driver
@@ -281,7 +282,7 @@ fn freeze_thaw_and_kill_reach_every_process_on_v2() {
 }
 
 #[test]
-fn kill_reaches_what_forks_faster_than_it_is_signalled() {
+fn kill_reaches_processes_that_fork_faster_than_they_are_signalled() {
     let Some(group) = group("forks") else { return };
     group.create(r#"{"pids":{"limit":60}}"#);
     let mut shell = group.shell();
@@ -298,7 +299,7 @@ fn kill_reaches_what_forks_faster_than_it_is_signalled() {
 }
 
 #[test]
-fn remove_takes_groups_made_inside_with_processes_in_them() {
+fn remove_deletes_sub_cgroups_that_contain_processes() {
     let Some(group) = group("nested") else { return };
     group.create("{}");
     let shell = group.shell();
@@ -311,7 +312,7 @@ fn remove_takes_groups_made_inside_with_processes_in_them() {
         .collect();
     for dir in &inside {
         std::fs::create_dir_all(dir).expect("inside");
-        // A v1 cpuset would need its lists first; it is not among those of a container without one.
+        // A v1 cpuset would have to be initialized first, but this container has no cpuset cgroup.
         std::fs::write(dir.join("cgroup.procs"), shell.pid().to_string()).expect("moved");
     }
     assert_eq!(group.driver.pids(&group.path), [shell.pid()]);
@@ -320,7 +321,7 @@ fn remove_takes_groups_made_inside_with_processes_in_them() {
 }
 
 #[test]
-fn attach_below_enters_a_group_inside_and_says_which_is_missing() {
+fn attach_below_joins_a_sub_cgroup_and_reports_a_missing_one() {
     let Some(group) = group("below") else { return };
     group.create("{}");
     let shell = Shell::new();
@@ -334,7 +335,7 @@ fn attach_below_enters_a_group_inside_and_says_which_is_missing() {
             && refused.to_string().contains("o such file or directory"),
         "{refused}"
     );
-    // Asked for by name, every hierarchy has a group of the container by now, with the processes that are in it.
+    // After an explicit request, the container has a cgroup with its processes in every hierarchy.
     let all = group.driver.directories(&group.path);
     for dir in &all {
         std::fs::create_dir(dir.join("sub")).expect("inside");
@@ -360,14 +361,14 @@ fn attach_below_enters_a_group_inside_and_says_which_is_missing() {
     };
     in_all(&enter("sub"), &format!("{}/sub", group.path));
     in_all(&enter("/"), &group.path);
-    // From then on whoever comes in comes into all of them.
+    // Processes that are attached later join all of those cgroups.
     let later = group.shell();
     let own = std::fs::read_to_string(format!("/proc/{}/cgroup", later.pid())).expect("groups");
     in_all(&own, &group.path);
 }
 
 #[test]
-fn stats_count_what_was_used() {
+fn stats_report_resource_usage() {
     let Some(group) = group("stats") else { return };
     group.create(r#"{"pids":{"limit":9}}"#);
     let mut shell = group.shell();
@@ -395,7 +396,7 @@ fn stats_count_what_was_used() {
 }
 
 #[test]
-fn memory_that_runs_out_is_told_and_counted() {
+fn oom_kills_are_reported_and_counted() {
     let Some(group) = group("oom") else { return };
     if group.driver.oom_watch("/").is_none() {
         eprintln!("SKIPPED: this kernel cannot tell when memory runs out");
@@ -407,7 +408,7 @@ fn memory_that_runs_out_is_told_and_counted() {
     let mut shell = group.shell();
     shell.tell("x=a; while true; do x=$x$x; done");
     let mut fds = [watch.poll_entry()];
-    // SAFETY: pointer and length are of the same array.
+    // SAFETY: the pointer and the length come from the same array.
     let ready = unsafe { libc::poll(fds.as_mut_ptr(), 1, 30_000) };
     assert_eq!(ready, 1, "told within 30 s");
     shell.child.wait().expect("killed");
@@ -415,7 +416,7 @@ fn memory_that_runs_out_is_told_and_counted() {
 }
 
 #[test]
-fn devices_of_v1_are_denied_by_default_and_can_be_given_and_taken() {
+fn v1_devices_are_denied_by_default_and_can_be_allowed_and_revoked() {
     if !requires_v1() {
         return;
     }
@@ -454,7 +455,7 @@ fn devices_of_v1_are_denied_by_default_and_can_be_given_and_taken() {
 }
 
 #[test]
-fn updates_of_the_same_devices_never_deny_in_between() {
+fn updating_unchanged_device_rules_never_denies_access_temporarily() {
     if !requires_v1() {
         return;
     }
@@ -472,7 +473,7 @@ fn updates_of_the_same_devices_never_deny_in_between() {
 }
 
 #[test]
-fn devices_of_v2_are_denied_by_a_program_that_the_kernel_runs() {
+fn v2_devices_are_denied_by_a_bpf_program() {
     if layout().is_none() {
         return;
     }
@@ -489,7 +490,7 @@ fn devices_of_v2_are_denied_by_a_program_that_the_kernel_runs() {
     let kmsg = "head -c1 /dev/kmsg >/dev/null && echo yes || echo no";
     assert_eq!(shell.ask("echo x >/dev/null && echo yes || echo no"), "yes");
     assert_eq!(shell.ask(kmsg), "no");
-    // Reading is given, writing is not; and one rule for each right gives both.
+    // Reading is allowed and writing is not. Separate rules for the two rights allow both.
     let given = |access: &str| {
         format!(
             r#"{{"devices":[{{"allow":false,"access":"rwm"}},{}]}}"#,
@@ -521,7 +522,7 @@ fn devices_of_v2_are_denied_by_a_program_that_the_kernel_runs() {
         .update(&group.path, &resources(deny))
         .expect("taken");
     assert_eq!(shell.ask(kmsg), "no");
-    // Nodes may be made, as every container may, and still not be opened.
+    // Like every container, this one may create device nodes, but it cannot open them.
     let node = format!("/tmp/shoal-test-node-{}", std::process::id());
     let made = shell.ask(&format!(
         "mknod {node} c 1 11 && head -c1 {node} >/dev/null && echo opened || ls {node}"
@@ -531,7 +532,7 @@ fn devices_of_v2_are_denied_by_a_program_that_the_kernel_runs() {
 }
 
 #[test]
-fn hugetlb_limits_are_kept_by_whichever_mount_has_the_controller() {
+fn hugetlb_limits_use_whichever_hierarchy_has_the_controller() {
     let Some(group) = group("huge") else { return };
     let sizes: Vec<_> = std::fs::read_dir("/sys/kernel/mm/hugepages")
         .map(|entries| entries.flatten().collect())

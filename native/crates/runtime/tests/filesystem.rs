@@ -1,8 +1,9 @@
-//! A container's files on the real kernel: each test builds them in a thread with namespaces of its own, enters them, and looks around.
+//! Tests container filesystems on the real kernel. Each test builds one in a thread with its own
+//! namespaces, enters it and inspects it.
 
 mod place;
 
-use place::{OWNED, Place, mount_points, mount_tmpfs, mounted, requires_root, run, with_proc};
+use place::{Fixture, OWNED, mount_points, mount_tmpfs, mounted, requires_root, run, with_proc};
 use serde_json::{Value, json};
 use shoal_protocol::{Failure, oci::Spec};
 use shoal_runtime::filesystem::{Filesystem, FilesystemPlan};
@@ -16,11 +17,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 #[test]
-fn options_of_mounts_are_what_mountinfo_shows() {
+fn mount_options_appear_in_mountinfo() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let cases = [
         (vec!["ro"], "ro,relatime"),
         (
@@ -57,7 +58,7 @@ fn options_of_mounts_are_what_mountinfo_shows() {
         mounts.push(
             json!({"destination": format!("/ramfs{index}"), "type": "ramfs", "options": options}),
         );
-        // By mount(2).
+        // This type is mounted with mount(2).
         mounts.push(
             json!({"destination": format!("/bpf{index}"), "type": "bpf", "options": options}),
         );
@@ -80,11 +81,11 @@ fn options_of_mounts_are_what_mountinfo_shows() {
 }
 
 #[test]
-fn flags_of_file_systems_reach_them() {
+fn filesystem_flags_are_applied() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let spec = with_proc(vec![
         json!({"destination": "/a", "type": "tmpfs", "options": ["sync", "dirsync", "size=4096k", "mode=1700"]}),
         json!({"destination": "/b", "type": "bpf", "options": ["sync"]}),
@@ -110,11 +111,11 @@ fn flags_of_file_systems_reach_them() {
 }
 
 #[test]
-fn read_only_binds_are_recursive_only_when_asked() {
+fn read_only_binds_are_recursive_only_on_request() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let volume = place.path("volume");
     let bind = |to: &str, options: &[&str]| json!({"destination": to, "type": "bind", "source": volume, "options": options});
     let spec = with_proc(vec![
@@ -151,11 +152,11 @@ fn read_only_binds_are_recursive_only_when_asked() {
 }
 
 #[test]
-fn propagation_is_what_mountinfo_shows() {
+fn propagation_appears_in_mountinfo() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let volume = place.path("volume");
     let words = [
         "private",
@@ -188,7 +189,8 @@ fn propagation_is_what_mountinfo_shows() {
                     let has = |field: &str| fields.contains(field);
                     let right = match word.trim_start_matches('r') {
                         "private" => fields.is_empty(),
-                        // In this thread's namespace the volume was made a slave with everything else.
+                        // In this thread's namespace, the volume became a slave along with all
+                        // other mounts.
                         "slave" => has("master:") || fields.is_empty(),
                         "shared" => has("shared:"),
                         _ => has("unbindable"),
@@ -202,7 +204,7 @@ fn propagation_is_what_mountinfo_shows() {
 }
 
 #[test]
-fn the_roots_own_propagation_is_set_at_the_end() {
+fn root_propagation_is_set_last() {
     if !requires_root() {
         return;
     }
@@ -212,10 +214,10 @@ fn the_roots_own_propagation_is_set_at_the_end() {
         ("rprivate", ""),
         ("unbindable", "unbindable"),
     ] {
-        let place = Place::new();
+        let place = Fixture::new();
         let mut spec = with_proc(vec![]);
         spec["linux"] = json!({"rootfsPropagation": word});
-        // The thread's mounts are peers of nobody else's, so that "shared" here reaches nothing of the machine.
+        // The thread's mounts have no outside peers, so "shared" does not affect the host.
         let before = || {
             run("mount", &["--make-rprivate", "/"]);
             run("mount", &["--make-rshared", "/"]);
@@ -234,11 +236,11 @@ fn the_roots_own_propagation_is_set_at_the_end() {
 }
 
 #[test]
-fn mount_points_are_made_as_their_sources_are() {
+fn mount_points_get_the_file_type_of_their_source() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     fs::write(place.dir.join("file"), "content").expect("file");
     symlink("file", place.dir.join("link")).expect("link");
     symlink("/run/there", place.image("dangling")).expect("link");
@@ -266,11 +268,11 @@ fn mount_points_are_made_as_their_sources_are() {
 }
 
 #[test]
-fn a_tmpfs_takes_over_mode_and_contents_when_asked() {
+fn a_tmpfs_copies_the_mode_and_contents_on_request() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let there = place.image("there");
     fs::create_dir_all(there.join("sub")).expect("dir");
     fs::write(there.join("sub/file"), "text").expect("file");
@@ -311,11 +313,11 @@ fn a_tmpfs_takes_over_mode_and_contents_when_asked() {
 }
 
 #[test]
-fn owners_are_mapped_where_asked() {
+fn mounts_are_id_mapped_on_request() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let file = place.dir.join("volume/file");
     fs::write(&file, "").expect("file");
     std::os::unix::fs::chown(&file, Some(7), Some(8)).expect("owner");
@@ -341,11 +343,11 @@ fn owners_are_mapped_where_asked() {
 }
 
 #[test]
-fn devices_are_what_the_configuration_says() {
+fn devices_match_the_configuration() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let spec = json!({
         "mounts": [{"destination": "/dev", "type": "tmpfs", "options": ["mode=755"]}],
         "linux": {"devices": [
@@ -391,11 +393,11 @@ fn devices_are_what_the_configuration_says() {
 }
 
 #[test]
-fn what_is_masked_is_empty_and_what_is_read_only_takes_nothing() {
+fn masked_paths_are_empty_and_read_only_paths_reject_writes() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     fs::create_dir(place.image("hidden")).expect("dir");
     fs::write(place.image("hidden/secret"), "secret").expect("file");
     fs::write(place.image("key"), "secret").expect("file");
@@ -428,7 +430,7 @@ fn what_is_masked_is_empty_and_what_is_read_only_takes_nothing() {
 }
 
 #[test]
-fn the_own_groups_are_shown_without_a_cgroup_namespace() {
+fn the_container_sees_its_own_cgroups_without_a_cgroup_namespace() {
     if !requires_root() {
         return;
     }
@@ -439,7 +441,7 @@ fn the_own_groups_are_shown_without_a_cgroup_namespace() {
     }
     let group = base.join(format!("shoal-files-{}", std::process::id()));
     fs::create_dir(&group).expect("group");
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = with_proc(vec![
         json!({"destination": "/sys", "type": "sysfs", "options": ["ro"]}),
         json!({"destination": "/sys/fs/cgroup", "type": "cgroup", "options": ["ro"]}),
@@ -470,7 +472,7 @@ fn the_own_groups_are_shown_without_a_cgroup_namespace() {
         },
     );
     fs::remove_dir(&group).expect("an empty group");
-    // Only a group that is not the root has a limit: it is the container's own.
+    // The root cgroup has no limit, so a limit shows that this is the container's cgroup.
     assert_eq!(
         looked.expect("built"),
         (true, true, ErrorKind::ReadOnlyFilesystem, true)
@@ -478,11 +480,11 @@ fn the_own_groups_are_shown_without_a_cgroup_namespace() {
 }
 
 #[test]
-fn what_a_file_system_refuses_is_named() {
+fn errors_name_the_option_that_a_filesystem_rejects() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     for (mount, word) in [
         (
             json!({"destination": "/x", "type": "tmpfs", "options": ["size=much"]}),
@@ -513,11 +515,11 @@ fn what_a_file_system_refuses_is_named() {
 }
 
 #[test]
-fn a_thousand_mounts_take_no_time_and_ten_thousand_are_refused() {
+fn a_thousand_mounts_are_fast_and_ten_thousand_are_rejected() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let volume = place.path("volume");
     let many = |count: usize| -> Value {
         let bind = |index: usize| json!({"destination": format!("/m/{index}"), "type": "bind", "source": volume, "options": ["rbind", "ro", "rprivate"]});
@@ -538,11 +540,11 @@ fn a_thousand_mounts_take_no_time_and_ten_thousand_are_refused() {
 }
 
 #[test]
-fn without_a_pivot_the_root_is_moved_over_the_hosts() {
+fn without_a_pivot_the_root_is_moved_over_the_host_root() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     fs::write(place.image("etc/mark"), "image").expect("file");
     let spec: Spec = serde_json::from_value(with_proc(vec![])).expect("spec");
     let context = MountContext::default();

@@ -1,8 +1,9 @@
-//! Images and configurations that would lead mounts, devices and settings out of the container, on the real kernel.
+//! Tests on the real kernel that hostile images and configurations cannot redirect mounts, devices
+//! or sysctls out of the container.
 
 mod place;
 
-use place::{OWNED, Place, mount_points, proc_mount, requires_root, run, with_proc};
+use place::{Fixture, OWNED, mount_points, proc_mount, requires_root, run, with_proc};
 use serde_json::json;
 use shoal_runtime::mounts::MountContext;
 use shoal_runtime::sys::{Kernel, file, process};
@@ -15,11 +16,11 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// Makes a device node.
+/// Creates a device node.
 fn make_node(path: &Path, major: u32, minor: u32) {
     let name = CString::new(path.to_str().expect("text")).expect("no NUL");
     let device = libc::makedev(major, minor);
-    // SAFETY: the path is NUL-terminated and lives over the call.
+    // SAFETY: the path is NUL-terminated and outlives the call.
     let made = unsafe { libc::mknod(name.as_ptr(), libc::S_IFCHR | 0o666, device) };
     assert_eq!(
         made,
@@ -30,24 +31,25 @@ fn make_node(path: &Path, major: u32, minor: u32) {
     );
 }
 
-/// Unmounts a place of the host, with all that lies on it.
+/// Unmounts a host path, including its submounts, on drop.
 struct Unmount(PathBuf);
 
 impl Drop for Unmount {
     fn drop(&mut self) {
         let path = CString::new(self.0.to_str().expect("text")).expect("no NUL");
-        // SAFETY: the path is NUL-terminated and lives over the call.
+        // SAFETY: the path is NUL-terminated and outlives the call.
         unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH) };
     }
 }
 
-/// The old root lies on the new one after pivot_root(2), where `..` of the root would lead to it.
+/// After pivot_root(2), the old root is mounted on top of the new one, where `..` from the root
+/// would reach it.
 #[test]
-fn nothing_of_the_host_is_left_in_the_namespace() {
+fn no_host_mounts_remain_in_the_namespace() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     fs::write(place.image("etc/mark"), "image").expect("mark");
     place
         .inside(with_proc(vec![]), || {
@@ -60,13 +62,14 @@ fn nothing_of_the_host_is_left_in_the_namespace() {
         .expect("built");
 }
 
-/// A tree that was copied in the host's mount namespace is a peer of the host's, until it is made private.
+/// A tree that is cloned in the host's mount namespace is a peer of the host's mount until it is
+/// made private.
 #[test]
-fn a_volume_that_was_opened_outside_tells_the_host_nothing() {
+fn a_volume_opened_on_the_host_does_not_propagate_mounts_back() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let volume = place.path("volume");
     fs::create_dir(place.dir.join("volume/sub")).expect("dir");
     run("mount", &["--bind", &volume, &volume]);
@@ -76,7 +79,7 @@ fn a_volume_that_was_opened_outside_tells_the_host_nothing() {
         "mounts": [{"destination": "/v", "type": "bind", "source": volume, "options": ["rbind"]}],
         "linux": {"uidMappings": [{"containerID": 0, "hostID": 0, "size": 1}], "gidMappings": [{"containerID": 0, "hostID": 0, "size": 1}]}
     });
-    // Its sources are opened before its mount namespace is cut off, as with a user namespace.
+    // With a user namespace, sources are opened before the mount namespace is isolated.
     let owned = OWNED | libc::CLONE_NEWUSER;
     let looked = place.inside_of(
         spec,
@@ -85,7 +88,7 @@ fn a_volume_that_was_opened_outside_tells_the_host_nothing() {
         || {},
         || {
             let (kind, at) = (c"tmpfs", c"/v/sub");
-            // SAFETY: the strings are NUL-terminated; there is no data.
+            // SAFETY: the strings are NUL-terminated, and the data pointer is null.
             let mounted = unsafe {
                 libc::mount(
                     kind.as_ptr(),
@@ -106,11 +109,11 @@ fn a_volume_that_was_opened_outside_tells_the_host_nothing() {
 }
 
 #[test]
-fn a_mount_below_a_read_only_path_takes_nothing() {
+fn a_mount_under_a_read_only_path_rejects_writes() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = with_proc(vec![
         json!({"destination": "/data", "type": "tmpfs"}),
         json!({"destination": "/data/sub", "type": "tmpfs"}),
@@ -126,13 +129,14 @@ fn a_mount_below_a_read_only_path_takes_nothing() {
         .expect("built");
 }
 
-/// CVE-2025-52881: an image whose /proc is files of its own. The setting reaches the kernel, and the files stay as they are.
+/// CVE-2025-52881: an image that has regular files in /proc. The sysctl must reach the kernel and
+/// leave those files unchanged.
 #[test]
-fn settings_are_made_by_a_procfs_of_our_own() {
+fn sysctls_are_written_through_a_private_procfs() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let fake = place.image("proc/sys/net/ipv4");
     fs::create_dir_all(&fake).expect("dirs");
     fs::write(fake.join("ip_forward"), "image").expect("file");
@@ -152,13 +156,14 @@ fn settings_are_made_by_a_procfs_of_our_own() {
     assert_eq!(left, "image");
 }
 
-/// CVE-2025-52881: a setting's path that leads over a link, over a mount, or to a file that is no setting.
+/// CVE-2025-52881: a sysctl path that crosses a symlink or a mount, or that resolves to a file that
+/// is not a sysctl.
 #[test]
-fn settings_are_written_to_a_bare_procfs_only() {
+fn sysctls_are_written_only_to_an_unmodified_procfs() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let settings = place.dir.join("volume/sys/net");
     fs::create_dir_all(&settings).expect("dirs");
     for name in ["plain", "covered"] {
@@ -182,7 +187,7 @@ fn settings_are_written_to_a_bare_procfs_only() {
             let volume: OwnedFd = file::open(place.path("volume"), flags).expect("volume");
             let proc_root = sysctl::private_proc(&Kernel).expect("procfs");
             [
-                // `self` is a link of procfs itself.
+                // `self` is a symlink within procfs.
                 apply(proc_root.as_fd(), "net/../../self/comm"),
                 apply(volume.as_fd(), "net/covered"),
                 apply(volume.as_fd(), "net/plain"),
@@ -199,13 +204,13 @@ fn settings_are_written_to_a_bare_procfs_only() {
     );
 }
 
-/// CVE-2021-30465: an absolute link of the image, on the way to a mount's target, means the image's own directories.
+/// CVE-2021-30465: an absolute symlink in the path of a mount target must resolve inside the image.
 #[test]
-fn a_link_of_the_image_leads_no_mount_out() {
+fn an_image_symlink_cannot_redirect_a_mount_out_of_the_root() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let outside = place.dir.join("outside");
     fs::create_dir_all(outside.join("x")).expect("dirs");
     symlink(&outside, place.image("away")).expect("link");
@@ -219,14 +224,15 @@ fn a_link_of_the_image_leads_no_mount_out() {
     assert_eq!(fs::read_dir(outside.join("x")).expect("dir").count(), 0);
 }
 
-/// Where neither lists nor BPF programs can be had, nothing that the container can write lets a device be opened.
+/// If neither v1 device lists nor BPF programs are available, devices cannot be opened on any
+/// filesystem that the container can write to.
 #[test]
-fn without_device_rules_no_node_of_the_image_or_the_container_opens() {
+fn without_device_rules_image_and_container_nodes_cannot_be_opened() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
-    // Harmless ones: zero.
+    let place = Fixture::new();
+    // Use /dev/zero, which is harmless.
     make_node(&place.image("etc/zero"), 1, 5);
     let context = MountContext {
         nodev: true,
@@ -254,13 +260,13 @@ fn without_device_rules_no_node_of_the_image_or_the_container_opens() {
     looked.expect("built");
 }
 
-/// An image whose /dev/ptmx is the device that opens the host's terminals.
+/// An image whose /dev/ptmx is a device node that would open the host's terminals.
 #[test]
-fn a_ptmx_of_the_image_is_replaced() {
+fn the_image_ptmx_is_replaced() {
     if !requires_root() {
         return;
     }
-    let place = Place::new();
+    let place = Fixture::new();
     make_node(&place.image("dev/ptmx"), 5, 2);
     place
         .inside(with_proc(vec![]), || {
@@ -271,7 +277,7 @@ fn a_ptmx_of_the_image_is_replaced() {
 }
 
 #[test]
-fn links_of_an_image_lead_nowhere() {
+fn image_symlinks_cannot_escape_the_root() {
     if !requires_root() {
         return;
     }
@@ -280,7 +286,7 @@ fn links_of_an_image_lead_nowhere() {
         ("dev", "/etc"),
         ("sys", "../../../../etc"),
     ] {
-        let place = Place::new();
+        let place = Fixture::new();
         fs::remove_dir(place.image(name)).expect("dir");
         symlink(target, place.image(name)).expect("link");
         let spec = json!({"mounts": [
@@ -292,7 +298,7 @@ fn links_of_an_image_lead_nowhere() {
         assert!(failure.message.contains("symlink"), "{name}: {failure}");
         assert_eq!(fs::read_dir(place.image("etc")).expect("etc").count(), 0);
     }
-    let place = Place::new();
+    let place = Fixture::new();
     symlink("/proc/sys", place.image("away")).expect("link");
     symlink("/proc/self/root/etc", place.image("magic")).expect("link");
     for destination in ["/away", "/magic/x"] {

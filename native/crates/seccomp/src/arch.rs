@@ -1,9 +1,10 @@
-//! Architectures: their names in profiles, their numbers in the kernel, and which system calls they have.
+//! The supported architectures: their names in seccomp profiles, their kernel identifiers, and
+//! their system call tables.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
-// A filter that is built for another architecture kills every system call.
+// A filter that is built for the wrong architecture would kill the process on every system call.
 #[cfg(not(all(
     target_endian = "little",
     target_pointer_width = "64",
@@ -18,7 +19,7 @@ compile_error!(
     "shoal-core has seccomp support only for 64-bit little-endian x86_64, aarch64, riscv64 and loongarch64"
 );
 
-/// An architecture whose system call table this crate has; all are little-endian.
+/// An architecture for which this crate has a system call table. All of them are little-endian.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Arch {
     X86_64,
@@ -30,20 +31,21 @@ pub enum Arch {
     Loongarch64,
 }
 
-/// x32 shares x86_64's number in the kernel; its calls have this bit.
+/// The bit that marks x32 system calls. The kernel reports the same architecture for x32 and
+/// x86_64.
 pub const X32_BIT: u32 = 0x4000_0000;
-/// From here arm has calls of its own, far above the others.
+/// The base of the ARM-private system calls, which are numbered far above the others.
 pub const ARM_PRIVATE: u32 = 0x000f_0000;
 
-/// Meaning of a profile's name of an architecture.
+/// The result of looking up an architecture name from a profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listed {
-    Ours(Arch),
-    /// Known, and never reported by a kernel that this binary runs on.
+    Supported(Arch),
+    /// A valid architecture that no kernel running this binary ever reports.
     Foreign,
 }
 
-/// Names of architectures that a filter may list and that no kernel we run on can ever report (other tables, other byte order).
+/// Architectures that a profile may list but that no supported kernel reports.
 const FOREIGN: [&str; 16] = [
     "SCMP_ARCH_M68K",
     "SCMP_ARCH_MIPS",
@@ -63,7 +65,7 @@ const FOREIGN: [&str; 16] = [
     "SCMP_ARCH_SHEB",
 ];
 
-/// Every name that a profile may list, in the order of the alphabet, for `features`.
+/// Returns all architecture names that a profile may list, sorted, for `features`.
 pub fn known() -> Vec<&'static str> {
     let mut names: Vec<&str> = Arch::ALL
         .map(Arch::name)
@@ -75,7 +77,7 @@ pub fn known() -> Vec<&'static str> {
 }
 
 impl Arch {
-    /// In the order of the table's columns.
+    /// All architectures, in the column order of the system call table.
     pub const ALL: [Self; 7] = [
         Self::X86_64,
         Self::X86,
@@ -97,7 +99,7 @@ impl Arch {
         Self::X86_64
     };
 
-    /// The name in a profile.
+    /// Returns the name that profiles use.
     pub fn name(self) -> &'static str {
         match self {
             Self::X86_64 => "SCMP_ARCH_X86_64",
@@ -110,17 +112,17 @@ impl Arch {
         }
     }
 
-    /// The architecture of a profile's name; `None` when there is no such name.
+    /// Looks up an architecture by its name in a profile. Returns `None` if the name is unknown.
     pub fn named(name: &str) -> Option<Listed> {
         match Self::ALL.into_iter().find(|arch| arch.name() == name) {
-            Some(arch) => Some(Listed::Ours(arch)),
-            None if name == "SCMP_ARCH_NATIVE" => Some(Listed::Ours(Self::NATIVE)),
+            Some(arch) => Some(Listed::Supported(arch)),
+            None if name == "SCMP_ARCH_NATIVE" => Some(Listed::Supported(Self::NATIVE)),
             None if FOREIGN.contains(&name) => Some(Listed::Foreign),
             None => None,
         }
     }
 
-    /// AUDIT_ARCH_* of <linux/audit.h>, which the kernel puts into seccomp_data.
+    /// Returns the AUDIT_ARCH_* value (<linux/audit.h>) that the kernel puts in seccomp_data.
     pub fn audit(self) -> u32 {
         match self {
             Self::X86_64 | Self::X32 => 0xc000_003e,
@@ -132,14 +134,16 @@ impl Arch {
         }
     }
 
-    /// Arguments have 32 bits. Not on x32: the kernel takes whole registers there.
+    /// Returns whether system call arguments are 32 bits wide. They are not on x32, where the
+    /// kernel reads full registers.
     pub fn is_32_bit(self) -> bool {
         matches!(self, Self::X86 | Self::Arm)
     }
 }
 
-/// Name and numbers of each system call, a line each, sorted; the comment on top sorts before them. It stays text: memory that the zygote
-/// filled once would be in every monitor.
+/// The system call table, with one sorted line per call that holds its name and numbers. The header
+/// comment sorts first. The table is searched as text, because a parsed copy in the zygote would
+/// use memory in every monitor.
 const TABLE: &str = include_str!("syscalls.txt");
 
 fn line_of(name: &str) -> Option<&'static str> {
@@ -163,13 +167,14 @@ fn name_of(line: &str) -> &str {
     line.split(' ').next().unwrap_or_default()
 }
 
-/// The number of a system call on one architecture (x32's with its bit); `None` when it has no such call.
+/// Returns the number of a system call on an architecture, or `None` if the call does not exist
+/// there. x32 numbers include `X32_BIT`.
 pub fn number(name: &str, arch: Arch) -> Option<u32> {
     let number = line_of(name)?.split(' ').nth(1 + arch as usize)?;
     number.parse().ok()
 }
 
-/// All numbers of one architecture, for who looks many up.
+/// Returns all system call numbers of an architecture, for bulk lookups.
 pub fn numbers(arch: Arch) -> HashMap<&'static str, u32> {
     let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
     lines
@@ -181,18 +186,19 @@ pub fn numbers(arch: Arch) -> HashMap<&'static str, u32> {
         .collect()
 }
 
-/// Every name this crate knows, sorted.
+/// Returns the names of all known system calls, sorted.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
     lines.map(name_of)
 }
 
-/// On x86 these calls are also reached through socketcall(2) or ipc(2): the name of that, and the first argument that asks for it.
+/// If a call is also reachable through socketcall(2) or ipc(2) on x86, returns the name of that
+/// multiplexer and the first argument that selects the call.
 pub fn multiplexed(arch: Arch, name: &str) -> Option<(&'static str, u64)> {
     if arch != Arch::X86 {
         return None;
     }
-    /// <linux/net.h> SYS_*, from 1 on.
+    /// The SYS_* calls in <linux/net.h>, numbered from 1.
     const SOCKET: [&str; 20] = [
         "socket",
         "bind",
@@ -215,7 +221,7 @@ pub fn multiplexed(arch: Arch, name: &str) -> Option<(&'static str, u64)> {
         "recvmmsg",
         "sendmmsg",
     ];
-    /// <linux/ipc.h>.
+    /// The call numbers in <linux/ipc.h>.
     const IPC: [(&str, u64); 12] = [
         ("semop", 1),
         ("semget", 2),

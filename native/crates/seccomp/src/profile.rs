@@ -91,7 +91,7 @@ fn architectures(names: &[String], native: Arch) -> Result<Vec<Arch>, Failure> {
     let mut all = vec![native];
     for name in names {
         match Arch::named(name) {
-            Some(Listed::Ours(arch)) if !all.contains(&arch) => all.push(arch),
+            Some(Listed::Supported(arch)) if !all.contains(&arch) => all.push(arch),
             // A call of a foreign architecture is killed as any that is not listed; it cannot come here.
             Some(_) => {}
             None => {

@@ -1,16 +1,18 @@
-//! As much of D-Bus as a call to systemd needs: the connection, method calls with their answers, and signals.
+//! A minimal D-Bus client for systemd. It supports connecting, method calls with replies, and
+//! signals.
 
 use std::io::{self, Read, Write};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::time::{Duration, Instant};
 
-/// Longest message that is read; systemd's are a few kilobytes.
+/// The maximum size of an incoming message. Messages from systemd are a few kilobytes.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// Longest line while a connection is opened.
+/// The maximum length of a line during authentication.
 const LINE_BYTES_MAX: usize = 4096;
-/// First byte of a message: the byte order of this machine, which is that of everybody on its bus.
-const ORDER: u8 = if cfg!(target_endian = "little") {
+/// The byte order marker that starts a message. All peers on the local bus use the host's byte
+/// order.
+const BYTE_ORDER: u8 = if cfg!(target_endian = "little") {
     b'l'
 } else {
     b'B'
@@ -19,7 +21,7 @@ const CALL: u8 = 1;
 const ERROR: u8 = 3;
 const SIGNAL: u8 = 4;
 
-/// A value of a property.
+/// The value of a unit property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
     Text(String),
@@ -30,14 +32,14 @@ pub enum Value {
     Pairs(Vec<(String, String)>),
 }
 
-/// A name and its value.
+/// A property name and its value.
 pub type Property = (&'static str, Value);
 
-/// Arguments of a call, with their signature.
+/// The encoded arguments of a method call, with their signature.
 #[derive(Default)]
 pub struct Arguments {
     signature: String,
-    bytes: Bytes,
+    bytes: Encoder,
 }
 
 impl Arguments {
@@ -65,7 +67,7 @@ impl Arguments {
         self
     }
 
-    /// An empty list of further units.
+    /// Appends an empty list of auxiliary units.
     pub fn no_units(mut self) -> Self {
         self.signature.push_str("a(sa(sv))");
         self.bytes.array(8, |_| {});
@@ -73,13 +75,13 @@ impl Arguments {
     }
 }
 
-/// A message being written; every value is aligned to its size.
+/// A message encoder. Each value is aligned to its size.
 #[derive(Default)]
-struct Bytes(Vec<u8>);
+struct Encoder(Vec<u8>);
 
-impl Bytes {
-    fn align(&mut self, to: usize) {
-        self.0.resize(self.0.len().next_multiple_of(to), 0);
+impl Encoder {
+    fn align(&mut self, alignment: usize) {
+        self.0.resize(self.0.len().next_multiple_of(alignment), 0);
     }
 
     fn number(&mut self, number: u32) {
@@ -104,11 +106,12 @@ impl Bytes {
         self.0.push(0);
     }
 
-    /// An array whose elements are aligned to `to`; its length does not count the gap before the first.
-    fn array(&mut self, to: usize, fill: impl FnOnce(&mut Self)) {
+    /// Writes an array whose elements are aligned to `alignment`. The length excludes the padding
+    /// before the first element.
+    fn array(&mut self, alignment: usize, fill: impl FnOnce(&mut Self)) {
         self.number(0);
         let at = self.0.len();
-        self.align(to);
+        self.align(alignment);
         let start = self.0.len();
         fill(self);
         let length = u32::try_from(self.0.len() - start).expect("a message is short");
@@ -141,17 +144,17 @@ impl Bytes {
             Value::Pairs(pairs) => {
                 self.signature("a(ss)");
                 self.array(8, |bytes| {
-                    for (one, two) in pairs {
+                    for (first, second) in pairs {
                         bytes.align(8);
-                        bytes.text(one);
-                        bytes.text(two);
+                        bytes.text(first);
+                        bytes.text(second);
                     }
                 });
             }
         }
     }
 
-    /// A field of the header.
+    /// Writes a header field.
     fn field(&mut self, code: u8, signature: &str, text: &str) {
         self.align(8);
         self.0.push(code);
@@ -163,25 +166,26 @@ impl Bytes {
     }
 }
 
-/// A message that has come.
+/// A received message.
 #[derive(Debug, Default)]
 pub struct Message {
     kind: u8,
-    /// Serial number of the call that it answers.
-    answers: u32,
+    /// The serial number of the call that this message replies to.
+    reply_serial: u32,
     member: String,
     error: String,
-    /// The texts of the body; numbers are passed over, and the rest from another type on.
+    /// The strings in the body. Numbers are skipped, and parsing stops at the first value of any
+    /// other type.
     pub texts: Vec<String>,
 }
 
-/// Reads the parts of a message in their order.
-struct Parts<'a> {
+/// A decoder that reads the values in a message sequentially.
+struct Decoder<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> Decoder<'a> {
     fn take(&mut self, count: usize) -> io::Result<&'a [u8]> {
         let end = self.at.checked_add(count).ok_or_else(malformed)?;
         let taken = self.bytes.get(self.at..end).ok_or_else(malformed)?;
@@ -197,16 +201,16 @@ impl<'a> Parts<'a> {
 
     fn text(&mut self) -> io::Result<String> {
         let length = self.number()? as usize;
-        self.ended(length)
+        self.nul_terminated(length)
     }
 
     fn signature(&mut self) -> io::Result<String> {
         let length = self.take(1)?[0].into();
-        self.ended(length)
+        self.nul_terminated(length)
     }
 
-    /// A text and the zero byte behind it.
-    fn ended(&mut self, length: usize) -> io::Result<String> {
+    /// Reads a string of the given length and its terminating NUL.
+    fn nul_terminated(&mut self, length: usize) -> io::Result<String> {
         let text = String::from_utf8_lossy(self.take(length)?).into_owned();
         self.take(1)?;
         Ok(text)
@@ -220,29 +224,29 @@ impl Message {
             ..Self::default()
         };
         let mut signature = String::new();
-        let mut parts = Parts {
+        let mut decoder = Decoder {
             bytes: fields,
             at: 0,
         };
-        while parts.at < fields.len() {
-            parts.at = parts.at.next_multiple_of(8);
-            let code = parts.take(1)?[0];
-            match (code, parts.signature()?.as_str()) {
-                (3, "s") => message.member = parts.text()?,
-                (4, "s") => message.error = parts.text()?,
-                (5, "u") => message.answers = parts.number()?,
-                (8, "g") => signature = parts.signature()?,
-                (_, "s" | "o") => drop(parts.text()?),
-                (_, "u") => drop(parts.number()?),
-                (_, "g") => drop(parts.signature()?),
+        while decoder.at < fields.len() {
+            decoder.at = decoder.at.next_multiple_of(8);
+            let code = decoder.take(1)?[0];
+            match (code, decoder.signature()?.as_str()) {
+                (3, "s") => message.member = decoder.text()?,
+                (4, "s") => message.error = decoder.text()?,
+                (5, "u") => message.reply_serial = decoder.number()?,
+                (8, "g") => signature = decoder.signature()?,
+                (_, "s" | "o") => drop(decoder.text()?),
+                (_, "u") => drop(decoder.number()?),
+                (_, "g") => drop(decoder.signature()?),
                 _ => return Err(malformed()),
             }
         }
-        let mut parts = Parts { bytes: body, at: 0 };
+        let mut decoder = Decoder { bytes: body, at: 0 };
         for kind in signature.chars() {
             match kind {
-                'u' => drop(parts.number()?),
-                's' | 'o' => message.texts.push(parts.text()?),
+                'u' => drop(decoder.number()?),
+                's' | 'o' => message.texts.push(decoder.text()?),
                 _ => break,
             }
         }
@@ -250,10 +254,10 @@ impl Message {
     }
 }
 
-/// The end of a call that did not work.
+/// The error of a failed method call.
 #[derive(Debug)]
 pub enum CallError {
-    /// The other side's error by its name, with its words.
+    /// The peer returned an error with this name and message.
     Refused {
         name: String,
         message: String,
@@ -267,7 +271,7 @@ impl From<io::Error> for CallError {
     }
 }
 
-/// An open connection, which is given up at its deadline.
+/// An open connection. All operations fail once its deadline has passed.
 pub struct Connection {
     stream: UnixStream,
     serial: u32,
@@ -275,13 +279,14 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to the first address of a list (`unix:path=/a;unix:abstract=b`) that answers, as the user of this process.
+    /// Connects to the first reachable address in a list (`unix:path=/a;unix:abstract=b`) and
+    /// authenticates as this process's user.
     pub fn open(addresses: &str, timeout: Duration) -> io::Result<Self> {
-        let mut last = io::Error::new(
+        let mut last_error = io::Error::new(
             io::ErrorKind::InvalidInput,
-            "it names no unix:path= or unix:abstract=",
+            "the bus address has no unix:path= or unix:abstract= entry",
         );
-        for address in addresses.split(';').filter_map(address_of) {
+        for address in addresses.split(';').filter_map(parse_address) {
             match address.and_then(|address| UnixStream::connect_addr(&address)) {
                 Ok(stream) => {
                     let mut connection = Self {
@@ -292,14 +297,15 @@ impl Connection {
                     connection.authenticate()?;
                     return Ok(connection);
                 }
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// The user is known by the socket; the line repeats it in hexadecimal digits of its decimal ones. Both lines go at once: systemd passes over a
-    /// first message that it reads together with BEGIN.
+    /// Authenticates with the socket's credentials. The AUTH line repeats the UID as a hex-encoded
+    /// decimal string. BEGIN is sent in the same write, because systemd skips a first message that
+    /// it reads together with BEGIN.
     fn authenticate(&mut self) -> io::Result<()> {
         let user = rustix::process::geteuid().as_raw().to_string();
         let digits: String = user.bytes().map(|byte| format!("{byte:02x}")).collect();
@@ -309,14 +315,14 @@ impl Connection {
             line.extend(self.read(1)?);
         }
         if !line.starts_with(b"OK") {
-            let said = String::from_utf8_lossy(&line);
-            let why = format!("it refuses user {user}: {}", said.trim_end());
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            let response = String::from_utf8_lossy(&line);
+            let reason = format!("the bus rejected user {user}: {}", response.trim_end());
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
         Ok(())
     }
 
-    /// Calls a method and waits for the answer.
+    /// Calls a method and waits for the reply.
     pub fn call(
         &mut self,
         target: &Target,
@@ -324,24 +330,24 @@ impl Connection {
         arguments: Arguments,
     ) -> Result<Message, CallError> {
         self.serial += 1;
-        let mut head = Bytes(vec![ORDER, CALL, 0, 1]);
-        head.length(arguments.bytes.0.len());
-        head.number(self.serial);
-        head.array(8, |head| {
-            head.field(1, "o", target.path);
-            head.field(2, "s", target.interface);
-            head.field(3, "s", member);
-            head.field(6, "s", target.name);
+        let mut header = Encoder(vec![BYTE_ORDER, CALL, 0, 1]);
+        header.length(arguments.bytes.0.len());
+        header.number(self.serial);
+        header.array(8, |header| {
+            header.field(1, "o", target.path);
+            header.field(2, "s", target.interface);
+            header.field(3, "s", member);
+            header.field(6, "s", target.name);
             if !arguments.signature.is_empty() {
-                head.field(8, "g", &arguments.signature);
+                header.field(8, "g", &arguments.signature);
             }
         });
-        head.align(8);
-        head.0.extend(arguments.bytes.0);
-        self.write(&head.0)?;
+        header.align(8);
+        header.0.extend(arguments.bytes.0);
+        self.write(&header.0)?;
         loop {
             let message = self.next()?;
-            if message.kind == SIGNAL || message.answers != self.serial {
+            if message.kind == SIGNAL || message.reply_serial != self.serial {
                 continue;
             }
             if message.kind == ERROR {
@@ -354,7 +360,7 @@ impl Connection {
         }
     }
 
-    /// Waits for a signal of this name.
+    /// Waits for a signal with the given name.
     pub fn signal(&mut self, member: &str) -> io::Result<Message> {
         loop {
             let message = self.next()?;
@@ -365,65 +371,65 @@ impl Connection {
     }
 
     fn next(&mut self) -> io::Result<Message> {
-        let head = self.read(16)?;
-        if head[0] != ORDER {
+        let header = self.read(16)?;
+        if header[0] != BYTE_ORDER {
             return Err(malformed());
         }
-        let mut parts = Parts {
-            bytes: &head,
+        let mut decoder = Decoder {
+            bytes: &header,
             at: 4,
         };
-        let body = parts.number()? as usize;
-        parts.number()?;
-        let fields = parts.number()? as usize;
+        let body = decoder.number()? as usize;
+        decoder.number()?;
+        let fields = decoder.number()? as usize;
         if body.max(fields) > MESSAGE_BYTES_MAX {
             return Err(malformed());
         }
         let rest = self.read(fields.next_multiple_of(8) + body)?;
         Message::read(
-            head[1],
+            header[1],
             &rest[..fields],
             &rest[fields.next_multiple_of(8)..],
         )
     }
 
-    fn left(&self) -> io::Result<Option<Duration>> {
+    fn time_remaining(&self) -> io::Result<Option<Duration>> {
         match self.deadline.saturating_duration_since(Instant::now()) {
             Duration::ZERO => Err(io::ErrorKind::TimedOut.into()),
-            left => Ok(Some(left)),
+            remaining => Ok(Some(remaining)),
         }
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.set_write_timeout(self.left()?)?;
-        self.stream.write_all(bytes).map_err(late)
+        self.stream.set_write_timeout(self.time_remaining()?)?;
+        self.stream.write_all(bytes).map_err(to_timeout)
     }
 
     fn read(&mut self, count: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; count];
-        let mut got = 0;
-        while got < count {
-            self.stream.set_read_timeout(self.left()?)?;
-            match self.stream.read(&mut bytes[got..]) {
+        let mut received = 0;
+        while received < count {
+            self.stream.set_read_timeout(self.time_remaining()?)?;
+            match self.stream.read(&mut bytes[received..]) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(more) => got += more,
+                Ok(length) => received += length,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(late(error)),
+                Err(error) => return Err(to_timeout(error)),
             }
         }
         Ok(bytes)
     }
 }
 
-/// The object whose methods are called.
+/// The object on which methods are called.
 pub struct Target {
     pub name: &'static str,
     pub path: &'static str,
     pub interface: &'static str,
 }
 
-/// The end of a socket's time is EAGAIN.
-fn late(error: io::Error) -> io::Error {
+/// Converts EAGAIN, which is how a socket reports a timeout, to `TimedOut`.
+fn to_timeout(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
         _ => error,
@@ -431,11 +437,14 @@ fn late(error: io::Error) -> io::Error {
 }
 
 fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "it sent no D-Bus message")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "received a malformed D-Bus message",
+    )
 }
 
-/// The socket of one address; none for a way that is not a Unix socket.
-fn address_of(address: &str) -> Option<io::Result<SocketAddr>> {
+/// Parses one bus address. Returns `None` if its transport is not a Unix socket.
+fn parse_address(address: &str) -> Option<io::Result<SocketAddr>> {
     let keys = address.strip_prefix("unix:")?;
     keys.split(',').find_map(|pair| match pair.split_once('=') {
         Some(("path", path)) => Some(SocketAddr::from_pathname(unescape(path))),
@@ -444,7 +453,7 @@ fn address_of(address: &str) -> Option<io::Result<SocketAddr>> {
     })
 }
 
-/// Undoes `%2b`, as which an address has every unusual character.
+/// Decodes percent escapes such as `%2b`, which bus addresses use for special characters.
 fn unescape(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();

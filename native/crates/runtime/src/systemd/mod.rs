@@ -1,4 +1,5 @@
-//! Scopes: where systemd runs the machine, it makes a container's control group, because it resets groups that others have made.
+//! Manages systemd scopes. On a systemd host, systemd must create a container's cgroup, because it
+//! resets cgroups that other programs created.
 
 mod dbus;
 mod properties;
@@ -14,13 +15,14 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Is there exactly where systemd is the first process (sd_booted(3)).
+/// A directory that exists only if systemd is the init system (sd_booted(3)).
 const BOOTED: &str = "/run/systemd/system";
-/// Names the system bus, and no other is tried then.
+/// The environment variable that overrides the system bus address. If it is set, no other address
+/// is tried.
 const BUS_VARIABLE: &str = "DBUS_SYSTEM_BUS_ADDRESS";
-/// The system bus, and systemd's own socket for root where no bus runs.
+/// The system bus, followed by systemd's private socket, which root can use if no bus is running.
 const ADDRESSES: &str = "unix:path=/run/dbus/system_bus_socket;unix:path=/run/systemd/private";
-/// How long systemd may take for one scope, as with runc.
+/// The timeout for a scope operation, as in runc.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const BUS: Target = Target {
@@ -35,26 +37,26 @@ const MANAGER: Target = Target {
 };
 const JOB_REMOVED: &str = "type='signal',sender='org.freedesktop.systemd1',interface='org.freedesktop.systemd1.Manager',member='JobRemoved'";
 
-/// Whether systemd runs this machine.
+/// Returns whether systemd is the host's init system.
 pub fn is_running() -> bool {
     Path::new(BOOTED)
         .symlink_metadata()
         .is_ok_and(|meta| meta.is_dir())
 }
 
-/// Transient scope of one container.
+/// The transient scope of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scope {
-    /// Its name, with `.scope`.
+    /// The unit name, including `.scope`.
     unit: String,
     slice: String,
-    /// Addresses of the bus.
+    /// The bus addresses to try.
     bus: String,
     timeout: Duration,
 }
 
 impl Scope {
-    /// The scope whose control group is `path` (`cgroup::paths::resolve`).
+    /// Returns the scope for the cgroup `path` (`cgroup::paths::resolve`).
     pub fn new(path: &str) -> Self {
         let bus = std::env::var(BUS_VARIABLE).unwrap_or_default();
         let mut parts = path.rsplit('/');
@@ -73,44 +75,47 @@ impl Scope {
         }
     }
 
-    /// Has systemd make the scope around a process, and leave the group to us. `properties` are those that it would set otherwise.
+    /// Has systemd create the scope with the process in it, and delegate the cgroup to the runtime.
+    /// `properties` override the defaults that systemd would apply.
     pub fn start(&self, pid: i32, properties: &[Property]) -> Result<(), Failure> {
-        let doing = format!("asking systemd for scope {}", self.unit);
-        let mut all = vec![
+        let doing = format!("starting systemd scope {}", self.unit);
+        let mut unit_properties = vec![
             ("Description", Value::Text("shoal-core container".into())),
             ("Slice", Value::Text(self.slice.clone())),
             ("Delegate", Value::Flag(true)),
             ("PIDs", Value::Pids(vec![pid.cast_unsigned()])),
             ("DefaultDependencies", Value::Flag(false)),
         ];
-        all.extend_from_slice(properties);
+        unit_properties.extend_from_slice(properties);
         let mut bus = self.connect()?;
-        let mut ask = || {
+        let mut start_unit = || {
             let arguments = Arguments::default().text(&self.unit).text("replace");
             job(
                 &mut bus,
                 "StartTransientUnit",
-                arguments.properties(&all).no_units(),
+                arguments.properties(&unit_properties).no_units(),
             )
         };
-        let mut started = ask();
+        let mut started = start_unit();
         if matches!(&started, Err(CallError::Refused { name, .. }) if name.ends_with(".UnitExists"))
         {
-            // A scope that has failed keeps its name until it is reset.
+            // A failed scope keeps its name until it is reset.
             self.reset()?;
-            started = ask();
+            started = start_unit();
         }
         let failed = match started {
             Ok(result) if result == "done" => return Ok(()),
-            Ok(result) => Failure::system(doing, format!("its job ended as {result:?}")),
+            Ok(result) => {
+                Failure::system(doing, format!("the job finished with result {result:?}"))
+            }
             Err(error) => failure(&doing, error),
         };
-        // The first failure is the one to tell.
+        // Ignore cleanup errors, so that the original failure is reported.
         drop(self.reset());
         Err(failed)
     }
 
-    /// Changes properties until the scope ends.
+    /// Updates properties for the lifetime of the scope.
     pub fn set(&self, properties: &[Property]) -> Result<(), Failure> {
         let arguments = Arguments::default().text(&self.unit).flag(true);
         self.connect()?
@@ -122,30 +127,30 @@ impl Scope {
             .map(drop)
             .map_err(|error| {
                 failure(
-                    &format!("telling systemd the limits of {}", self.unit),
+                    &format!("updating the systemd limits of {}", self.unit),
                     error,
                 )
             })
     }
 
-    /// Ends the scope; one that is gone is fine.
+    /// Stops the scope. Succeeds if it no longer exists.
     pub fn stop(&self) -> Result<(), Failure> {
         let arguments = Arguments::default().text(&self.unit).text("replace");
         match job(&mut self.connect()?, "StopUnit", arguments) {
             Err(CallError::Refused { name, .. }) if name.ends_with(".NoSuchUnit") => Ok(()),
-            Err(error) => Err(failure(&format!("ending scope {}", self.unit), error)),
+            Err(error) => Err(failure(&format!("stopping scope {}", self.unit), error)),
             Ok(_) => self.reset(),
         }
     }
 
-    /// Has systemd forget a failure of the scope, with which it would keep the name.
+    /// Clears the scope's failed state, so that systemd releases its name.
     fn reset(&self) -> Result<(), Failure> {
         let arguments = Arguments::default().text(&self.unit);
         match self.connect()?.call(&MANAGER, "ResetFailedUnit", arguments) {
             Err(CallError::Io(error)) => {
                 Err(error).doing(format_args!("resetting scope {}", self.unit))
             }
-            // Refused where there is no such unit any more.
+            // systemd returns an error if the unit no longer exists.
             _ => Ok(()),
         }
     }
@@ -154,7 +159,8 @@ impl Scope {
         let connect = || -> Result<Connection, CallError> {
             let mut bus = Connection::open(&self.bus, self.timeout)?;
             match bus.call(&BUS, "Hello", Arguments::default()) {
-                // systemd's own socket is no bus, and sends its signals to everybody.
+                // systemd's private socket is not a bus. It rejects Hello and sends signals to all
+                // clients.
                 Err(CallError::Refused { .. }) => {}
                 other => {
                     other?;
@@ -172,11 +178,11 @@ impl Scope {
     }
 }
 
-/// Calls a method that gives a job, and waits for the job's result.
+/// Calls a method that returns a job, and waits for the job's result.
 fn job(bus: &mut Connection, member: &str, arguments: Arguments) -> Result<String, CallError> {
     let job = bus.call(&MANAGER, member, arguments)?.texts;
     loop {
-        // Job, unit and result.
+        // The signal's strings are the job path, the unit and the result.
         let removed = bus.signal("JobRemoved")?.texts;
         if let [path, _, result] = &removed[..]
             && job.first() == Some(path)
@@ -189,7 +195,7 @@ fn job(bus: &mut Connection, member: &str, arguments: Arguments) -> Result<Strin
 fn failure(doing: &str, error: CallError) -> Failure {
     match error {
         CallError::Io(error) if error.kind() == io::ErrorKind::TimedOut => {
-            Failure::system(doing, "systemd did not answer in time")
+            Failure::system(doing, "systemd did not respond in time")
         }
         CallError::Io(error) => Failure::io(doing, &error),
         CallError::Refused { name, message } => {

@@ -1,4 +1,5 @@
-//! A container's limits as properties of its scope: systemd writes those files of the group itself, at a reload too.
+//! Converts a container's limits to properties of its scope. systemd writes the corresponding
+//! cgroup files itself, and does so again on a reload.
 
 use super::{Property, Value};
 use crate::cgroup::detect::{Layout, Mode};
@@ -9,14 +10,15 @@ use crate::cgroup::limits_v2::{self, CurrentLimits};
 use shoal_protocol::{Failure, oci::Resources};
 use std::path::Path;
 
-/// No limit, as systemd counts.
+/// The value that systemd uses for unlimited.
 const INFINITY: u64 = u64::MAX;
-/// A hundredth of a processor: systemd keeps quotas in whole ones, and rounds down.
+/// One percent of a CPU. systemd stores quotas in whole percents and rounds down.
 const QUOTA_STEP_US: u64 = 10_000;
-/// Most processors or memory nodes that the kernel can be built for.
+/// The maximum number of CPUs or memory nodes that a kernel can be configured for.
 const SET_BITS_MAX: usize = 8192;
 
-/// Everything that systemd would set otherwise when it makes the group `path`.
+/// Returns the properties for creating the cgroup `path`. They override the defaults that systemd
+/// would apply.
 pub fn initial(
     layout: &Layout,
     path: &str,
@@ -24,32 +26,32 @@ pub fn initial(
 ) -> Result<Vec<Property>, Failure> {
     let mut properties = limits(layout, path, resources)?;
     if !properties.iter().any(|(name, _)| *name == "TasksMax") {
-        // Else it is a part of the machine's.
+        // By default, systemd would limit the scope to a share of the host's maximum.
         properties.push(("TasksMax", Value::Number(INFINITY)));
     }
     properties.extend(device_rules(layout, resources)?);
     Ok(properties)
 }
 
-/// The properties for these limits of the group `path`. What is not asked for is left out.
+/// Returns the properties for the limits of the cgroup `path`. Unset limits are omitted.
 pub fn limits(
     layout: &Layout,
     path: &str,
     resources: &Resources,
 ) -> Result<Vec<Property>, Failure> {
     let mut files: Vec<(String, String)> = Vec::new();
-    let held = held(layout, path);
+    let current = read_current_limits(layout, path);
     for controller in limits_v2::CONTROLLERS {
         let writes = match (layout.mode, controller) {
-            (Mode::V2, _) => limits_v2::writes(controller, resources, &held)?,
+            (Mode::V2, _) => limits_v2::writes(controller, resources, &current)?,
             (_, "io") => limits_v1::writes("blkio", resources),
             (_, "cpu") => {
-                let mut writes = limits_v2::writes(controller, resources, &held)?;
+                let mut writes = limits_v2::writes(controller, resources, &current)?;
                 writes.retain(|write| write.file == "cpu.max");
                 writes.extend(limits_v1::writes(controller, resources));
                 writes
             }
-            // systemd leaves the others of v1 alone.
+            // systemd does not manage the other v1 controllers.
             (_, "memory" | "pids") => limits_v1::writes(controller, resources),
             _ => Vec::new(),
         };
@@ -67,12 +69,16 @@ pub fn limits(
         .collect())
 }
 
-/// Quota and period as they are, of which only one may be changed.
-fn held(layout: &Layout, path: &str) -> CurrentLimits {
+/// Reads the cgroup's current limits, which are needed if an update changes only one of two related
+/// values.
+fn read_current_limits(layout: &Layout, path: &str) -> CurrentLimits {
     let read = |mount: &Path, file: &str| {
         std::fs::read_to_string(join(mount, path).join(file)).unwrap_or_default()
     };
-    let cpu = layout.hierarchies.iter().find(|one| one.has("cpu"));
+    let cpu = layout
+        .hierarchies
+        .iter()
+        .find(|hierarchy| hierarchy.has("cpu"));
     let (cpu_max, memory_max) = match (layout.mode, &layout.unified, cpu) {
         (Mode::V2, Some(mount), _) => (read(mount, "cpu.max"), read(mount, "memory.max")),
         (_, _, Some(cpu)) => {
@@ -88,14 +94,15 @@ fn held(layout: &Layout, path: &str) -> CurrentLimits {
     }
 }
 
-/// The property that has systemd write this value to this file; none for a file that it leaves alone.
+/// Returns the property that makes systemd write this value to this file, or `None` if systemd does
+/// not manage the file.
 fn property(file: &str, value: &str) -> Option<Property> {
-    let (name, least) = match file {
+    let (name, minimum) = match file {
         "cpu.max" => return quota(value),
         "cpuset.cpus" => return Some(("AllowedCPUs", Value::Bits(bits(value)?))),
         "cpuset.mems" => return Some(("AllowedMemoryNodes", Value::Bits(bits(value)?))),
         "cpu.weight" => ("CPUWeight", 1),
-        // The kernel takes less and makes it 2; systemd refuses it.
+        // The kernel rounds smaller values up to 2, but systemd rejects them.
         "cpu.shares" => ("CPUShares", 2),
         "memory.max" | "memory.limit_in_bytes" => ("MemoryMax", 0),
         "memory.high" => ("MemoryHigh", 0),
@@ -111,10 +118,10 @@ fn property(file: &str, value: &str) -> Option<Property> {
         "max" | "-1" => INFINITY,
         digits => digits.parse().ok()?,
     };
-    Some((name, Value::Number(number.max(least))))
+    Some((name, Value::Number(number.max(minimum))))
 }
 
-/// `QUOTA PERIOD` as processor time in a second.
+/// Converts `QUOTA PERIOD` to CPU time per second.
 fn quota(value: &str) -> Option<Property> {
     let (quota, period) = value
         .split_once(char::is_whitespace)
@@ -130,7 +137,8 @@ fn quota(value: &str) -> Option<Property> {
     Some(("CPUQuotaPerSecUSec", Value::Number(per_second)))
 }
 
-/// `0-2,5` with a bit for each number, the least first. None for a list that the kernel refuses.
+/// Converts a list such as `0-2,5` to a bit mask, least significant bit first. Returns `None` if
+/// the list is invalid.
 fn bits(list: &str) -> Option<Vec<u8>> {
     let mut bits = Vec::new();
     for range in list.split(',') {
@@ -149,14 +157,19 @@ fn bits(list: &str) -> Option<Vec<u8>> {
     Some(bits)
 }
 
-/// The rules for devices where a v1 hierarchy keeps them: systemd would allow everything again at a reload. On v2 it leaves our program alone.
+/// Returns the device rules as properties if a v1 hierarchy enforces them, because systemd would
+/// otherwise allow all devices again on a reload. On v2, systemd leaves our BPF program in place.
 fn device_rules(layout: &Layout, resources: &Resources) -> Result<Vec<Property>, Failure> {
-    if !layout.hierarchies.iter().any(|one| one.has("devices")) {
+    if !layout
+        .hierarchies
+        .iter()
+        .any(|hierarchy| hierarchy.has("devices"))
+    {
         return Ok(Vec::new());
     }
     let list = List::new(&devices::rules(&resources.devices)?)?;
     if list.allow {
-        // systemd's properties cannot express "all devices but these".
+        // systemd's properties cannot express "all devices except these".
         return Ok(Vec::new());
     }
     let allowed = list
@@ -169,7 +182,8 @@ fn device_rules(layout: &Layout, resources: &Resources) -> Result<Vec<Property>,
     ])
 }
 
-/// Devices in the words of systemd.resource-control(5); none for one number of every driver.
+/// Formats a device pattern for systemd.resource-control(5). Returns `None` for a minor number with
+/// a wildcard major, which systemd cannot express.
 fn pattern(devices: &Devices) -> Option<String> {
     let kind = match devices.kind {
         Kind::Char => "char",
@@ -177,7 +191,7 @@ fn pattern(devices: &Devices) -> Option<String> {
     };
     match (devices.major, devices.minor) {
         (None, None) => Some(format!("{kind}-*")),
-        // Terminals have this name in every version of systemd; the number is understood since 240 only.
+        // Every systemd version accepts this name. A major number is accepted only since version 240.
         (Some(136), None) if devices.kind == Kind::Char => Some("char-pts".to_owned()),
         (Some(major), None) => Some(format!("{kind}-{major}")),
         (Some(major), Some(minor)) => Some(format!("/dev/{kind}/{major}:{minor}")),

@@ -1,4 +1,4 @@
-//! Tests of scopes on a bus of their own.
+//! Tests of systemd scopes against a mock bus.
 
 mod mock_bus;
 
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 static NEXT: AtomicU32 = AtomicU32::new(0);
 const MATCH: &str = "AddMatch \"type='signal',sender='org.freedesktop.systemd1',interface='org.freedesktop.systemd1.Manager',member='JobRemoved'\"";
 
-/// A directory that goes away with the test.
+/// A temporary directory that is removed when the test ends.
 struct Dir(PathBuf);
 
 impl Drop for Dir {
@@ -37,7 +37,7 @@ fn bus(answer: impl Fn(&str) -> Answer + Send + Sync + 'static) -> (Dir, MockBus
 }
 
 #[test]
-fn a_scope_has_the_unit_and_slice_of_its_group() {
+fn a_scope_takes_its_unit_and_slice_from_the_cgroup_path() {
     for (path, unit, slice) in [
         ("/a.slice/a-b.slice/p-n.scope", "p-n.scope", "a-b.slice"),
         ("/p-n.scope", "p-n.scope", "-.slice"),
@@ -84,7 +84,7 @@ fn start_set_and_stop_call_systemd() {
 }
 
 #[test]
-fn start_tells_why_there_is_no_scope() {
+fn start_reports_why_the_scope_was_not_created() {
     let (_dir, _bus, refused) = bus(|member| match member {
         "StartTransientUnit" => Answer::Refuse("org.x.Denied", "Access denied"),
         _ => Answer::Nothing,
@@ -128,7 +128,7 @@ fn start_tells_why_there_is_no_scope() {
 }
 
 #[test]
-fn a_name_that_a_failed_scope_keeps_is_reset_and_one_that_is_gone_is_stopped() {
+fn a_failed_scope_is_reset_and_stopping_a_missing_scope_succeeds() {
     let starts = AtomicU32::new(0);
     let (_dir, bus, scope) = bus(move |member| match member {
         "StartTransientUnit" if starts.fetch_add(1, Ordering::Relaxed) == 0 => {
@@ -237,7 +237,7 @@ fn limits_become_properties() {
 }
 
 #[test]
-fn device_rules_are_kept_where_systemd_would_allow_everything() {
+fn device_rules_become_properties_if_systemd_would_reset_them() {
     let rules = r#"{"devices":[{"allow":false,"access":"rwm"},{"allow":true,"type":"b","major":8,"access":"r"}]}"#;
     let resources: Resources = serde_json::from_str(rules).expect("rules");
     let on_v1 = initial(&layout(Mode::V1, &["devices"]), "/a", &resources).expect("v1");

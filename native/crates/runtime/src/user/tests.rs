@@ -3,12 +3,12 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 #[test]
-fn home_of_takes_the_first_line_that_is_whole() {
+fn find_home_uses_the_first_valid_line() {
     let text = b"# x\nroot:x:0:0:root:/root:/bin/sh\nshort:x:7\nbad:x:7:7::rel:\na:x:7:7::/home/a:/bin/sh\nb:x:7:7::/b:\n";
-    assert_eq!(home_of(text, 0), "/root");
-    assert_eq!(home_of(text, 7), "/home/a");
-    assert_eq!(home_of(text, 8), "/");
-    assert_eq!(home_of(b"", 0), "/");
+    assert_eq!(find_home(text, 0), "/root");
+    assert_eq!(find_home(text, 7), "/home/a");
+    assert_eq!(find_home(text, 8), "/");
+    assert_eq!(find_home(b"", 0), "/");
 }
 
 const PASSWD: &[u8] = b"# c\nroot:x:0:0:root:/root:/bin/sh\nbroken:x:1\nempty:x::5::/:\nminus:x:-1:0::/:\nweb:x:33:34:W:/srv/web:/bin/sh\nweb:x:0:0::/:\n1001:x:7:8::relative:\n:x:0:0::/:\nbig:x:4294967295:0::/:\nb\xffd:x:9:9::/\xff:\n";
@@ -20,7 +20,7 @@ fn found(text: &str) -> (u32, u32, Vec<u32>, String) {
 }
 
 #[test]
-fn find_knows_names_and_numbers_with_their_groups() {
+fn find_resolves_names_and_numbers_with_their_groups() {
     let home = |home: &str| home.to_owned();
     assert_eq!(found(""), (0, 0, vec![], home("/root")));
     assert_eq!(found("web"), (33, 34, vec![34, 50], home("/srv/web")));
@@ -29,13 +29,13 @@ fn find_knows_names_and_numbers_with_their_groups() {
     assert_eq!(found("web:7777"), (33, 7777, vec![], home("/srv/web")));
     assert_eq!(found("12345"), (12345, 0, vec![], home("/")));
     assert_eq!(found("12345:50"), (12345, 50, vec![], home("/")));
-    // A name of digits is a name first.
+    // A numeric value matches a user name first.
     assert_eq!(found("1001"), (7, 8, vec![], home("/")));
     assert_eq!(found(":staff"), (0, 50, vec![], home("/root")));
 }
 
 #[test]
-fn find_refuses_what_it_does_not_know_and_never_makes_it_root() {
+fn find_rejects_unknown_users_and_never_falls_back_to_root() {
     for text in [
         "nobody",
         "web:",
@@ -65,7 +65,7 @@ fn find_refuses_what_it_does_not_know_and_never_makes_it_root() {
 }
 
 #[test]
-fn ids_are_numbers_and_nothing_else() {
+fn ids_accepts_only_decimal_numbers() {
     assert_eq!(ids("0").expect("root"), (0, None));
     assert_eq!(ids("1000:1001").expect("both"), (1000, Some(1001)));
     assert_eq!(ids("4294967294").expect("the highest"), (ID_MAX, None));
@@ -99,9 +99,9 @@ fn look_up_stays_inside_the_root() {
         .expect("root")
     };
     let look = |text: &str| look_up(open(&root).as_fd(), text);
-    // No files at all: numbers only.
+    // Without the files, only numeric IDs resolve.
     let missing = (look("7").map(|user| user.uid), look("root").is_err());
-    // The host's file is not looked at, through an absolute link or by climbing.
+    // The host's file cannot be reached through an absolute symlink or through `..`.
     symlink("/etc/passwd", etc.join("passwd")).expect("a link");
     symlink("../../../../../../../../etc/group", etc.join("group")).expect("a link");
     let links = (look("root").is_err(), look("0:root").is_err());

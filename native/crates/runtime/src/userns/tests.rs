@@ -9,11 +9,11 @@ fn mapping(container_id: u32, host_id: u32, size: u32) -> IdMapping {
 }
 
 #[test]
-fn validate_names_ranges_that_cannot_be() {
+fn validate_reports_invalid_ranges() {
     validate("x", &[mapping(0, 1000, 10), mapping(10, 5000, 1)]).expect("good");
     for (bad, word) in [
         (vec![mapping(0, 0, 0)], "size 0"),
-        (vec![mapping(0, u32::MAX, 2)], "last id"),
+        (vec![mapping(0, u32::MAX, 2)], "maximum ID"),
         (vec![mapping(0, 1000, 10), mapping(9, 5000, 1)], "overlap"),
         (vec![mapping(0, 1000, 10), mapping(10, 1009, 1)], "overlap"),
     ] {
@@ -23,7 +23,7 @@ fn validate_names_ranges_that_cannot_be() {
 }
 
 #[test]
-fn lines_are_what_the_kernel_reads() {
+fn lines_uses_the_kernel_format() {
     assert_eq!(
         lines(&[mapping(0, 1000, 10), mapping(10, 5000, 1)]),
         "0 1000 10\n10 5000 1\n"
@@ -31,7 +31,7 @@ fn lines_are_what_the_kernel_reads() {
 }
 
 #[test]
-fn namespace_carries_its_mapping() {
+fn namespace_has_the_requested_mapping() {
     if !rustix::process::geteuid().is_root() {
         eprintln!("skipped: not root");
         return;

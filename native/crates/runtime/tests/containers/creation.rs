@@ -1,7 +1,8 @@
-//! Making a container: namespaces, names, limits, the wait for the start, and what a failed creation leaves (nothing).
+//! Tests container creation: namespaces, hostnames, limits, waiting for the start, and cleanup
+//! after a failure.
 
 use super::Test;
-use super::support::{Place, children, read_all};
+use super::support::{Fixture, children, read_all};
 use serde_json::json;
 use shoal_runtime::channel::Agent;
 use shoal_runtime::create::{self, StartGate};
@@ -36,7 +37,7 @@ pub const TESTS: &[Test] = &[
 ];
 
 fn names() {
-    let place = Place::new();
+    let place = Fixture::new();
     let text = place.shell(
         "hostname; cat /proc/sys/kernel/domainname; echo $$; ls /",
         |spec| {
@@ -49,7 +50,7 @@ fn names() {
 }
 
 fn shared_kinds() {
-    let place = Place::new();
+    let place = Fixture::new();
     let text = place.shell(
         "for k in net uts ipc pid mnt; do readlink /proc/self/ns/$k; done",
         |spec| {
@@ -69,7 +70,7 @@ fn shared_kinds() {
 }
 
 fn joined_kinds() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut first = place
         .create("first", &place.spec(&["sleep", "60"]))
         .expect("first");
@@ -102,7 +103,7 @@ fn joined_kinds() {
 }
 
 fn joined_pid() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut first = place
         .create("first", &place.spec(&["sleep", "60"]))
         .expect("first");
@@ -125,7 +126,7 @@ fn joined_pid() {
     );
 }
 
-/// Whether there is a child that has ended besides a running one.
+/// Returns whether any child other than `running` has exited without being reaped.
 fn children_but(running: i32) -> bool {
     match process::wait(-1, libc::WNOHANG) {
         Ok((pid, _)) => pid != 0 && pid != running,
@@ -133,9 +134,10 @@ fn children_but(running: i32) -> bool {
     }
 }
 
-/// One that comes through the socket is entered; when its parent goes without a word, init makes one, with lo up.
+/// Init enters a network namespace that arrives through the socket. If the socket closes without
+/// one, init creates its own with the loopback interface up.
 fn given_network() {
-    let place = Place::new();
+    let place = Fixture::new();
     let script = "readlink /proc/self/ns/net; grep -c : /proc/net/dev; grep -q 127.0.0.1 /proc/net/fib_trie && echo up";
     let spec = place.spec(&["sh", "-c", script]);
     let home = file::open("/proc/self/ns/net", libc::O_RDONLY).expect("ours");
@@ -169,7 +171,7 @@ fn given_network() {
 }
 
 fn time_offsets() {
-    let place = Place::new();
+    let place = Fixture::new();
     let text = place.shell(
         "cut -d. -f1 /proc/uptime; cat /proc/self/timens_offsets",
         |spec| {
@@ -191,7 +193,7 @@ fn time_offsets() {
 }
 
 fn parked_at_socket() {
-    let place = Place::new();
+    let place = Fixture::new();
     let state = place.dir.join("state");
     fs::create_dir(&state).expect("state");
     let dir = file::open(&state, libc::O_RDONLY | libc::O_DIRECTORY).expect("dir");
@@ -223,7 +225,7 @@ fn parked_at_socket() {
 }
 
 fn lookup_at_socket() {
-    let place = Place::new();
+    let place = Fixture::new();
     let dir = file::open(&place.dir, libc::O_RDONLY | libc::O_DIRECTORY).expect("dir");
     let plan = place.plan("lost", &place.spec(&["nope"])).expect("plan");
     let park = StartGate::Socket {
@@ -242,7 +244,7 @@ fn lookup_at_socket() {
 }
 
 fn failed_creation() {
-    let place = Place::new();
+    let place = Fixture::new();
     for (change, word) in [
         (
             json!([{"destination": "/x", "type": "bind", "source": "/nope"}]),
@@ -262,7 +264,7 @@ fn failed_creation() {
 }
 
 fn attributes() {
-    let place = Place::new();
+    let place = Fixture::new();
     let text = place.shell(
         "cut -d' ' -f19 /proc/self/stat; umask; id -G; grep -E 'CapBnd|NoNewPrivs|oom' /proc/self/status; cat /proc/self/oom_score_adj",
         |spec| {
@@ -282,7 +284,7 @@ fn attributes() {
 }
 
 fn home() {
-    let place = Place::new();
+    let place = Fixture::new();
     for (uid, home) in [(0, "/root"), (7, "/home/seven"), (9, "/")] {
         let text = place.shell("echo $HOME", |spec| {
             spec["process"]["user"] = json!({"uid": uid});
@@ -292,7 +294,7 @@ fn home() {
 }
 
 fn failed_start() {
-    let place = Place::new();
+    let place = Fixture::new();
     for (args, code) in [
         (json!(["nope"]), 127),
         (json!(["/etc/passwd"]), 126),
@@ -308,7 +310,7 @@ fn failed_start() {
 }
 
 fn no_pivot() {
-    let place = Place::new();
+    let place = Fixture::new();
     let plan = place
         .plan("moved", &place.spec(&["sh", "-c", "ls /; ls /.."]))
         .expect("plan");
@@ -330,7 +332,7 @@ fn no_pivot() {
 }
 
 fn preserved() {
-    let place = Place::new();
+    let place = Fixture::new();
     let plan = place
         .plan(
             "kept",
@@ -338,8 +340,8 @@ fn preserved() {
         )
         .expect("plan");
     let (stdout, write) = file::pipe().expect("pipe");
-    // Whatever has number 3 here is moved away and comes back.
-    // SAFETY: plain descriptors of this process with one thread.
+    // Save descriptor 3 so that it can be restored later. SAFETY: these are plain descriptors of a
+    // single-threaded process.
     let (saved, made) = unsafe {
         let saved = libc::fcntl(3, libc::F_DUPFD_CLOEXEC, 100);
         (
@@ -375,9 +377,9 @@ fn preserved() {
     drop(place.driver.remove(&plan.cgroup));
 }
 
-/// A filter that allows next to nothing of what the runtime itself does on its way.
+/// Uses a seccomp filter that blocks almost all system calls that the runtime makes during setup.
 fn filtered() {
-    let place = Place::new();
+    let place = Fixture::new();
     let forbidden = [
         "setgroups",
         "setresuid",
@@ -407,7 +409,7 @@ fn filtered() {
     )
     .expect("a filter");
     for (uid, no_new_privileges) in [(0, false), (0, true), (7, false), (7, true)] {
-        // `true` of a static busybox calls none of them but rt_sigaction and prctl.
+        // In a static busybox, `true` uses none of these calls except rt_sigaction and prctl.
         let mut spec = place.spec(&["/bin/true"]);
         spec["process"]["user"] = json!({"uid": uid});
         spec["process"]["noNewPrivileges"] = json!(no_new_privileges);
@@ -428,7 +430,7 @@ fn filtered() {
 }
 
 fn notified() {
-    let place = Place::new();
+    let place = Fixture::new();
     let path = place.dir.join("agent.sock");
     let agent = UnixListener::bind(&path).expect("agent");
     let profile = json!({
@@ -464,7 +466,7 @@ fn notified() {
         assert_eq!(told["pid"], pid);
         assert_eq!(told["fds"], json!(["seccompFd"]));
         assert_eq!(fds.len(), 1);
-        // Without a listener the call is not there any more.
+        // Once the listener is closed, the system call is no longer available.
         drop(fds);
         let (_, status) = process::wait(pid, 0).expect("child");
         assert_eq!(status, 1 << 8, "mkdir fails");
@@ -472,9 +474,10 @@ fn notified() {
     }
 }
 
-/// CVE-2016-9962, CVE-2019-5736: what a container can reach of a process of ours in its own pid namespace.
+/// CVE-2016-9962, CVE-2019-5736: checks what a container can access of a runtime process in its PID
+/// namespace.
 fn hidden() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut first = place
         .create("first", &place.spec(&["sleep", "60"]))
         .expect("first");
@@ -511,7 +514,7 @@ fn hidden() {
 }
 
 fn keyring() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("keys", &place.spec(&["sleep", "60"]))
         .expect("created");

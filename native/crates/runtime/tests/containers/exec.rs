@@ -1,7 +1,7 @@
-//! Exec processes in a running container.
+//! Tests exec processes in a running container.
 
 use super::Test;
-use super::support::{Place, children};
+use super::support::{Fixture, children};
 use serde_json::json;
 use shoal_runtime::sys::process;
 use std::fs;
@@ -18,7 +18,7 @@ pub const TESTS: &[Test] = &[
 ];
 
 fn everywhere() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
@@ -57,7 +57,7 @@ fn everywhere() {
 }
 
 fn identity() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
@@ -81,7 +81,7 @@ fn identity() {
 }
 
 fn missing() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
@@ -111,9 +111,10 @@ fn missing() {
     );
 }
 
-/// The process may have failed before the one that made it has told of it: who is not waited for keeps the container from ending.
+/// The process may fail before the intermediate process has reported its PID. It must still be
+/// reaped, or it would keep the container from exiting.
 fn waited_for() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
@@ -130,7 +131,7 @@ fn waited_for() {
 }
 
 fn chrooted() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = place.spec(&["sleep", "60"]);
     spec["linux"] = json!({"namespaces": [{"type": "pid"}]});
     spec["mounts"] = json!([]);
@@ -146,7 +147,7 @@ fn chrooted() {
     assert_eq!(text, "bin\ndev\netc\ntmp\n".repeat(2));
 }
 
-/// Takes away what a container without a mount namespace has mounted in ours.
+/// Unmounts what a container without a mount namespace mounted in the test's namespace.
 struct Unmount(std::path::PathBuf);
 
 impl Drop for Unmount {
@@ -157,9 +158,9 @@ impl Drop for Unmount {
     }
 }
 
-/// CVE-2024-21626: a working directory by way of a descriptor of the host.
+/// CVE-2024-21626: a working directory that refers to a host descriptor.
 fn cwd() {
-    let place = Place::new();
+    let place = Fixture::new();
     for number in 3..20 {
         symlink(
             format!("/proc/self/fd/{number}"),
@@ -171,7 +172,7 @@ fn cwd() {
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
     container.start().expect("started");
-    // A directory of the host for a forgetful exec to be led by.
+    // Keep a host directory open, which a faulty exec would leak.
     let _host = fs::File::open("/").expect("the host's root");
     for number in 3..20 {
         for cwd in [
@@ -192,7 +193,7 @@ fn cwd() {
 }
 
 fn dead() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["true"]))
         .expect("created");

@@ -1,7 +1,7 @@
-//! Hooks: where each runs, what it sees, and what its failure does.
+//! Tests where each hook runs, what it sees, and what happens if it fails.
 
 use super::Test;
-use super::support::{Place, children};
+use super::support::{Fixture, children};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -19,7 +19,7 @@ fn hook(path: &str, script: &str) -> Value {
 }
 
 fn order() {
-    let place = Place::new();
+    let place = Fixture::new();
     let log = place.dir.join("log");
     let shared = place.dir.join("shared");
     fs::create_dir(&shared).expect("shared");
@@ -41,7 +41,7 @@ fn order() {
         "prestart": [note("prestart")],
         "createRuntime": [note("createRuntime")],
         "createContainer": [note("createContainer")],
-        // The path is the container's.
+        // This path is resolved in the container.
         "startContainer": [{"path": "/bin/sh", "args": ["sh", "-c", "test $OF = program"]}, hook("/bin/sh", "echo $(readlink /proc/self/ns/mnt) $(cat) > /shared/start")],
     });
     let mut container = place.create("hooked", &spec).expect("created");
@@ -51,7 +51,7 @@ fn order() {
     let lines: Vec<&str> = text.lines().collect();
     let pid = format!("\"pid\":{}", container.pid);
     for (line, (name, mount, pid, status)) in lines.iter().zip([
-        // As runc tells it, and runtime-tools wants it.
+        // This is the status that runc reports and that runtime-tools expects.
         ("prestart", &host, pid.as_str(), "created"),
         ("createRuntime", &host, pid.as_str(), "creating"),
         ("createContainer", &inner, "\"pid\":1,", "creating"),
@@ -76,7 +76,7 @@ fn order() {
 }
 
 fn failed() {
-    let place = Place::new();
+    let place = Fixture::new();
     for name in ["prestart", "createRuntime", "createContainer"] {
         let mut spec = place.spec(&["true"]);
         spec["hooks"] = json!({});
@@ -94,7 +94,7 @@ fn failed() {
 }
 
 fn failed_start() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = place.spec(&["true"]);
     spec["hooks"] = json!({"startContainer": [hook("/nope", "")]});
     let mut container = place.create("failed", &spec).expect("created");

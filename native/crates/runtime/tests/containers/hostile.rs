@@ -1,7 +1,7 @@
-//! Attempts of containers, and of bundles made for it, on processes and terminals of ours.
+//! Tests that hostile containers and bundles cannot attack the runtime's processes and terminals.
 
 use super::Test;
-use super::support::{Place, read_all};
+use super::support::{Fixture, read_all};
 use serde_json::{Value, json};
 use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::create::{self, StartGate};
@@ -21,13 +21,14 @@ pub const TESTS: &[Test] = &[
     ("no_namespace_has_a_procfs_without_masks", procfs),
 ];
 
-/// Longest that a process may take to say its first word.
-const PATIENCE_MS: i32 = 20_000;
+/// How long to wait for a process's first output.
+const TIMEOUT_MS: i32 = 20_000;
 
-/// CVE-2016-9962: an exec process is held by its filter's listener right before its program, in every namespace of the container and with
-/// no more privilege than its processes: only that it is not dumpable is in their way.
+/// CVE-2016-9962: a seccomp listener holds an exec process just before it executes its command. It
+/// is then in all of the container's namespaces and has the same privileges as the container's
+/// processes. Only being non-dumpable protects it.
 fn looked_into() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut host = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");
@@ -59,8 +60,8 @@ fn looked_into() {
         keep_groups: false,
     })
     .expect("on its way");
-    let _ends = Ends(joined.pid);
-    let report = channel::next_report(joined.channel.as_fd(), PATIENCE_MS).expect("a word");
+    let _ends = ChildGuard(joined.pid);
+    let report = channel::next_report(joined.channel.as_fd(), TIMEOUT_MS).expect("a word");
     assert!(
         matches!(report, Some(InitMessage::Listening { .. })),
         "{report:?}"
@@ -77,7 +78,7 @@ fn looked_into() {
         host.exec(|process| process["args"] = json!(["sh", "-c", script]))
             .expect("a process")
     };
-    // The same look at a process that does not hide succeeds.
+    // The same access succeeds on a dumpable process.
     assert_eq!(look("readlink /proc/1/exe"), (0, "/bin/busybox\n".into()));
     for what in [
         format!("readlink /proc/{inner}/exe"),
@@ -93,10 +94,10 @@ fn looked_into() {
     }
 }
 
-/// A child that is ended and waited for, whatever the test says: without, the container's end would wait for it.
-struct Ends(i32);
+/// Kills and reaps a child even if the test fails. Otherwise, the container could not exit.
+struct ChildGuard(i32);
 
-impl Drop for Ends {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         drop(process::signal(self.0, libc::SIGKILL));
         drop(process::wait(self.0, 0));
@@ -105,15 +106,16 @@ impl Drop for Ends {
 
 fn make_node(path: &Path, mode: u32, device: u64) {
     let name = CString::new(path.to_str().expect("text")).expect("no NUL");
-    // SAFETY: the path is NUL-terminated and lives over the call.
+    // SAFETY: the path is NUL-terminated and outlives the call.
     let made = unsafe { libc::mknod(name.as_ptr(), mode, device) };
     assert_eq!(made, 0, "{}", path.display());
 }
 
-/// crun's bug: a host's /dev/null as a stream of a container's user 7 was user 7's from then on.
+/// Checks for a crun bug: if the host's /dev/null was a stream of a container running as user 7,
+/// that user became its owner permanently.
 fn given() {
-    let place = Place::new();
-    // Nodes of our own stand for the host's.
+    let place = Fixture::new();
+    // Use test nodes in place of the host's.
     let (null, fifo) = (place.dir.join("null"), place.dir.join("fifo"));
     make_node(&null, libc::S_IFCHR | 0o666, libc::makedev(1, 3));
     make_node(&fifo, libc::S_IFIFO | 0o666, 0);
@@ -143,9 +145,10 @@ fn given() {
     assert_eq!(told, "7\n", "a pipe that was made for it is its own");
 }
 
-/// CVE-2025-52565: an image's /dev/pts that is a directory with a ptmx of its own, or a link to the host's.
+/// CVE-2025-52565: an image whose /dev/pts is a directory with its own ptmx, or a symlink to the
+/// host's.
 fn devpts() {
-    let place = Place::new();
+    let place = Fixture::new();
     let attempt = |pts: &dyn Fn(&Path), more: Option<Value>| {
         let dev = place.dir.join("dev");
         fs::create_dir(&dev).expect("dev");
@@ -169,7 +172,7 @@ fn devpts() {
         fs::remove_dir_all(&dev).expect("clean");
         failure.expect_err("no terminal").to_string()
     };
-    // The kernel takes the terminals that lie beside a ptmx, wherever it is.
+    // The kernel uses the devpts next to a ptmx node, wherever that node is.
     let directory = |pts: &Path| {
         fs::create_dir_all(pts.join("pts")).expect("pts");
         make_node(
@@ -185,10 +188,10 @@ fn devpts() {
     assert!(told.contains("opening /dev/pts"), "{told}");
 }
 
-/// With a whole procfs anywhere in the mount namespace, also under its root, the kernel would let a user namespace of the container mount
-/// one of its own, without our masks.
+/// If an unmasked procfs remained anywhere in the mount namespace, even hidden under the root, the
+/// kernel would let a user namespace in the container mount a new procfs without our masks.
 fn procfs() {
-    let place = Place::new();
+    let place = Fixture::new();
     let script = "mkdir /tmp/proc; busybox unshare -Urmpf busybox mount -t proc proc /tmp/proc 2>&1; busybox unshare -Ur echo a user namespace";
     for no_pivot in [false, true] {
         let plan = place

@@ -1,7 +1,8 @@
-//! Real containers made by the runtime crate alone, without core or command line: needs root and /usr/bin/busybox.
+//! Tests real containers that the runtime crate creates on its own, without the core or the command
+//! line. Requires root and /usr/bin/busybox.
 //!
-//! The tests run one after the other in a process with one thread, as the crate asks of its callers. A word given on the command line runs
-//! the tests whose names hold it.
+//! The tests run sequentially in a single-threaded process, as the crate requires. A command-line
+//! argument selects the tests whose names contain it.
 
 mod creation;
 mod exec;

@@ -1,4 +1,4 @@
-//! A place to make containers in, and the few words that every test says to them.
+//! A fixture for creating containers, and helpers that all tests share.
 
 use serde_json::{Value, json};
 use shoal_protocol::Failure;
@@ -30,14 +30,15 @@ pub fn requires_root() -> bool {
     rustix::process::geteuid().is_root() && Path::new(BUSYBOX).exists()
 }
 
-/// A directory with a root in it, and a driver; gone with everything in it when dropped.
-pub struct Place {
+/// A temporary directory with a root filesystem, and a cgroup driver. Everything is removed on
+/// drop.
+pub struct Fixture {
     pub dir: PathBuf,
     pub driver: Box<dyn Driver>,
     name: String,
 }
 
-impl Place {
+impl Fixture {
     pub fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!(
@@ -75,7 +76,7 @@ impl Place {
         self.dir.join("root")
     }
 
-    /// A configuration as `runc spec` makes it, running `args`.
+    /// Returns a configuration like that of `runc spec`, which runs `args`.
     pub fn spec(&self, args: &[&str]) -> Value {
         json!({
             "ociVersion": "1.2.0",
@@ -108,12 +109,12 @@ impl Place {
         })
     }
 
-    /// Makes a container whose streams are pipes of ours.
+    /// Creates a container whose streams are pipes to the test.
     pub fn create(&self, id: &str, spec: &Value) -> Result<Container<'_>, Failure> {
         self.create_in(id, spec, None)
     }
 
-    /// As `create`, with a network namespace that comes through a socket.
+    /// Like `create`, with a network namespace that is delivered through a socket.
     pub fn create_in(
         &self,
         id: &str,
@@ -173,14 +174,15 @@ impl Place {
         }
     }
 
-    /// Runs a container to its end: exit code and what it wrote.
+    /// Runs a container to completion and returns its exit code and output.
     pub fn run(&self, id: &str, spec: &Value) -> (i32, String) {
         let mut container = self.create(id, spec).expect("a container");
         container.start().expect("a start");
         container.end()
     }
 
-    /// Runs a shell script in a container that `change` has altered; it must exit with 0.
+    /// Runs a shell script in a container whose configuration `change` has modified. The script
+    /// must exit with 0.
     pub fn shell(&self, script: &str, change: impl FnOnce(&mut Value)) -> String {
         let mut spec = self.spec(&["sh", "-c", script]);
         change(&mut spec);
@@ -189,7 +191,7 @@ impl Place {
         text
     }
 
-    /// Control groups of this place that are still there.
+    /// Returns this fixture's cgroups that still exist.
     pub fn groups(&self) -> Vec<PathBuf> {
         self.driver
             .directories(&format!("/{}", self.name))
@@ -201,17 +203,17 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        // Remains of a failed test must not fail the next one.
+        // Leftovers from a failed test must not fail the next one.
         drop(self.driver.remove(&format!("/{}", self.name)));
         drop(fs::remove_dir_all(&self.dir));
     }
 }
 
-/// One container; killed and forgotten when dropped.
+/// A test container, which is killed and removed on drop.
 pub struct Container<'a> {
-    place: &'a Place,
+    place: &'a Fixture,
     pub pid: i32,
     pub created: Option<CreatedInit>,
     pub plan: Plan,
@@ -223,7 +225,7 @@ impl Container<'_> {
         self.created.take().expect("not started yet").start()
     }
 
-    /// Waits for the end: exit code and what was written.
+    /// Waits for the container to exit and returns its exit code and output.
     pub fn end(&mut self) -> (i32, String) {
         let text = read_all(self.stdout.take().expect("stdout"));
         let (_, status) = process::wait(self.pid, 0).expect("a child");
@@ -231,7 +233,7 @@ impl Container<'_> {
         (signals::decode_wait_status(status).0, text)
     }
 
-    /// Runs an exec process: exit code and what it wrote.
+    /// Runs an exec process and returns its exit code and output.
     pub fn exec(&self, change: impl FnOnce(&mut Value)) -> Result<(i32, String), StartError> {
         let (stdout, write) = file::pipe().expect("pipe");
         let stderr = write.try_clone().expect("copy");
@@ -248,7 +250,7 @@ impl Container<'_> {
         Ok((signals::decode_wait_status(status).0, text))
     }
 
-    /// Starts an exec process whose configuration is the container's, changed.
+    /// Starts an exec process with a modified copy of the container's configuration.
     pub fn exec_with(
         &self,
         stdio: Stdio,
@@ -289,12 +291,12 @@ impl Drop for Container<'_> {
 
 pub fn read_all(fd: OwnedFd) -> String {
     let mut bytes = Vec::new();
-    // A terminal's end is EIO.
+    // A terminal reports EOF as EIO.
     drop(File::from(fd).read_to_end(&mut bytes));
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Children of this process that nobody has waited for.
+/// Returns whether this process has unreaped children.
 pub fn children() -> bool {
     process::wait(-1, libc::WNOHANG).is_ok()
 }

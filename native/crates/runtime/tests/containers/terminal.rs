@@ -1,7 +1,8 @@
-//! Terminals: opened in the container's devpts, sent over the console socket, bound to /dev/console.
+//! Tests that terminals are opened in the container's devpts, sent over the console socket, and
+//! bound to /dev/console.
 
 use super::Test;
-use super::support::{Place, read_all};
+use super::support::{Fixture, read_all};
 use serde_json::json;
 use shoal_runtime::create::{self, StartGate};
 use shoal_runtime::streams::Stdio;
@@ -25,7 +26,7 @@ fn master(socket: &OwnedFd) -> OwnedFd {
 }
 
 fn own() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = place.spec(&["sh", "-c", "tty; stty size; test -t 0 -a -t 2 && echo whole; stat -c %t:%T /dev/console; stat -c %u /dev/pts/0; echo > /dev/tty && echo controlling"]);
     spec["process"]["terminal"] = json!(true);
     spec["process"]["consoleSize"] = json!({"height": 33, "width": 77});
@@ -45,7 +46,7 @@ fn own() {
 }
 
 fn without_devpts() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut spec = place.spec(&["true"]);
     spec["process"]["terminal"] = json!(true);
     spec["mounts"].as_array_mut().expect("mounts").pop();
@@ -56,9 +57,9 @@ fn without_devpts() {
     assert!(failure.doing.contains("/dev/pts"), "{failure}");
 }
 
-/// CVE-2025-52565: an image whose /dev/console leads the bind elsewhere.
+/// CVE-2025-52565: an image whose /dev/console is a symlink that would redirect the bind mount.
 fn linked_console() {
-    let place = Place::new();
+    let place = Fixture::new();
     let dev = place.dir.join("dev");
     fs::create_dir_all(dev.join("pts")).expect("dev");
     symlink("/etc/passwd", dev.join("console")).expect("link");
@@ -74,7 +75,7 @@ fn linked_console() {
 }
 
 fn exec() {
-    let place = Place::new();
+    let place = Fixture::new();
     let mut container = place
         .create("host", &place.spec(&["sleep", "60"]))
         .expect("created");

@@ -1,7 +1,7 @@
-//! User namespaces: mapped by the parent, joined by path.
+//! Tests user namespaces that the parent maps, and those that are joined by path.
 
 use super::Test;
-use super::support::Place;
+use super::support::Fixture;
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::lchown;
@@ -24,9 +24,9 @@ fn mapping() -> serde_json::Value {
     json!([{"containerID": 0, "hostID": 100_000, "size": 1000}])
 }
 
-/// A place whose root belongs to the mapped ids, as whoever sets up such a container makes it.
-fn place() -> Place {
-    let place = Place::new();
+/// Returns a fixture whose root filesystem is owned by the mapped IDs, as in a real deployment.
+fn place() -> Fixture {
+    let place = Fixture::new();
     own(&place.root(), 100_000);
     place
 }

@@ -1,4 +1,5 @@
-//! Groups of tests on the machine's own kernel, and shells in them; everything goes away with them.
+//! Helpers that create cgroups on the host's kernel and run shells in them. Everything is cleaned
+//! up on drop.
 
 use shoal_protocol::oci::Resources;
 use shoal_runtime::cgroup::detect::{self, Layout, Mode};
@@ -9,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 
 pub const BUSYBOX: &str = "/usr/bin/busybox";
 
-/// A group of one test, removed with everything in it when the test ends, however it ends.
+/// A test's cgroup. It is removed with all its processes when the test ends, even on failure.
 pub struct Group {
     pub driver: Box<dyn Driver>,
     pub path: String,
@@ -21,7 +22,7 @@ impl Drop for Group {
         let removed = self.driver.remove(&self.path);
         let parents = self.driver.directories(&self.parent);
         for dir in &parents {
-            // It holds the groups of tests that still run until the last one.
+            // This fails while other tests still have cgroups in it. The last test removes it.
             drop(std::fs::remove_dir(dir));
         }
         if !std::thread::panicking() {
@@ -46,7 +47,7 @@ impl Group {
             .expect("created");
     }
 
-    /// A file of the group, from the hierarchy that has it.
+    /// Reads a control file from whichever hierarchy has it.
     pub fn read(&self, name: &str) -> String {
         self.driver
             .directories(&self.path)
@@ -57,7 +58,7 @@ impl Group {
             .to_owned()
     }
 
-    /// A shell that does what it is told line by line, already in the group.
+    /// Starts a shell in the cgroup that executes commands line by line.
     pub fn shell(&self) -> Shell {
         let shell = Shell::new();
         self.driver
@@ -71,7 +72,7 @@ pub fn resources(json: &str) -> Resources {
     serde_json::from_str(json).expect(json)
 }
 
-/// A process that is ours: killed and reaped at the end of the test.
+/// A shell that the test started. It is killed and reaped when the test ends.
 pub struct Shell {
     pub child: Child,
     pub out: BufReader<std::process::ChildStdout>,
@@ -79,7 +80,7 @@ pub struct Shell {
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // It may have been killed by the test already.
+        // The test may have killed it already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -107,7 +108,7 @@ impl Shell {
         writeln!(stdin, "{line}").expect("told");
     }
 
-    /// Runs a command and gives the one line that it says.
+    /// Runs a command and returns its single line of output.
     pub fn ask(&mut self, line: &str) -> String {
         self.tell(line);
         let mut answer = String::new();
@@ -117,7 +118,7 @@ impl Shell {
 }
 
 pub fn layout() -> Option<Layout> {
-    // SAFETY: no pointers.
+    // SAFETY: the call takes no pointers.
     if unsafe { libc::geteuid() } != 0 {
         eprintln!("SKIPPED: control groups need root");
         return None;
@@ -135,7 +136,7 @@ pub fn group(name: &str) -> Option<Group> {
     Some(Group::new(driver(&layout()?), name))
 }
 
-/// The v2 driver on this machine's v2 mount, even where v1 has the controllers.
+/// Returns a cgroup that uses the v2 driver, even if the host's controllers are on v1.
 pub fn unified(name: &str, devices: bool) -> Option<Group> {
     let layout = layout()?;
     let Some(mount) = layout.unified else {
@@ -155,7 +156,7 @@ pub fn is_v1() -> bool {
     layout().is_some_and(|layout| layout.mode != Mode::V2)
 }
 
-/// As `is_v1`, and reports the test as skipped on another machine.
+/// Like `is_v1`, but also reports the test as skipped on other hosts.
 pub fn requires_v1() -> bool {
     let is_v1 = is_v1();
     if !is_v1 {
@@ -164,7 +165,7 @@ pub fn requires_v1() -> bool {
     is_v1
 }
 
-/// Every group of this process's tests that is left, anywhere.
+/// Returns whether the cgroup has been removed from every hierarchy.
 pub fn gone(group: &Group) -> bool {
     group
         .driver

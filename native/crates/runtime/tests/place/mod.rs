@@ -1,4 +1,5 @@
-//! A directory with an image, built and entered in a thread with namespaces of its own.
+//! A fixture that builds a container filesystem from an image and enters it, in a thread with its
+//! own namespaces.
 
 #![allow(dead_code, reason = "each test file uses its part")]
 
@@ -19,7 +20,7 @@ pub const OWNED: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWCGROUP;
 
-/// Whether mounts can be made here at all.
+/// Returns whether this process has the privileges to mount.
 pub fn requires_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
@@ -28,12 +29,12 @@ pub fn requires_root() -> bool {
     root
 }
 
-/// A directory with an image (`root`) and volumes, removed when dropped.
-pub struct Place {
+/// A temporary directory with an image (`root`) and volumes. It is removed on drop.
+pub struct Fixture {
     pub dir: PathBuf,
 }
 
-impl Place {
+impl Fixture {
     pub fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -52,13 +53,13 @@ impl Place {
         self.dir.join(name).to_string_lossy().into_owned()
     }
 
-    /// Builds the files of `spec` in namespaces of their own, enters them and runs `look` there.
+    /// Builds the filesystem for `spec` in new namespaces, enters it and runs `inspect` there.
     pub fn inside<T: Send>(
         &self,
         spec: Value,
-        look: impl FnOnce() -> T + Send,
+        inspect: impl FnOnce() -> T + Send,
     ) -> Result<T, Failure> {
-        self.inside_of(spec, OWNED, &MountContext::default(), || {}, look)
+        self.inside_of(spec, OWNED, &MountContext::default(), || {}, inspect)
     }
 
     pub fn inside_of<T: Send>(
@@ -67,7 +68,7 @@ impl Place {
         owned: i32,
         context: &MountContext,
         before: impl FnOnce() + Send,
-        look: impl FnOnce() -> T + Send,
+        inspect: impl FnOnce() -> T + Send,
     ) -> Result<T, Failure> {
         let spec: Spec = serde_json::from_value(spec).expect("a configuration");
         let source = RootSource::Directory(self.dir.join("root"));
@@ -83,7 +84,7 @@ impl Place {
                 files.mount_all(&mut || Ok(()), &mut || Ok(None), false)?;
                 files.finish(&mut || Ok(None))?;
                 files.enter(false)?;
-                Ok(look())
+                Ok(inspect())
             });
             built.join().expect("no panic inside")
         });
@@ -95,7 +96,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.dir).expect("clean");
     }
@@ -108,7 +109,8 @@ pub fn mount_points(file: &str) -> Vec<String> {
         .collect()
 }
 
-/// The topmost mount on a path, as mountinfo has it: (mount options, optional fields, type, file system's options).
+/// Returns the mountinfo entry of the topmost mount on a path: mount options, optional fields, type
+/// and filesystem options.
 pub fn mounted(point: &str) -> (String, String, String, String) {
     let text = fs::read_to_string("/proc/thread-self/mountinfo").expect("mountinfo");
     let line = text
@@ -141,7 +143,7 @@ pub fn run(program: &str, args: &[&str]) {
     assert!(status.success(), "{program} {args:?}");
 }
 
-/// `mount -t tmpfs` in the thread's namespace.
+/// Mounts a tmpfs in the thread's namespace.
 pub fn mount_tmpfs(at: &str, options: &str) {
     run("mount", &["-t", "tmpfs", "-o", options, "tmpfs", at]);
 }

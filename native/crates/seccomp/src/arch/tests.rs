@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_table_is_sorted_and_knows_the_libraries_numbers() {
+fn the_table_is_sorted_and_matches_libc_numbers() {
     assert!(names().zip(names().skip(1)).all(|(one, next)| one < next));
     assert!(names().all(|name| line_of(name).map(name_of) == Some(name)));
     let on = number;
@@ -27,9 +27,9 @@ fn the_table_is_sorted_and_knows_the_libraries_numbers() {
 }
 
 #[test]
-fn named_reads_its_own_names_and_tells_foreign_from_wrong_ones() {
+fn named_distinguishes_supported_foreign_and_invalid_names() {
     for arch in Arch::ALL {
-        assert_eq!(Arch::named(arch.name()), Some(Listed::Ours(arch)));
+        assert_eq!(Arch::named(arch.name()), Some(Listed::Supported(arch)));
     }
     assert_eq!(Arch::named("SCMP_ARCH_S390X"), Some(Listed::Foreign));
     assert_eq!(Arch::named("amd64"), None);

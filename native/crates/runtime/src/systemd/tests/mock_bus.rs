@@ -1,30 +1,31 @@
-//! A D-Bus server for tests: it writes down the calls that it gets, and answers as systemd would.
+//! A mock D-Bus server that records the calls it receives and replies as systemd would.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-/// Answer of the mock bus to a method call.
+/// The mock bus's reply to a method call.
 pub enum Answer {
-    /// A job, which ends with this result.
+    /// A job that finishes with this result.
     Job(&'static str),
-    /// A job that never ends.
+    /// A job that never finishes.
     Stuck,
-    /// An error, by its name and words.
+    /// An error with this name and message.
     Refuse(&'static str, &'static str),
     Nothing,
 }
 
-/// A running bus. It ends with the test's process.
+/// A running mock bus. It stops when the test process exits.
 pub struct MockBus {
-    /// For DBUS_SYSTEM_BUS_ADDRESS.
+    /// The value for DBUS_SYSTEM_BUS_ADDRESS.
     pub address: String,
     calls: Arc<Mutex<Vec<String>>>,
 }
 
 impl MockBus {
-    /// Listens at `bus` in a directory of the test. `answer` is asked for every call of systemd's, by its method.
+    /// Listens on the socket `bus` in a test directory. `answer` receives the method name of each
+    /// systemd call and returns the reply.
     pub fn start(dir: &Path, answer: impl Fn(&str) -> Answer + Send + Sync + 'static) -> Self {
         let path = dir.join("bus");
         let listener = UnixListener::bind(&path).expect("the bus listens");
@@ -33,7 +34,7 @@ impl MockBus {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let (written, answer) = (written.clone(), answer.clone());
-                // A client that hangs up ends its connection.
+                // Ignore errors, because a client may disconnect at any time.
                 std::thread::spawn(move || drop(serve(stream, &written, answer.as_ref())));
             }
         });
@@ -43,7 +44,7 @@ impl MockBus {
         }
     }
 
-    /// The calls since the last look.
+    /// Returns the calls that were recorded since this was last called.
     pub fn calls(&self) -> Vec<String> {
         std::mem::take(&mut self.calls.lock().expect("calls"))
     }
@@ -109,7 +110,7 @@ fn serve(
             Answer::Stuck => send(&mut writer, 2, serial, "", &[&job])?,
             Answer::Job(result) => {
                 send(&mut writer, 2, serial, "", &[&job])?;
-                // Another client's job ends first, which the caller has to ignore.
+                // Report another client's job first, which the caller must ignore.
                 send(
                     &mut writer,
                     4,
@@ -123,7 +124,8 @@ fn serve(
     }
 }
 
-/// Sends a return (2), an error (3) or a signal (4) of texts; a signal's have a number before them.
+/// Sends a method return (2), an error (3) or a signal (4) with a body of strings. A signal's body
+/// starts with a number.
 fn send(
     to: &mut UnixStream,
     kind: u8,
@@ -176,7 +178,7 @@ fn send(
     to.write_all(&message)
 }
 
-/// Reads values of any type as text.
+/// Decodes values of any type to text.
 struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -213,7 +215,7 @@ impl Reader<'_> {
         self.ended(length)
     }
 
-    /// One value; its type is taken off the signature.
+    /// Decodes one value and removes its type from the signature.
     fn value(&mut self, signature: &mut &str) -> String {
         let (kind, rest) = signature.split_at(1);
         *signature = rest;
@@ -265,7 +267,7 @@ impl Reader<'_> {
     }
 }
 
-/// Length of the first complete type of a signature.
+/// Returns the length of the first complete type in a signature.
 fn complete(signature: &str) -> usize {
     let mut open = 0;
     for (at, letter) in signature.char_indices() {
