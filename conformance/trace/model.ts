@@ -1,6 +1,6 @@
 /** The cluster as a trace tells it: every peer with its log, rebuilt event by event. */
 
-import { TRACE_NOBODY } from "../../src/raft/trace-events.ts";
+import { TRACE_NONE } from "../../src/raft/trace-events.ts";
 import type { PeerId } from "../../src/raft/types.ts";
 
 /** One entry, the same object in every log that has it; `before` makes it the whole log up to it. */
@@ -43,7 +43,7 @@ export interface PendingEntry {
 export class Server {
   readonly id: PeerId;
   term = 0;
-  vote: PeerId = TRACE_NOBODY;
+  vote: PeerId = TRACE_NONE;
   role: "follower" | "candidate" | "leader" = "follower";
   log: TracedEntry[] = [];
   commit = 0;

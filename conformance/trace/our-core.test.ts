@@ -47,7 +47,7 @@ function run(seed: number, options: Partial<RaftConfig>): Run {
     if (core === null) {
       if (chance < 200) cluster.restart(id);
     } else if (chance < 6) {
-      cluster.work(id, crashes[random.below(4)] ?? null);
+      cluster.processReady(id, crashes[random.below(4)] ?? null);
       cluster.crash(id);
     } else if (chance < 14) {
       cluster.heal();
@@ -74,7 +74,7 @@ function run(seed: number, options: Partial<RaftConfig>): Run {
 
 function work(cluster: Cluster, id: PeerId): void {
   const part = cluster.peer(id).config.asyncStorageWrites ? cluster.random.below(3) : 0;
-  if (part === 0) cluster.work(id);
+  if (part === 0) cluster.processReady(id);
   else if (part === 1) cluster.finishSave(id);
   else cluster.finishApply(id, 1 + cluster.random.below(3));
 }

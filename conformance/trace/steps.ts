@@ -1,5 +1,5 @@
 /** The steps of a trace: which state an event may follow, and how it changes the cluster. */
-import { TRACE_NOBODY, type TraceEvent, type TraceMessage } from "../../src/raft/trace-events.ts";
+import { TRACE_NONE, type TraceEvent, type TraceMessage } from "../../src/raft/trace-events.ts";
 import type { PeerId } from "../../src/raft/types.ts";
 import {
   answerTo,
@@ -263,7 +263,7 @@ export class Follower {
     must(term >= server.term, `the term falls from ${server.term} to ${term}`);
     const boots = server.booting && server.term === 0 && term === 1;
     must(boots || term <= this.#cluster.termMax, `term ${term} comes from nobody`);
-    if (term > server.term) server.vote = TRACE_NOBODY;
+    if (term > server.term) server.vote = TRACE_NONE;
     server.term = term;
     server.role = "follower";
     server.granted = new Set();
@@ -326,7 +326,7 @@ export class Follower {
       throw new ImpossibleStep(`${msg.to} did not ask for this vote`);
     }
     must(
-      server.vote === TRACE_NOBODY || server.vote === msg.to,
+      server.vote === TRACE_NONE || server.vote === msg.to,
       `the vote of term ${server.term} was given to ${server.vote}`,
     );
     must(
@@ -358,7 +358,7 @@ export class Follower {
     };
     must(state.term === server.term, `its term is ${server.term}, not ${state.term}`);
     // A vote is noted just before or just after it is told.
-    const early = event.name === "SendRequestVoteResponse" && state.vote === TRACE_NOBODY;
+    const early = event.name === "SendRequestVoteResponse" && state.vote === TRACE_NONE;
     must(early || state.vote === server.vote, `its vote is ${server.vote}, not ${state.vote}`);
     must(
       state.commit === server.commit,

@@ -5,7 +5,14 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
-import { ABC, drain, electByHand, lone, one, withLog } from "./testing/by-hand.ts";
+import {
+  ABC,
+  drain,
+  electByHand,
+  singleChange,
+  standaloneCore,
+  withLog,
+} from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 import type { MembershipChange } from "./types.ts";
 
@@ -16,7 +23,7 @@ describe("membership", () => {
     const cluster = Cluster.of(["a", "b"]);
     cluster.add("c", EMPTY_STATE);
     cluster.elect("a");
-    cluster.core("a").proposeMembership(one("add-learner", "c"));
+    cluster.core("a").proposeMembership(singleChange("add-learner", "c"));
     cluster.tick(2);
     cluster.propose("a", "x");
     cluster.settle();
@@ -28,7 +35,7 @@ describe("membership", () => {
     expect(cluster.core("a").status().commit).toBe(stuck);
     cluster.heal();
     cluster.tick(2);
-    cluster.core("a").proposeMembership(one("add-voter", "c"));
+    cluster.core("a").proposeMembership(singleChange("add-voter", "c"));
     cluster.tick(2);
     cluster.isolate("b");
     cluster.propose("a", "z");
@@ -41,10 +48,10 @@ describe("membership", () => {
     for (const id of ["d", "e"]) cluster.add(id, EMPTY_STATE);
     cluster.elect("a");
     const changes = [
-      one("add-voter", "d"),
-      one("add-voter", "e"),
-      one("remove", "b"),
-      one("add-learner", "c"),
+      singleChange("add-voter", "d"),
+      singleChange("add-voter", "e"),
+      singleChange("remove", "b"),
+      singleChange("add-learner", "c"),
     ];
     const seen: string[] = [];
     cluster.core("a").proposeMembership({
@@ -52,7 +59,7 @@ describe("membership", () => {
       transition: "auto",
     });
     for (let i = 0; i < 60; i += 1) {
-      for (const id of ["a", "b", "c", "d", "e"]) cluster.work(id);
+      for (const id of ["a", "b", "c", "d", "e"]) cluster.processReady(id);
       for (let n = cluster.network.length; n > 0; n -= 1) cluster.deliver();
       const { voters, outgoing, learners } = cluster.core("a").status().membership;
       const now = `${voters.join("")}|${outgoing.join("")}|${learners.join("")}`;
@@ -65,7 +72,9 @@ describe("membership", () => {
     const cluster = Cluster.of(["a"]);
     cluster.add("b", EMPTY_STATE);
     cluster.elect("a");
-    cluster.core("a").proposeMembership({ ...one("add-voter", "b"), transition: "joint-explicit" });
+    cluster
+      .core("a")
+      .proposeMembership({ ...singleChange("add-voter", "b"), transition: "joint-explicit" });
     cluster.tick(5);
     expect(cluster.core("a").status().membership).toMatchObject({
       voters: ["a", "b"],
@@ -98,25 +107,25 @@ describe("membership", () => {
     expect(reason({ changes: ABC.map((id) => ({ kind: "remove", id })), transition: "auto" })).toBe(
       "invalid",
     );
-    expect(reason(one("add-voter", ""))).toBe("invalid");
-    expect(reason(one("remove", "c"))).toBeNull();
-    expect(reason(one("remove", "b"))).toBe("membership-pending");
+    expect(reason(singleChange("add-voter", ""))).toBe("invalid");
+    expect(reason(singleChange("remove", "c"))).toBeNull();
+    expect(reason(singleChange("remove", "b"))).toBe("membership-pending");
     cluster.settle();
-    expect(reason(one("remove", "b"))).toBeNull();
+    expect(reason(singleChange("remove", "b"))).toBeNull();
   });
 
   test("no change is accepted before the leader committed in its term", () => {
-    const core = lone("a", withLog([]));
+    const core = standaloneCore("a", withLog([]));
     electByHand(core);
     const refused = { ok: false, reason: "membership-pending", leader: "a" };
-    expect(core.proposeMembership(one("remove", "c"))).toEqual(refused);
+    expect(core.proposeMembership(singleChange("remove", "c"))).toEqual(refused);
   });
 
   test("an invalid forwarded change becomes an empty entry", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
-    cluster.core("b").proposeMembership(one("remove", "c"));
-    cluster.core("b").proposeMembership(one("remove", "b"));
+    cluster.core("b").proposeMembership(singleChange("remove", "c"));
+    cluster.core("b").proposeMembership(singleChange("remove", "b"));
     cluster.tick(2);
     expect(cluster.core("a").status().membership.voters).toEqual(["a", "b"]);
     expect(cluster.peer("a").disk.state.entries.at(-1)?.kind).toBe("empty");
@@ -125,7 +134,7 @@ describe("membership", () => {
   test("a leader that removed itself steps down, and the others continue without it", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
-    cluster.core("a").proposeMembership(one("remove", "a"));
+    cluster.core("a").proposeMembership(singleChange("remove", "a"));
     cluster.settle();
     expect(cluster.core("a").status()).toMatchObject({ role: "follower", leader: null });
     cluster.tick(4 * TICKS);
@@ -140,14 +149,14 @@ describe("membership", () => {
   test("a voter that missed the leader's removal learns of it from the old leader's vote rejection", () => {
     const cluster = Cluster.of(["a", "b"]);
     cluster.elect("a");
-    cluster.core("a").proposeMembership(one("remove", "a"));
-    cluster.work("a");
+    cluster.core("a").proposeMembership(singleChange("remove", "a"));
+    cluster.processReady("a");
     cluster.propose("a", "never committed");
     cluster.deliver();
-    cluster.work("b");
+    cluster.processReady("b");
     cluster.deliver();
     // Drop every message that peer a sends after it learns of the commit.
-    while (cluster.core("a").hasReady()) cluster.work("a");
+    while (cluster.core("a").hasReady()) cluster.processReady("a");
     cluster.network = [];
     expect(cluster.core("a").status().role).toBe("follower");
     expect(cluster.propose("a", "x")).toEqual({ ok: false, reason: "removed", leader: null });
@@ -158,7 +167,7 @@ describe("membership", () => {
   });
 
   test("a learner answers vote requests, because it may have been promoted without knowing", () => {
-    const core = lone("c", EMPTY_STATE);
+    const core = standaloneCore("c", EMPTY_STATE);
     core.step({
       kind: "vote",
       from: "a",

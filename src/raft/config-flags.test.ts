@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import type { RaftConfig } from "./config.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
-import { ABC, one } from "./testing/by-hand.ts";
+import { ABC, singleChange } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
@@ -51,7 +51,7 @@ test.each([true, false])(
   "stepDownOnRemoval %s: controls whether a removed leader steps down",
   (on) => {
     const cluster = led({ stepDownOnRemoval: on });
-    cluster.core("a").proposeMembership(one("remove", "a"));
+    cluster.core("a").proposeMembership(singleChange("remove", "a"));
     cluster.settle();
     expect(cluster.core("a").status().role).toBe(on ? "follower" : "leader");
     expect(cluster.propose("a", "x")).toMatchObject({ ok: false, reason: "removed" });
@@ -70,8 +70,8 @@ test.each([true, false])(
 
 test.each(["told", "empty-entry"] as const)("refusedMembership %s", (refusedMembership) => {
   const cluster = led({ refusedMembership });
-  cluster.core("a").proposeMembership(one("remove", "c"));
-  const second = cluster.core("a").proposeMembership(one("remove", "b"));
+  cluster.core("a").proposeMembership(singleChange("remove", "c"));
+  const second = cluster.core("a").proposeMembership(singleChange("remove", "b"));
   cluster.settle();
   expect(second.ok).toBe(refusedMembership === "empty-entry");
   expect(cluster.core("a").status().membership.voters).toEqual(["a", "b"]);
@@ -98,7 +98,7 @@ test.each([true, false])("refusalsTellCommitted %s", (on) => {
 test("trace reports steps with etcd's event names", () => {
   const names: string[] = [];
   const cluster = led({ trace: ({ name, nid }) => names.push(`${nid} ${name}`) });
-  cluster.core("a").proposeMembership(one("remove", "c"));
+  cluster.core("a").proposeMembership(singleChange("remove", "c"));
   cluster.settle();
   for (const step of ["InitState", "BecomeCandidate", "BecomeLeader", "Replicate", "Commit"]) {
     expect(names).toContain(`a ${step}`);

@@ -11,7 +11,14 @@ import {
   RAFT_DEFAULTS,
   SNAPSHOT_WAIT_ELECTIONS_MAX,
 } from "./limits.ts";
-import { ABC, drain, electByHand, lone, one, withLog } from "./testing/by-hand.ts";
+import {
+  ABC,
+  drain,
+  electByHand,
+  singleChange,
+  standaloneCore,
+  withLog,
+} from "./testing/by-hand.ts";
 import { Cluster, startedWith } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 import type { Message, PeerId, Ready } from "./types.ts";
@@ -20,7 +27,7 @@ const TICKS = RAFT_DEFAULTS.electionTicks;
 
 describe("a single manager", () => {
   test("elects itself, and commits only what is durable", () => {
-    const core = lone("a", bootstrap("a"));
+    const core = standaloneCore("a", bootstrap("a"));
     drain(core);
     core.campaign();
     drain(core);
@@ -35,7 +42,7 @@ describe("a single manager", () => {
   });
 
   test("is not leader before its own vote is durable", () => {
-    const core = lone("a", startedWith(["a"]));
+    const core = standaloneCore("a", startedWith(["a"]));
     core.campaign();
     const prevote = core.ready();
     expect(prevote.role).toBe("precandidate");
@@ -57,10 +64,10 @@ describe("a single manager", () => {
       cluster.add(id, EMPTY_STATE);
       cluster.tick(3 * TICKS);
       expect(cluster.core(id).status()).toMatchObject({ role: "follower", term: 0 });
-      expect(cluster.core("a").proposeMembership(one("add-learner", id)).ok).toBe(true);
+      expect(cluster.core("a").proposeMembership(singleChange("add-learner", id)).ok).toBe(true);
       cluster.settle();
       expect(cluster.peer(id).applied).toEqual(["x"]);
-      expect(cluster.core("a").proposeMembership(one("add-voter", id)).ok).toBe(true);
+      expect(cluster.core("a").proposeMembership(singleChange("add-voter", id)).ok).toBe(true);
       cluster.settle();
     }
     expect(cluster.core("c").status().membership.voters).toEqual(ABC);
@@ -92,7 +99,7 @@ describe("election", () => {
       lastTerm: 1,
       transfer: false,
     });
-    const first = lone("a", startedWith(ABC));
+    const first = standaloneCore("a", startedWith(ABC));
     first.step(ask("b"));
     const ready = first.ready();
     expect(ready.messages).toEqual([]);
@@ -100,7 +107,7 @@ describe("election", () => {
       { kind: "vote-reply", to: "b", granted: true },
     ]);
     expect(ready.hardState).toEqual({ term: 5, vote: "b", commit: 1 });
-    const second = lone("a", {
+    const second = standaloneCore("a", {
       ...startedWith(ABC),
       hardState: ready.hardState ?? bootstrap("a").hardState,
     });
@@ -111,7 +118,7 @@ describe("election", () => {
   });
 
   test("no peer votes for a candidate with a shorter log", () => {
-    const core = lone("a", withLog([1, 2, 2]));
+    const core = standaloneCore("a", withLog([1, 2, 2]));
     const ask = { kind: "vote", from: "b", to: "a", term: 7, transfer: false } as const;
     core.step({ ...ask, lastIndex: 9, lastTerm: 1 });
     core.step({ ...ask, lastIndex: 3, lastTerm: 2 });
@@ -224,7 +231,7 @@ describe("replication", () => {
   });
 
   test("Figure 8: entries of an earlier term are not committed by counting replicas", () => {
-    const core = lone("a", withLog([2]));
+    const core = standaloneCore("a", withLog([2]));
     electByHand(core);
     drain(core);
     const { term } = core.status();
@@ -279,7 +286,7 @@ describe("replication", () => {
     let refused = 0;
     cluster.core("a").tick();
     for (let round = 0; round < 40; round += 1) {
-      for (const id of ABC) cluster.work(id);
+      for (const id of ABC) cluster.processReady(id);
       refused += cluster.network.filter((m) => m.kind === "append-reply" && m.rejected).length;
       for (let i = cluster.network.length; i > 0; i -= 1) cluster.deliver();
     }
@@ -294,15 +301,15 @@ describe("replication", () => {
     let toC = 0;
     for (let i = 0; i < 40; i += 1) {
       cluster.propose("a", "x".repeat(60));
-      cluster.work("a");
+      cluster.processReady("a");
       toC += cluster.network.filter(
         (m) => m.to === "c" && m.kind === "append" && m.entries.length > 0,
       ).length;
       cluster.network = cluster.network.filter((m) => m.to !== "c");
       for (let turns = 0; turns < 4; turns += 1) {
-        cluster.work("b");
+        cluster.processReady("b");
         while (cluster.network.length > 0) cluster.deliver();
-        cluster.work("a");
+        cluster.processReady("a");
         toC += cluster.network.filter(
           (m) => m.to === "c" && m.kind === "append" && m.entries.length > 0,
         ).length;
@@ -406,7 +413,7 @@ describe("snapshots", () => {
     cluster.core("a").tick();
     let lost = 0;
     for (let i = 0; i < 200 && lost < 2; i += 1) {
-      for (const id of ABC) cluster.work(id);
+      for (const id of ABC) cluster.processReady(id);
       const at = cluster.network.findIndex((m) => m.kind === "snapshot");
       if (at >= 0) {
         cluster.network.splice(at, 1);
@@ -427,7 +434,7 @@ describe("snapshots", () => {
     const core = cluster.core("a");
     for (let i = 0; i < 30 * TICKS && core.status().progress[2]?.state !== "snapshot"; i += 1) {
       core.tick();
-      for (const id of ABC) cluster.work(id);
+      for (const id of ABC) cluster.processReady(id);
       cluster.network = cluster.network.filter((m) => m.kind !== "snapshot");
       while (cluster.network.length > 0) cluster.deliver();
     }
@@ -438,7 +445,7 @@ describe("snapshots", () => {
   });
 
   test("that match the log preserve its later entries", () => {
-    const core = lone("a", withLog([1, 1, 1, 1]));
+    const core = standaloneCore("a", withLog([1, 1, 1, 1]));
     const snapshot = { ...(startedWith(ABC).snapshot as NonNullable<Ready["snapshot"]>), index: 3 };
     core.step({ kind: "snapshot", from: "b", to: "a", term: 1, snapshot });
     const ready = core.ready();
@@ -450,7 +457,7 @@ describe("snapshots", () => {
   });
 
   test("that conflict with the log replace it", () => {
-    const core = lone("a", withLog([1, 1, 1, 1]));
+    const core = standaloneCore("a", withLog([1, 1, 1, 1]));
     const snapshot = {
       ...(startedWith(ABC).snapshot as NonNullable<Ready["snapshot"]>),
       index: 3,
@@ -475,7 +482,7 @@ test.each([
 });
 
 test("ready() and advance() alternate", () => {
-  const core = lone("a", startedWith(["a"]));
+  const core = standaloneCore("a", startedWith(["a"]));
   expect(core.hasReady()).toBe(false);
   core.campaign();
   core.ready();

@@ -2,9 +2,9 @@
 import { assert } from "../lib/assert.ts";
 import {
   eventState,
-  hearLeader,
   type RaftState,
   rebuildPeers,
+  recordLeaderContact,
   send,
   sendAfterAppend,
 } from "./state.ts";
@@ -13,7 +13,7 @@ import type { Message } from "./types.ts";
 
 /** Appends the leader's entries, or rejects them with a hint about where the two logs may match. */
 export function onAppend(r: RaftState, message: Extract<Message, { kind: "append" }>): void {
-  hearLeader(r, message.from);
+  recordLeaderContact(r, message.from);
   // The leader also has all entries that are committed here, so ask it to continue after them.
   if (message.prevIndex < r.log.committed) {
     acknowledge(r, message.from, r.log.committed);
@@ -63,7 +63,7 @@ function emitConflictEvents(r: RaftState, message: Extract<Message, { kind: "app
 
 /** Records that the leader is alive and advances the commit index. */
 export function onHeartbeat(r: RaftState, message: Extract<Message, { kind: "heartbeat" }>): void {
-  hearLeader(r, message.from);
+  recordLeaderContact(r, message.from);
   r.log.commitThrough(message.commit);
   const reply = { from: r.id, to: message.from, term: r.term, readId: message.readId };
   // A heartbeat reply only confirms the current leader, so it need not wait for the disk. With
@@ -78,7 +78,7 @@ export function onHeartbeat(r: RaftState, message: Extract<Message, { kind: "hea
  * the log is kept.
  */
 export function onSnapshot(r: RaftState, message: Extract<Message, { kind: "snapshot" }>): void {
-  hearLeader(r, message.from);
+  recordLeaderContact(r, message.from);
   const { snapshot } = message;
   if (!installSnapshot(r, snapshot))
     r.config.onEvent?.({ kind: "snapshot-ignored", snapshot }, eventState(r));

@@ -5,7 +5,14 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import { RAFT_DEFAULTS } from "./limits.ts";
-import { ABC, drain, electByHand, lone, one, withLog } from "./testing/by-hand.ts";
+import {
+  ABC,
+  drain,
+  electByHand,
+  singleChange,
+  standaloneCore,
+  withLog,
+} from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 import type { Message } from "./types.ts";
 
@@ -52,7 +59,7 @@ describe("transferLeadership()", () => {
     const cluster = Cluster.of(ABC);
     cluster.add("l", EMPTY_STATE);
     cluster.elect("a");
-    cluster.core("a").proposeMembership(one("add-learner", "l"));
+    cluster.core("a").proposeMembership(singleChange("add-learner", "l"));
     cluster.tick(2);
     cluster.core("a").transferLeadership(to);
     expect(cluster.core("a").status().transferee).toBeNull();
@@ -61,7 +68,7 @@ describe("transferLeadership()", () => {
 
 describe("readIndex()", () => {
   test("waits for the first commit of the term", () => {
-    const core = lone("a", withLog([2]));
+    const core = standaloneCore("a", withLog([2]));
     electByHand(core);
     core.readIndex(7);
     drain(core);
@@ -91,7 +98,7 @@ describe("readIndex()", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     for (let id = 0; id < 100; id += 1) cluster.core("a").readIndex(id);
-    cluster.work("a");
+    cluster.processReady("a");
     expect(cluster.network.filter((m) => m.kind === "heartbeat")).toHaveLength(2);
     cluster.settle();
     expect(cluster.peer("a").reads).toHaveLength(100);
@@ -108,7 +115,7 @@ describe("readIndex()", () => {
   });
 
   test("on a joining peer that knows no members yet is answered by the leader", () => {
-    const core = lone("z", EMPTY_STATE);
+    const core = standaloneCore("z", EMPTY_STATE);
     core.step({ kind: "heartbeat", from: "a", to: "z", term: 3, commit: 0, readId: null });
     core.readIndex(9);
     drain(core);

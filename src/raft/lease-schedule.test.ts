@@ -94,7 +94,7 @@ class World {
   #turn(id: PeerId): void {
     this.#speaker = id;
     const peer = this.#cluster.peer(id);
-    const core = peer.up;
+    const core = peer.runningCore;
     const due = this.#nextTick.get(id) ?? 0;
     if (due <= this.now) {
       core.tick();
@@ -129,7 +129,7 @@ class World {
   #work(id: PeerId): void {
     const peer = this.#cluster.peer(id);
     while (peer.core?.hasReady() === true || peer.saving.length > 0 || peer.applying.length > 0) {
-      this.#cluster.work(id);
+      this.#cluster.processReady(id);
       this.#cluster.finishSave(id);
       this.#cluster.finishApply(id);
     }

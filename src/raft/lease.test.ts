@@ -96,7 +96,7 @@ describe('readMode "lease"', () => {
     world.cluster.propose(next ?? "", "written while it slept");
     world.cluster.settle();
     world.cluster.core(old).readIndex(1);
-    world.cluster.work(old);
+    world.cluster.processReady(old);
     expect(world.cluster.core(old).status().role, "it has not noticed yet").toBe("leader");
     expect(world.cluster.peer(old).reads, "and answers nothing").toEqual([]);
   });
@@ -155,7 +155,7 @@ describe('readMode "lease"', () => {
     const leader = elected(world);
     const to = ABC.find((id) => id !== leader) ?? "";
     world.cluster.core(leader).transferLeadership(to);
-    world.cluster.work(leader);
+    world.cluster.processReady(leader);
     world.cluster.network = [];
     live(world, TICKS);
     expect(world.cluster.core(leader).status()).toMatchObject({ role: "leader", transferee: null });

@@ -149,7 +149,7 @@ describe("compact()", () => {
 
   test("asserts that the compacted entries are applied", () => {
     const log = logOf([1, 1], 2);
-    expect(() => log.compact(snapshot(2, 1), 3)).toThrow("only what is applied");
+    expect(() => log.compact(snapshot(2, 1), 3)).toThrow("only applied entries");
   });
 });
 
@@ -170,7 +170,12 @@ test.each([
     commit: 0,
     why: "join on",
   },
-  { name: "a commit index beyond it", terms: entries([1]), commit: 2, why: "is in the saved log" },
+  {
+    name: "a commit index beyond it",
+    terms: entries([1]),
+    commit: 2,
+    why: "all committed entries",
+  },
 ])("a saved log with $name is rejected", ({ terms, commit, why }) => {
   const saved = { hardState: { term: 1, vote: null, commit }, snapshot: null, entries: terms };
   expect(() => new RaftLog(saved)).toThrow(why);

@@ -2,7 +2,14 @@
 import { describe, expect, test } from "vitest";
 import { createRaft } from "./core.ts";
 import { RAFT_DEFAULTS, SNAPSHOT_WAIT_ELECTIONS_MAX } from "./limits.ts";
-import { ABC, drain, electByHand, lone, one, withLog } from "./testing/by-hand.ts";
+import {
+  ABC,
+  drain,
+  electByHand,
+  singleChange,
+  standaloneCore,
+  withLog,
+} from "./testing/by-hand.ts";
 import { Cluster, startedWith } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 import type { Message, Snapshot } from "./types.ts";
@@ -17,7 +24,7 @@ function snapshotAt(index: number, term: number): Snapshot {
 
 describe("persistence", () => {
   test("term and vote are in one save, and the reply waits for it (hashicorp/raft #661, PySyncObj #201)", () => {
-    const core = lone("a", startedWith(ABC));
+    const core = standaloneCore("a", startedWith(ABC));
     const ask = {
       from: "b",
       to: "a",
@@ -38,7 +45,7 @@ describe("persistence", () => {
     cluster.elect("a");
     const { commit } = cluster.core("a").status();
     cluster.propose("a", "x");
-    cluster.work("a");
+    cluster.processReady("a");
     expect(cluster.core("a").status().commit).toBe(commit);
     cluster.crash("a");
     cluster.restart("a");
@@ -80,7 +87,7 @@ describe("disruption", () => {
     const cluster = Cluster.of(["a", "b", "c", "d"]);
     cluster.elect("a");
     cluster.isolate("d");
-    cluster.core("a").proposeMembership(one("remove", "d"));
+    cluster.core("a").proposeMembership(singleChange("remove", "d"));
     cluster.tick(2);
     cluster.heal();
     const { term } = cluster.core("a").status();
@@ -91,7 +98,7 @@ describe("disruption", () => {
   test("replies from a removed peer do not raise the term", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
-    cluster.core("a").proposeMembership(one("remove", "c"));
+    cluster.core("a").proposeMembership(singleChange("remove", "c"));
     cluster.settle();
     const before = cluster.core("a").status();
     const reply = { index: 2, rejected: false, hintIndex: 0, hintTerm: 0 };
@@ -100,14 +107,14 @@ describe("disruption", () => {
   });
 
   test("a membership change affects elections only once it is applied", () => {
-    const core = lone("a", withLog([2]));
+    const core = standaloneCore("a", withLog([2]));
     electByHand(core);
     drain(core);
     const { term } = core.status();
     const ack = { rejected: false, hintIndex: 0, hintTerm: 0 } as const;
     core.step({ kind: "append-reply", from: "b", to: "a", term, index: 3, ...ack });
     drain(core);
-    core.proposeMembership(one("remove", "c"));
+    core.proposeMembership(singleChange("remove", "c"));
     drain(core);
     expect(core.status().membership.voters).toEqual(ABC);
     core.step({ kind: "append-reply", from: "b", to: "a", term, index: 4, ...ack });
@@ -161,7 +168,7 @@ describe("snapshots", () => {
     let lost = 0;
     for (let i = 0; i < (SNAPSHOT_WAIT_ELECTIONS_MAX + 4) * TICKS; i += 1) {
       cluster.core("a").tick();
-      for (const id of ABC) cluster.work(id);
+      for (const id of ABC) cluster.processReady(id);
       if (lost === 0 && cluster.network.some((m) => m.kind === "snapshot")) {
         cluster.network = cluster.network.filter((m) => m.kind !== "snapshot");
         lost += 1;
@@ -180,7 +187,7 @@ describe("snapshots", () => {
     const onTheWay = (): boolean => cluster.network.some((m) => m.kind === "snapshot");
     for (let i = 0; i < 30 && !onTheWay(); i += 1) {
       core.tick();
-      for (const id of ABC) cluster.work(id);
+      for (const id of ABC) cluster.processReady(id);
       while (cluster.network.length > 0 && !onTheWay()) cluster.deliver();
     }
     cluster.network = cluster.network.filter((m) => m.kind === "snapshot");
@@ -218,7 +225,7 @@ describe("stale and duplicate messages", () => {
   });
 
   test("a duplicate vote counts once", () => {
-    const core = lone("a", startedWith(["a", "b", "c", "d", "e"]));
+    const core = standaloneCore("a", startedWith(["a", "b", "c", "d", "e"]));
     core.campaign();
     drain(core);
     for (let i = 0; i < 5; i += 1) {
@@ -252,37 +259,37 @@ describe("a granted vote that arrives after the candidate has crashed", () => {
     const cluster = Cluster.of(ABC, 1, { ...options, voteRequestsAtOnce });
     cluster.elect("b");
     cluster.propose("b", "committed by b and c");
-    cluster.work("b");
+    cluster.processReady("b");
     // Peer a has the entry only in memory, while b and c commit it.
     for (const m of cluster.network.filter(({ to }) => to === "a")) cluster.core("a").step(m);
     cluster.network = cluster.network.filter(({ to }) => to !== "a");
-    cluster.work("a");
+    cluster.processReady("a");
     cluster.cut.add("b>a");
     for (const id of ["b", "c"]) cluster.finishSave(id);
     for (let i = 0; i < 4; i += 1) {
       while (cluster.network.length > 0) cluster.deliver();
       for (const id of ["b", "c"]) {
-        cluster.work(id);
+        cluster.processReady(id);
         cluster.finishSave(id);
         cluster.finishApply(id);
       }
     }
     expect(cluster.peer("c").applied).toEqual(["committed by b and c"]);
     cluster.core("a").campaign();
-    cluster.work("a");
+    cluster.processReady("a");
     while (cluster.network.length > 0) cluster.deliver();
-    cluster.work("c");
+    cluster.processReady("c");
     cluster.finishSave("c");
     const grants = cluster.network.filter(({ kind, to }) => kind === "vote-reply" && to === "a");
     cluster.network = [];
     cluster.crash("a");
     cluster.restart("a");
     cluster.core("a").campaign();
-    cluster.work("a");
+    cluster.processReady("a");
     cluster.finishSave("a");
     for (const grant of grants) cluster.core("a").step(grant);
     try {
-      cluster.work("a");
+      cluster.processReady("a");
       expect(cluster.core("a").status().role).toBe("candidate");
       return null;
     } catch (error) {
@@ -304,7 +311,7 @@ describe("bounds", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
     cluster.isolate("c");
-    cluster.core("a").proposeMembership(one("remove", "c"));
+    cluster.core("a").proposeMembership(singleChange("remove", "c"));
     cluster.settle();
     cluster.core("a").transferLeadership("c");
     expect(cluster.core("a").status().transferee, "who is no voter gets nothing").toBeNull();

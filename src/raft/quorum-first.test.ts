@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import { EMPTY_STATE } from "./bootstrap.ts";
 import type { RaftConfig } from "./config.ts";
 import { DEFERRED_LAG_MAX, RAFT_DEFAULTS } from "./limits.ts";
-import { ABC, one } from "./testing/by-hand.ts";
+import { ABC, singleChange } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 import type { Message, PeerId } from "./types.ts";
 
@@ -25,7 +25,7 @@ function settledCluster(
 
 /** Returns the peers that receive entries in the leader's next Ready. */
 function recipients(cluster: Cluster): string[] {
-  cluster.work("a");
+  cluster.processReady("a");
   return cluster.network.filter(hasEntries).map(({ to }) => to);
 }
 
@@ -51,7 +51,7 @@ describe("deferEntriesMax", () => {
     expect(cluster.core("a").deferredThrough()).toBe(before + 3);
     cluster.core("a").sendDeferred();
     expect(cluster.core("a").deferredThrough()).toBeNull();
-    cluster.work("a");
+    cluster.processReady("a");
     const late = cluster.network.filter(hasEntries);
     expect(late).toMatchObject([{ to: "c", commit: before + 3 }]);
     expect(late[0]).toHaveProperty("entries.length", 3);
@@ -122,7 +122,7 @@ describe("deferEntriesMax", () => {
   test("sends entries to all peers while a membership change is pending", () => {
     const cluster = settledCluster();
     cluster.add("l", EMPTY_STATE);
-    cluster.core("a").proposeMembership(one("add-learner", "l"));
+    cluster.core("a").proposeMembership(singleChange("add-learner", "l"));
     expect(recipients(cluster)).toEqual(["b", "c"]);
     cluster.settle();
     cluster.tick(2);
@@ -160,7 +160,7 @@ describe("deferEntriesMax", () => {
     expect(recipients(cluster)).toEqual(["b"]);
     cluster.settle();
     cluster.propose("c", "its own");
-    cluster.work("c");
+    cluster.processReady("c");
     while (cluster.network.length > 0) cluster.deliver();
     expect(recipients(cluster)).toEqual(["b", "c"]);
     cluster.settle();

@@ -98,7 +98,7 @@ function runSchedule(
     if (chance < crashPermille) {
       if (up(id)) {
         crashes += 1;
-        cluster.work(id, CRASHES[random.below(3)] ?? null);
+        cluster.processReady(id, CRASHES[random.below(3)] ?? null);
         cluster.crash(id);
       }
     } else if (chance < 30) {
@@ -126,7 +126,7 @@ function runSchedule(
       cluster.peer(id).core?.tick();
     } else if (chance < 650) {
       const part = asyncStorageWrites ? random.below(3) : 0;
-      if (part === 0) cluster.work(id);
+      if (part === 0) cluster.processReady(id);
       else if (part === 1) cluster.finishSave(id);
       else cluster.finishApply(id, 1 + random.below(3));
       for (const read of cluster.peer(id).reads.splice(0)) {
@@ -135,7 +135,7 @@ function runSchedule(
       }
     } else if (cluster.network.length > 0) {
       const at = random.below(Math.min(cluster.network.length, 8));
-      if (random.below(100) < lossPercent) cluster.lose(at);
+      if (random.below(100) < lossPercent) cluster.drop(at);
       else {
         const message = cluster.network[at];
         if (message !== undefined && random.below(100) < doublePercent)
@@ -150,7 +150,9 @@ function runSchedule(
   return {
     committed: cluster.committed.size,
     crashes,
-    trace: peers.map((peer) => JSON.stringify([peer.up.status(), peer.applied])).join("\n"),
+    trace: peers
+      .map((peer) => JSON.stringify([peer.runningCore.status(), peer.applied]))
+      .join("\n"),
   };
 }
 

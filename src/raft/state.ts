@@ -1,4 +1,4 @@
-/** The state of one peer, and the transitions that all roles share. The other files of this directory work on it. */
+/** The state of one peer, and the transitions that all roles share. */
 import { assert } from "../lib/assert.ts";
 import type { RaftConfig } from "./config.ts";
 import type { EventState } from "./events.ts";
@@ -10,7 +10,7 @@ import { ReadRounds } from "./read-index.ts";
 import { traceMessage, traceStep } from "./trace-emit.ts";
 import type { Membership, Message, PeerId, Ready, Role, SavedState } from "./types.ts";
 
-/** The mutable state of one core. Only functions of src/raft write to it, one call at a time. */
+/** The mutable state of one core. Only functions in src/raft modify it, one call at a time. */
 export class RaftState {
   readonly config: RaftConfig;
   readonly id: PeerId;
@@ -21,47 +21,68 @@ export class RaftState {
   role: Role = "follower";
   leader: PeerId | null = null;
 
-  /** As applied, not as appended: a change counts from the moment its entry is applied (etcd's choice). */
+  /**
+   * The membership as of the last applied entry. As in etcd, a change takes effect when it is
+   * applied, not when it is appended.
+   */
   membership: Membership;
-  /** One per member, in order of names, so that the same inputs give the same messages. */
+  /**
+   * The progress of each member, sorted by ID so that the same inputs produce the same messages.
+   */
   peers: Map<PeerId, Progress> = new Map();
 
-  /** Votes heard in the election or pre-election under way. */
+  /** The votes received in the current election or pre-vote. */
   votes: Map<PeerId, boolean> = new Map();
-  /** Ticks since the leader was last heard (follower) or since the quorum was last checked (leader). */
+  /**
+   * The ticks since the last message from the leader (on a follower), or since the last quorum
+   * check (on a leader).
+   */
   electionElapsed = 0;
   heartbeatElapsed = 0;
   /**
-   * For lease reads: ticks since a leader was last heard. A peer that starts may have heard one just before; not so one
-   * that has never been in any term, as it saves its term before it answers.
+   * The ticks since the last message from a leader, for lease reads. A restarted peer must assume
+   * that it has just received one. A peer in term 0 cannot have answered a leader, because it saves
+   * its term before it responds.
    */
   leaderSilentTicks: number;
-  /** Ticks after which this peer campaigns: drawn anew from [electionTicks, 2 * electionTicks). */
+  /**
+   * The number of ticks after which this peer campaigns. It is chosen randomly from [electionTicks,
+   * 2 * electionTicks) on each reset.
+   */
   electionTimeout: number;
-  /** Ticks until this follower, whose leader's connection closed, campaigns without waiting for the timeout. */
+  /**
+   * The ticks until this follower campaigns early because the connection to its leader has closed.
+   */
   campaignInTicks: number | null = null;
 
-  /** Leader: the peer that leadership is being transferred to; no proposal is accepted meanwhile. */
+  /**
+   * The target of a leadership transfer in progress. The leader accepts no proposals during a
+   * transfer.
+   */
   transferee: PeerId | null = null;
-  /** Leader: no change of membership is accepted until everything through this index is applied. */
+  /** The leader accepts no membership change until all entries through this index are applied. */
   membershipPendingIndex = 0;
-  /** Leader: payload bytes proposed and not yet applied. */
+  /** The size of the payloads that the leader has accepted but not yet applied. */
   uncommittedBytes = 0;
-  /** Leader: followers are owed an append, sent when the Ready is drawn so that one message carries many proposals. */
+  /**
+   * True if the leader must send appends to its followers. They are built for the next Ready, so
+   * that one message carries many proposals.
+   */
   appendsDue = false;
-  /** Leader: an acknowledgement to itself of its last appends is due. */
+  /** True if the leader has not yet acknowledged its latest entries to itself. */
   selfAckDue = false;
   reads: ReadRounds = new ReadRounds();
-  /** Leader with lease reads: for how long it may answer them by itself. */
+  /** The leader's lease, if lease reads are enabled. */
   lease: Lease | null = null;
-  /** Leader: reads asked before the first commit of this term. */
+  /** The reads that the leader received before its first commit in this term. */
   readsBeforeCommit: { readonly from: PeerId; readonly readId: number }[] = [];
 
-  /** Out with the next Ready, at once. */
+  /** Messages for the next Ready that can be sent immediately. */
   messages: Message[] = [];
   /**
-   * Out when the next Ready is durable, because they promise something of this disk: votes and their requests,
-   * acknowledgements. Some are to this peer itself: its own vote, its own acknowledgement.
+   * Messages that are sent only after the next Ready is durable, because they depend on saved
+   * state: votes, vote requests and acknowledgements. This includes the peer's vote and
+   * acknowledgement to itself.
    */
   messagesAfterAppend: Message[] = [];
   readsDone: Ready["reads"][number][] = [];
@@ -72,7 +93,7 @@ export class RaftState {
     this.log = new RaftLog(saved);
     this.term = saved.hardState.term;
     this.vote = saved.hardState.vote;
-    this.electionTimeout = drawElectionTimeout(config);
+    this.electionTimeout = randomElectionTimeout(config);
     this.leaderSilentTicks = this.term === 0 ? config.electionTicks : 0;
     this.membership = saved.snapshot?.membership ?? EMPTY_MEMBERSHIP;
     assert(
@@ -82,20 +103,25 @@ export class RaftState {
     rebuildPeers(this);
   }
 
-  /** Whether this peer may stand for election: it is a voter and waits for no snapshot. */
+  /** Returns whether this peer may campaign. It must be a voter without a pending snapshot. */
   electable(): boolean {
     return isVoter(this.membership, this.id) && this.log.pendingSnapshot === null;
   }
 
-  /** Whether an entry of the leader's own term is committed: before that it does not know how much is (Raft 8). */
+  /**
+   * Returns whether an entry of the current term is committed. Until then, a leader does not know
+   * the true commit index (Raft 8).
+   */
   committedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;
   }
 }
 
-/** Starts `term` (or the same term again) with nothing known: no leader, no votes, no progress. */
+/**
+ * Enters or restarts `term`, and clears the leader, the collected votes and the peers' progress.
+ */
 export function reset(r: RaftState, term: number): void {
-  assert(Number.isSafeInteger(term) && term >= r.term, "terms never fall");
+  assert(Number.isSafeInteger(term) && term >= r.term, "the term never decreases");
   if (term !== r.term) {
     r.term = term;
     r.vote = null;
@@ -103,7 +129,7 @@ export function reset(r: RaftState, term: number): void {
   r.leader = null;
   r.electionElapsed = 0;
   r.heartbeatElapsed = 0;
-  r.electionTimeout = drawElectionTimeout(r.config);
+  r.electionTimeout = randomElectionTimeout(r.config);
   r.campaignInTicks = null;
   r.transferee = null;
   r.votes = new Map();
@@ -111,7 +137,7 @@ export function reset(r: RaftState, term: number): void {
   r.uncommittedBytes = 0;
   r.appendsDue = false;
   r.selfAckDue = false;
-  // Unanswered reads are dropped with the term: their askers ask again.
+  // Drop unanswered reads. The requesters retry them.
   r.reads = new ReadRounds();
   r.readsBeforeCommit = [];
   r.lease = null;
@@ -124,7 +150,7 @@ export function reset(r: RaftState, term: number): void {
   }
 }
 
-/** Whether it answers a message that this peer sent as a leader or a candidate. */
+/** Returns whether the message is a reply to a request. */
 export function isReply(message: Message): boolean {
   switch (message.kind) {
     case "append-reply":
@@ -138,32 +164,35 @@ export function isReply(message: Message): boolean {
   }
 }
 
-/** Puts a message into the next Ready: it may leave at once. */
+/** Queues a message for the next Ready. It can be sent immediately. */
 export function send(r: RaftState, message: Message): void {
-  assert(message.to !== r.id, "what a peer tells itself waits for its disk");
+  assert(message.to !== r.id, "self-addressed messages use sendAfterAppend");
   r.messages.push(message);
   if (r.config.trace !== undefined) traceMessage(r, "Send", message);
 }
 
-/** Puts a message into the next Ready that leaves when it is durable. To itself: delivered then. */
+/**
+ * Queues a message that is sent once the next Ready is durable. A self-addressed message is
+ * delivered at that point.
+ */
 export function sendAfterAppend(r: RaftState, message: Message): void {
-  assert(message.from === r.id, "a peer speaks for itself");
+  assert(message.from === r.id, "a message is from the local peer");
   r.messagesAfterAppend.push(message);
   if (r.config.trace !== undefined) traceMessage(r, "Send", message);
 }
 
-/** Follows `leader` (null: not known yet) in `term`. */
+/** Becomes a follower in `term`. `leader` is null if the leader is not known yet. */
 export function becomeFollower(r: RaftState, term: number, leader: PeerId | null): void {
   reset(r, term);
   r.leader = leader;
   r.role = "follower";
   if (r.config.trace !== undefined) traceStep(r, "BecomeFollower");
-  assert(leader !== r.id, "nobody follows itself");
+  assert(leader !== r.id, "a peer does not follow itself");
   r.config.onEvent?.({ kind: "became", role: "follower" }, eventState(r));
 }
 
-/** Notes a message of this term's leader: a planned election is cancelled. */
-export function hearLeader(r: RaftState, leader: PeerId): void {
+/** Records a message from the current leader, and cancels any planned election. */
+export function recordLeaderContact(r: RaftState, leader: PeerId): void {
   assert(r.role === "follower", "only a follower listens to a leader");
   assert(r.leader === null || r.leader === leader, "a term has one leader");
   r.electionElapsed = 0;
@@ -172,31 +201,34 @@ export function hearLeader(r: RaftState, leader: PeerId): void {
   r.leader = leader;
 }
 
-/** Brings the progress map in line with the membership; peers that stay keep their progress. */
+/** Updates the progress map to match the membership. Remaining peers keep their progress. */
 export function rebuildPeers(r: RaftState): void {
-  const before = r.peers;
+  const previous = r.peers;
   r.peers = new Map();
   for (const id of members(r.membership)) {
     const learner = r.membership.learners.includes(id);
-    const known = before.get(id);
-    if (known !== undefined) {
-      known.learner = learner;
-      r.peers.set(id, known);
+    const existing = previous.get(id);
+    if (existing !== undefined) {
+      existing.learner = learner;
+      r.peers.set(id, existing);
       continue;
     }
     const window = new Inflights(r.config.inflightMessagesMax, r.config.inflightBytesMax);
     const peer = new Progress(id, 0, Math.max(r.log.lastIndex, 1), learner, window);
-    // Give a new member one election timeout to be heard before it counts as gone.
+    // Give a new member one election timeout to respond before it counts as inactive.
     peer.active = true;
     r.peers.set(id, peer);
   }
 }
 
-function drawElectionTimeout(config: RaftConfig): number {
+function randomElectionTimeout(config: RaftConfig): number {
   return config.electionTicks + config.random.below(config.electionTicks);
 }
 
-/** The state of `r` for an event. Write `r.config.onEvent?.({ kind: … }, eventState(r))`: nothing is built when nobody listens. */
+/**
+ * Returns the state that accompanies an event. Call it inside `r.config.onEvent?.(...)`, so that it
+ * is skipped if there is no listener.
+ */
 export function eventState(r: RaftState): EventState {
   const { id, term, vote, log } = r;
   return {

@@ -1,4 +1,4 @@
-/** Takes a message into the state machine (etcd's Step), by its term, its kind and the peer's role. */
+/** Dispatches a message according to its term, its kind and the peer's role (etcd's Step). */
 import { assert } from "../lib/assert.ts";
 import {
   answerVoteRequest,
@@ -14,17 +14,17 @@ import { traceMessage } from "./trace-emit.ts";
 import type { Message, PeerId } from "./types.ts";
 
 /**
- * Takes a message that is meant for this peer, from another one or from itself. Messages of later terms are followed,
- * those of earlier ones only answered.
+ * Handles a message for this peer, from another peer or from itself. A later term usually makes
+ * this peer a follower in that term. A message from an earlier term at most gets a reply.
  */
 export function step(r: RaftState, message: Message): void {
   assert(Number.isSafeInteger(message.term), "a message's term is a safe integer");
   if (r.config.trace !== undefined) traceMessage(r, "Receive", message);
-  // Requests to the leader, whichever it is, belong to no term.
+  // Forwarded proposals and reads do not belong to any term.
   if (message.kind !== "propose" && message.kind !== "read-index") {
-    if (message.term > r.term && !meetLaterTerm(r, message)) return;
+    if (message.term > r.term && !handleLaterTerm(r, message)) return;
     if (message.term < r.term) {
-      meetEarlierTerm(r, message);
+      handleEarlierTerm(r, message);
       return;
     }
   }
@@ -64,7 +64,8 @@ export function step(r: RaftState, message: Message): void {
       return;
     }
     case "propose":
-      // Handed on once: a proposal that met no leader here is lost, and its proposer asks again.
+      // A proposal is forwarded only once. If this peer is not the leader, it is dropped and the
+      // proposer retries.
       if (r.role === "leader" && message.entries.length > 0) {
         const accepted = acceptProposals(r, message.entries) === null;
         const proposer = r.peers.get(message.from);
@@ -79,8 +80,11 @@ export function step(r: RaftState, message: Message): void {
   }
 }
 
-/** A message from a later term than ours: follow it there, unless it only asks. False when it is to be ignored. */
-function meetLaterTerm(r: RaftState, message: Message): boolean {
+/**
+ * Handles a message from a later term. The peer enters that term, except for pre-vote requests and
+ * grants. Returns false if the message must be ignored.
+ */
+function handleLaterTerm(r: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "vote":
     case "prevote":
@@ -89,35 +93,40 @@ function meetLaterTerm(r: RaftState, message: Message): boolean {
         r.config.onEvent?.({ kind: "vote-ignored", message, ticksLeft }, eventState(r));
         return false;
       }
-      if (message.kind === "vote") followLater(r, message, null);
+      if (message.kind === "vote") enterLaterTerm(r, message, null);
       return true;
     case "prevote-reply":
-      // A grant carries the term that was asked about; it becomes ours only when a quorum has granted.
-      if (!message.granted) followLater(r, message, null);
+      // A grant carries the requested term, which this peer enters only after a quorum has granted
+      // the pre-vote.
+      if (!message.granted) enterLaterTerm(r, message, null);
       return true;
     case "append":
     case "heartbeat":
     case "snapshot":
-      followLater(r, message, message.from);
+      enterLaterTerm(r, message, message.from);
       return true;
     default:
-      followLater(r, message, null);
+      enterLaterTerm(r, message, null);
       return true;
   }
 }
 
-function followLater(r: RaftState, message: Message, leader: PeerId | null): void {
+function enterLaterTerm(r: RaftState, message: Message, leader: PeerId | null): void {
   r.config.onEvent?.({ kind: "later-term", message }, eventState(r));
   becomeFollower(r, message.term, leader);
 }
 
-/** A message from an earlier term: tell a leader or a candidate of that term that it is over. */
-function meetEarlierTerm(r: RaftState, message: Message): void {
+/**
+ * Handles a message from an earlier term, by informing an outdated leader or pre-candidate of the
+ * current term.
+ */
+function handleEarlierTerm(r: RaftState, message: Message): void {
   const reply = { from: r.id, to: message.from, term: r.term };
   const { checkQuorum, preVote } = r.config;
   if (message.kind === "append" || message.kind === "heartbeat") {
     if (!checkQuorum && !preVote) return;
-    // Without this reply a leader of an old term would never hear of the new one, since pre-votes carry none.
+    // Without this reply, an outdated leader would never learn of the new term, because pre-votes
+    // do not advance terms.
     sendAfterAppend(r, {
       ...reply,
       kind: "append-reply",

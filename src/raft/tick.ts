@@ -1,10 +1,13 @@
-/** One tick of a peer: heartbeats and the quorum check of a leader, the election timeout of the others. */
+/**
+ * Handles a tick. A leader sends heartbeats and checks its quorum, and other peers advance their
+ * election timeout.
+ */
 import { campaign } from "./election.ts";
 import { heartbeat } from "./leader.ts";
 import { ageSnapshots, quorumActive, resetActive, sendDeferred } from "./replication.ts";
 import { becomeFollower, eventState, type RaftState } from "./state.ts";
 
-/** Advances time by one tick; the driver chooses its length. */
+/** Advances time by one tick. The driver chooses the length of a tick. */
 export function tick(r: RaftState): void {
   if (r.role === "leader") tickLeader(r);
   else tickElection(r);
@@ -17,7 +20,7 @@ function tickLeader(r: RaftState): void {
   if (r.electionElapsed >= r.config.electionTicks) {
     r.electionElapsed = 0;
     if (r.config.checkQuorum) {
-      // Without a quorum it may have been replaced: stop answering as if it led.
+      // A leader without a quorum may have been replaced, so it must step down.
       if (!quorumActive(r)) {
         r.config.onEvent?.({ kind: "quorum-lost" }, eventState(r));
         becomeFollower(r, r.term, null);

@@ -1,11 +1,14 @@
-/** Reports the steps of a core as events of trace-events.ts. Callers check first that `config.trace` is set. */
+/**
+ * Emits the steps of a core as trace events (see trace-events.ts). Callers first check that
+ * `config.trace` is set.
+ */
 import { present } from "../lib/assert.ts";
 import type { RaftConfig } from "./config.ts";
 import type { RaftLog } from "./log.ts";
 import { decodeMembershipChange } from "./membership.ts";
 import type { Progress } from "./progress.ts";
 import {
-  TRACE_NOBODY,
+  TRACE_NONE,
   type TraceConfChange,
   type TraceEvent,
   type TraceEventName,
@@ -33,13 +36,13 @@ const ROLES: Readonly<Record<Role, TraceRole>> = {
   leader: "StateLeader",
 };
 
-/** Tells of a step that no message and no entry belongs to. */
+/** Traces a step that involves no message or entry. */
 export function traceStep(r: TracedState, name: TraceEventName): void {
   if (name === "InitState") emit(r, name, { prop: { lastTerm: r.log.lastTerm } });
   else emit(r, name, {});
 }
 
-/** Tells of an entry that a leader is about to append. */
+/** Traces an entry that a leader is about to append. */
 export function traceProposal(r: TracedState, { kind, data }: Pick<Entry, "kind" | "data">): void {
   if (kind !== "membership") {
     emit(r, "Replicate", {});
@@ -56,18 +59,21 @@ const ACTIONS = {
   remove: "RemoveServer",
 } as const satisfies Record<string, NonNullable<TraceConfChange["changes"]>[number]["action"]>;
 
-/** Tells of a membership that is about to hold. */
+/** Traces a membership that is about to take effect. */
 export function traceMembership(r: TracedState, { voters }: Membership): void {
   emit(r, "ApplyConfChange", { prop: { cc: { newconf: voters } } });
 }
 
-/** Tells of a message, as it is put into a Ready or before it is looked at. Pre-votes, reads and proposals are not told. */
+/**
+ * Traces a message when it is queued or before it is handled. Pre-votes, reads and proposals are
+ * not traced.
+ */
 export function traceMessage(
   r: TracedState,
   direction: "Send" | "Receive",
   message: Message,
 ): void {
-  const msg = inEtcdWords(message);
+  const msg = toTraceMessage(message);
   if (msg === null) return;
   const self = r.peers.get(r.id);
   const isAppend = message.kind === "append" && direction === "Send" && self !== undefined;
@@ -92,7 +98,7 @@ function eventName(direction: "Send" | "Receive", type: TraceMessage["type"]): T
   }
 }
 
-function inEtcdWords(message: Message): TraceMessage | null {
+function toTraceMessage(message: Message): TraceMessage | null {
   const base = {
     term: message.term,
     from: message.from,
@@ -101,20 +107,20 @@ function inEtcdWords(message: Message): TraceMessage | null {
     logTerm: 0,
     index: 0,
     commit: 0,
-    vote: TRACE_NOBODY,
+    vote: TRACE_NONE,
     reject: false,
     rejectHint: 0,
   };
   switch (message.kind) {
     case "append": {
       const { entries, prevTerm, prevIndex, commit } = message;
-      const at = { entries: entries.length, logTerm: prevTerm, index: prevIndex, commit };
-      return { ...base, type: "MsgApp", ...at };
+      const position = { entries: entries.length, logTerm: prevTerm, index: prevIndex, commit };
+      return { ...base, type: "MsgApp", ...position };
     }
     case "append-reply": {
       const { hintTerm, index, rejected, hintIndex } = message;
-      const answer = { logTerm: hintTerm, index, reject: rejected, rejectHint: hintIndex };
-      return { ...base, type: "MsgAppResp", ...answer };
+      const replyFields = { logTerm: hintTerm, index, reject: rejected, rejectHint: hintIndex };
+      return { ...base, type: "MsgAppResp", ...replyFields };
     }
     case "heartbeat":
       return { ...base, type: "MsgHeartbeat", commit: message.commit };
@@ -134,15 +140,15 @@ function inEtcdWords(message: Message): TraceMessage | null {
 function emit(
   r: TracedState,
   name: TraceEventName,
-  more: Pick<TraceEvent, "msg" | "prop"> | Record<string, never>,
+  extraFields: Pick<TraceEvent, "msg" | "prop"> | Record<string, never>,
 ): void {
   r.config.trace?.({
     name,
     nid: r.id,
-    state: { term: r.term, vote: r.vote ?? TRACE_NOBODY, commit: r.log.committed },
+    state: { term: r.term, vote: r.vote ?? TRACE_NONE, commit: r.log.committed },
     role: ROLES[r.role],
     log: r.log.lastIndex,
     conf: [r.membership.voters, r.membership.outgoing],
-    ...more,
+    ...extraFields,
   });
 }

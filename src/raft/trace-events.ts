@@ -1,17 +1,24 @@
-/** Trace events of a core, in etcd's state trace format, so that a checker outside can follow its steps. */
+/**
+ * Trace events in etcd's state trace format, which let an external checker verify a core's steps.
+ */
 import type { PeerId } from "./types.ts";
 
 /**
- * The steps, each under etcd's name (etcd-io/raft state_trace.go). `state`, `role`, `log` and `conf` of an event show
- * the peer at a fixed moment, on which the checker (conformance/trace/) insists:
- * - after the step: InitState, BecomeFollower, BecomeCandidate, BecomeLeader, Commit, Ready;
- * - before its effect: Replicate and ChangeConf (before the entry is in the log), ApplyConfChange (before the new
- *   membership holds), every Receive...; SendRequestVoteResponse may come before or after the vote is noted.
- * Of entries: a leader tells of each entry that it appends, once and in order: Replicate, or ChangeConf for one that
- * changes the membership (no `changes`: it leaves a joint one). Followers tell nothing of theirs: they follow from what
- * they received. Each Send... shows a log that already has what it sends. Commit is the leader's, when its quorum has
- * more. A message that is told leaves with its sender's next Ready. Pre-votes and their answers are not traced, as in
- * etcd. A peer's vote for itself and its acknowledgement of its own log may be told as a response from itself to itself.
+ * The traced steps, with etcd's names (etcd-io/raft state_trace.go). The checker
+ * (conformance/trace/) requires the `state`, `role`, `log` and `conf` fields to be captured at a
+ * fixed point:
+ * - After the step for InitState, BecomeFollower, BecomeCandidate, BecomeLeader, Commit and Ready.
+ * - Before the step takes effect for Replicate, ChangeConf, ApplyConfChange and all Receive events.
+ * - Either before or after the vote is recorded for SendRequestVoteResponse.
+ *
+ * A leader traces each entry that it appends once and in order, as Replicate or, for a membership
+ * change, as ChangeConf. A ChangeConf without `changes` leaves a joint configuration. Followers do
+ * not trace their entries, because these follow from the messages they receive. Only a leader
+ * traces Commit.
+ *
+ * In a Send event, the log already contains the entries being sent, and the message leaves with the
+ * sender's next Ready. As in etcd, pre-votes are not traced. A peer's own vote and acknowledgement
+ * may be traced as responses to itself.
  */
 export type TraceEventName =
   | "InitState"
@@ -45,19 +52,24 @@ export type TraceMessageType =
   | "MsgVote"
   | "MsgVoteResp";
 
-/** The id that stands for nobody in a trace. */
-export const TRACE_NOBODY = "0";
+/** The ID that means "no peer" in a trace. */
+export const TRACE_NONE = "0";
 
 export interface TraceMessage {
   readonly type: TraceMessageType;
   readonly term: number;
   readonly from: PeerId;
   readonly to: PeerId;
-  /** How many entries; of a MsgSnap, the index of its snapshot, with `logTerm` and `index` 0. */
+  /**
+   * The number of entries. For MsgSnap, it is the snapshot's index, and `logTerm` and `index` are 0.
+   */
   readonly entries: number;
-  /** Of a MsgApp the term at `index`; of a MsgVote the last term. */
+  /** The term at `index` for MsgApp, or the last term for MsgVote. */
   readonly logTerm: number;
-  /** Of a MsgApp what its entries follow; of a MsgAppResp what is acknowledged or refused; of a MsgVote the last index. */
+  /**
+   * The index before the entries for MsgApp, the acknowledged or rejected index for MsgAppResp, or
+   * the last index for MsgVote.
+   */
   readonly index: number;
   readonly commit: number;
   readonly vote: PeerId;
@@ -70,7 +82,7 @@ export interface TraceConfChange {
     readonly nid: PeerId;
     readonly action: "AddNewServer" | "RemoveServer" | "AddLearner";
   }[];
-  /** The incoming voters, once it is in effect. */
+  /** The incoming voters after the change takes effect. */
   readonly newconf?: readonly PeerId[];
 }
 
@@ -86,17 +98,23 @@ export interface TraceEvent {
   readonly conf: readonly [readonly PeerId[], readonly PeerId[]];
   readonly msg?: TraceMessage;
   readonly prop?: {
-    /** Of ChangeConf: `changes`; of ApplyConfChange: `newconf`. */
+    /** Contains `changes` for ChangeConf and `newconf` for ApplyConfChange. */
     readonly cc?: TraceConfChange;
-    /** Of a sent MsgApp: the sender's progress of itself. */
+    /** The leader's own progress, for a sent MsgApp. */
     readonly match?: number;
     readonly next?: number;
-    /** Ours, of InitState: the term of the last entry, which tells one restarted log from another. */
+    /**
+     * The term of the last entry, for InitState. This Shoal extension identifies the log after a
+     * restart.
+     */
     readonly lastTerm?: number;
   };
 }
 
-/** A line of etcd's NDJSON, without its line break. `now` is in seconds since 1970. */
+/**
+ * Encodes an event as a line of etcd's NDJSON, without the line break. `now` is a Unix time in
+ * seconds.
+ */
 export function encodeTraceEvent(event: TraceEvent, now?: number): string {
   const { name, nid, state, role, log, conf, msg, prop } = event;
   return JSON.stringify({

@@ -1,6 +1,6 @@
-/** The nouns of consensus: what the core says to its driver and to its peers. Types only. */
+/** The types that the Raft core exchanges with its driver and its peers. */
 
-/** Random, never used twice: a wiped or demoted manager comes back under a new one. */
+/** A random ID that is never reused. A wiped or demoted manager rejoins with a new one. */
 export type PeerId = string;
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
 
@@ -8,7 +8,10 @@ export interface Entry {
   readonly index: number;
   readonly term: number;
   readonly kind: "normal" | "membership" | "empty";
-  /** For `membership`: an encoded MembershipChange (raft/membership.ts); for `empty`: zero bytes. */
+  /**
+   * The payload. It is an encoded MembershipChange for `membership` (raft/membership.ts), and has
+   * no bytes for `empty`.
+   */
   readonly data: Uint8Array;
 }
 /** The state that a peer keeps across restarts besides the log (etcd's HardState). */
@@ -17,7 +20,10 @@ export interface HardState {
   readonly vote: PeerId | null;
   readonly commit: number;
 }
-/** The voters and learners. Joint while `outgoing` is not empty: both halves must agree (Raft thesis 4.3). */
+/**
+ * The voters and learners. If `outgoing` is not empty, the configuration is joint and both
+ * majorities must agree (Raft thesis 4.3).
+ */
 export interface Membership {
   readonly voters: readonly PeerId[];
   readonly outgoing: readonly PeerId[];
@@ -26,7 +32,7 @@ export interface Membership {
   readonly learnersNext: readonly PeerId[];
   readonly autoLeave: boolean;
 }
-/** One change of membership; more than one change, or `joint`, goes through joint consensus. */
+/** A membership change. Several changes at once, or a joint transition, use joint consensus. */
 export interface MembershipChange {
   readonly changes: readonly {
     readonly kind: "add-voter" | "add-learner" | "remove";
@@ -57,7 +63,9 @@ export type Message = Envelope &
       }
     | {
         readonly kind: "append-reply";
-        /** Accepted: last index that matches. Rejected: the prevIndex that was refused. */
+        /**
+         * The last matching index if the append was accepted, or its prevIndex if it was rejected.
+         */
         readonly index: number;
         readonly rejected: boolean;
         readonly hintIndex: number;
@@ -74,12 +82,18 @@ export type Message = Envelope &
     | {
         readonly kind: "vote-reply" | "prevote-reply";
         readonly granted: boolean;
-        /** With a refusal: a committed entry. A candidate that has it may commit it, and so learn that the refuser was removed. */
+        /**
+         * A committed entry, included in a rejection. A candidate that has this entry can commit
+         * it, and may thereby learn that the sender was removed.
+         */
         readonly committed?: { readonly index: number; readonly term: number };
       }
     | { readonly kind: "snapshot"; readonly snapshot: Snapshot }
     | { readonly kind: "timeout-now" }
-    /** A follower hands a proposal to the leader (once; the proposer retries). */
+    /**
+     * A proposal that a follower forwards to the leader. It is forwarded only once, and the
+     * proposer must retry.
+     */
     | {
         readonly kind: "propose";
         readonly entries: readonly { readonly kind: Entry["kind"]; readonly data: Uint8Array }[];
@@ -89,48 +103,57 @@ export type Message = Envelope &
   );
 
 /**
- * The acknowledgement of a save, given to RaftCore.storageAcked() once it is durable. It names the last entry saved, so
- * that an acknowledgement which comes after that part of the log was overwritten marks nothing durable (append ABA,
- * etcd-io/raft testdata/async_storage_writes_append_aba_race.txt).
+ * The token that the driver passes to RaftCore.storageAcked() once a save is durable. It identifies
+ * the last saved entry, so that a late acknowledgement cannot mark overwritten entries as durable
+ * (the append ABA race, see etcd-io/raft testdata/async_storage_writes_append_aba_race.txt).
  */
 export interface StorageAck {
-  /** The term of this core when the save was drawn. */
+  /** The core's term when the save was requested. */
   readonly term: number;
   readonly lastIndex: number | null;
   readonly lastTerm: number | null;
   readonly snapshotIndex: number | null;
 }
-/** Work the core asks its driver to do: persist, send, apply. */
+/** The work that the core asks its driver to do: persist state, send messages and apply entries. */
 export interface Ready {
   readonly leader: PeerId | null;
   readonly role: Role;
   readonly hardState: HardState | null;
   readonly entries: readonly Entry[];
   readonly snapshot: Snapshot | null;
-  /** May be sent at once, also before anything of this Ready is durable (Raft thesis 10.2.1). */
+  /** Messages that can be sent immediately, before this Ready is durable (Raft thesis 10.2.1). */
   readonly messages: readonly Message[];
-  /** Promise something of this disk: sent only when this Ready's save, and every save before it, is durable. */
+  /** Messages that may be sent only after this Ready's save and all earlier saves are durable. */
   readonly messagesAfterAppend: readonly Message[];
-  /** Messages of this core to itself, due once the save is durable. For traces only: storageAcked() and advance() deliver them. */
+  /**
+   * The core's self-addressed messages. They are exposed only for tracing, because storageAcked()
+   * and advance() deliver them.
+   */
   readonly toSelf: readonly Message[];
   /**
-   * Null when nothing waits for this save: there is nothing to save, or only a commit index while all of the log is
-   * durable. Otherwise handed to storageAcked(), with async storage writes.
+   * The token for storageAcked(), with async storage writes. Null if nothing depends on this save,
+   * because it is empty or changes only the commit index of a fully durable log.
    */
   readonly save: StorageAck | null;
   /**
-   * Whether the save must be synced. False when only the commit index changes: it is learned again after a restart, so
-   * it may be written lazily, or with the next save.
+   * Whether the save must be synced. It is false if only the commit index changed, which a peer
+   * learns again after a restart. Such a save may be written lazily or with the next one.
    */
   readonly mustSync: boolean;
-  /** Applied in order, exactly once. Every one of them is durable on a quorum; with async storage writes also here. */
+  /**
+   * The entries to apply, in order and exactly once. They are durable on a quorum and, with async
+   * storage writes, also locally.
+   */
   readonly committed: readonly Entry[];
   readonly reads: readonly { readonly readId: number; readonly index: number }[];
 }
 
 export type ProposeResult =
   | { readonly ok: true; readonly index: number; readonly term: number }
-  /** Handed to the leader; whether it commits shows only in what is applied. */
+  /**
+   * The proposal was forwarded to the leader. Only the applied entries show whether it was
+   * committed.
+   */
   | { readonly ok: true; readonly index: null; readonly term: null }
   | {
       readonly ok: false;
@@ -154,94 +177,142 @@ export interface RaftStatus {
   readonly firstIndex: number;
   readonly membership: Membership;
   readonly transferee: PeerId | null;
-  /** Leader only, else empty. */
+  /** The progress of each peer. It is empty unless this peer is the leader. */
   readonly progress: readonly {
     readonly id: PeerId;
     readonly state: "probe" | "replicate" | "snapshot";
     readonly match: number;
     readonly next: number;
-    /** Heard from within the last election timeout. */
+    /** True if the peer responded within the last election timeout. */
     readonly active: boolean;
     readonly learner: boolean;
-    /** Nothing but heartbeats goes out until something is answered. */
+    /** True if only heartbeats are sent until the peer responds. */
     readonly paused: boolean;
-    /** Index of the snapshot under way; 0 when there is none. */
+    /** The index of the snapshot in flight, or 0. */
     readonly pendingSnapshot: number;
-    /** Appends sent and not yet acknowledged, and whether no more may be under way. */
+    /**
+     * The number of unacknowledged appends, and whether that number or their size has reached the
+     * limit.
+     */
     readonly inflight: number;
     readonly inflightFull: boolean;
   }[];
 }
-/** Pure: no promise, no timer, no I/O. The same inputs in the same order give the same Ready. */
+/**
+ * The Raft state machine. It uses no promises, timers or I/O, so the same sequence of inputs
+ * produces the same Readys.
+ */
 export interface RaftCore {
   tick(): void;
-  /** A tick that does not count towards the election timeout: only a leader's heartbeats go on. Not for lease reads. */
+  /**
+   * A tick that drives a leader's heartbeats but does not count toward the election timeout. Do not
+   * use it with lease reads.
+   */
   tickHeartbeat(): void;
   step(message: Message): void;
   /** Starts an election now (pre-vote first). */
   campaign(): void;
   propose(data: Uint8Array): ProposeResult;
   proposeMembership(change: MembershipChange): ProposeResult;
-  /** Answers in Ready.reads once every entry committed when asked is known; forwarded by followers. May be dropped: ask again. */
+  /**
+   * Requests a read index, which is returned in Ready.reads. Followers forward the request to the
+   * leader. It may be dropped, so callers must retry.
+   */
   readIndex(readId: number): void;
   transferLeadership(to: PeerId): void;
-  /** The transport saw this peer's connection close: drop to probing, and if it led, pre-vote soon. */
+  /**
+   * Reports that the connection to a peer has closed. A leader falls back to probing the peer. A
+   * follower that lost its leader campaigns soon.
+   */
   peerUnreachable(id: PeerId): void;
-  /** How a snapshot that Ready.messages carried to `id` ended. */
+  /** Reports whether a snapshot from Ready.messages was delivered to `id`. */
   snapshotSent(id: PeerId, ok: boolean): void;
-  /** Forget the log through `index`, which is applied and covered by `snapshot`. */
+  /** Discards the entries before `keepFrom`, which must be applied and covered by `snapshot`. */
   compact(snapshot: Snapshot, keepFrom: number): void;
   hasReady(): boolean;
   ready(): Ready;
-  /** Without async storage writes: everything in the last Ready is durable and applied; only then the next one is drawn. */
+  /**
+   * Reports that the last Ready is durable and applied. Without async storage writes, it must be
+   * called before the next ready().
+   */
   advance(): void;
   /**
-   * With async storage writes: this save, and every one before it, is durable; its snapshot, if any, is installed in the
-   * state machine too. Called once a token, in order. Messages of Ready.messagesAfterAppend may go from now on.
+   * Reports that this save and all earlier ones are durable, and that its snapshot, if any, is
+   * installed in the state machine. With async storage writes, call it once for each token, in
+   * order. Ready.messagesAfterAppend can then be sent.
    */
   storageAcked(token: StorageAck): void;
-  /** With async storage writes: entries of Ready.committed through `index` are applied. */
+  /**
+   * Reports that the committed entries through `index` are applied. Only used with async storage
+   * writes.
+   */
   applied(index: number): void;
-  /** Leader: its last entry while some peers wait for entries (deferEntriesMax); else null. */
+  /**
+   * Returns the leader's last index if entries are deferred for any peer (see deferEntriesMax), and
+   * null otherwise.
+   */
   deferredThrough(): number | null;
-  /** Sends the deferred entries. To be called some milliseconds after deferredThrough() was first not null. */
+  /**
+   * Sends the deferred entries. Call it a few milliseconds after deferredThrough() first returns an
+   * index.
+   */
   sendDeferred(): void;
-  /** A follower gives up its leader, so that it grants others its pre-vote and vote (etcd ForgetLeader). No-op on a leader. */
+  /**
+   * Makes a follower forget its leader, so that it can grant pre-votes and votes (etcd's
+   * ForgetLeader). It has no effect on a leader.
+   */
   forgetLeader(): void;
   status(): RaftStatus;
 }
-/** All the core needs of the past; the log since the snapshot is held in memory by the core. */
+/**
+ * The persistent state from which a core starts. The core keeps the log since the snapshot in
+ * memory.
+ */
 export interface SavedState {
   readonly hardState: HardState;
   readonly snapshot: Snapshot | null;
   readonly entries: readonly Entry[];
 }
 
-/** Durability only. The core never calls it; the driver does. Implementations: io/raft-log/raft-log.ts, sim/disk.ts. */
+/**
+ * Durable storage for Raft state. Only the driver calls it, never the core. It is implemented in
+ * io/raft-log/raft-log.ts and in the simulator.
+ */
 export interface Storage {
   load(): Promise<SavedState>;
-  /** One atomic, synced write. Entries replace any saved entries from the same index on. Rejects once and for ever when a sync failed. */
+  /**
+   * Performs one atomic, synced write. The entries replace any saved entries from the same index
+   * onward. After a failed sync, all saves are rejected.
+   */
   save(change: Pick<Ready, "hardState" | "entries" | "snapshot">): Promise<void>;
   /**
-   * For a save that another peer waits for, while no other one is under way: true when it is durable on return. False:
-   * nothing was done, because it would take long or cannot be known not to; save() does it. Throws when save() would reject.
+   * Tries to save synchronously, for when another peer is waiting and no other save is in flight.
+   * Returns true if the change is durable. Returns false without saving if the write might be slow,
+   * and the caller must then use save(). Throws if save() would reject.
    */
   saveNow?(change: Pick<Ready, "hardState" | "entries" | "snapshot">): boolean;
-  /** Makes `snapshot` durable and forgets entries before `keepFrom`. Changes nothing where a newer snapshot is saved. */
+  /**
+   * Saves `snapshot` durably and discards the entries before `keepFrom`. Does nothing if a newer
+   * snapshot is already saved.
+   */
   compact(snapshot: Snapshot, keepFrom: number): Promise<void>;
   close(): Promise<void>;
 }
-/** Best effort: messages may be lost, doubled, late. Never throws on a dead peer. */
+/**
+ * A best-effort transport. Messages may be lost, duplicated or delayed. It never throws because of
+ * an unreachable peer.
+ */
 export interface Transport {
   send(messages: readonly Message[]): void;
   onMessage(receive: (message: Message) => void): () => void;
-  /** Told when a peer's connection is seen to close. */
+  /** Registers a listener that is called when the connection to a peer closes. */
   onClosed(receive: (peer: PeerId) => void): () => void;
   /**
-   * Told how the last snapshot given to send() for a peer ended: true when the peer has all of it, false when it was
-   * given up. At most once a snapshot; one that a newer snapshot replaced is not told of.
+   * Registers a listener for the result of the latest snapshot sent to a peer: true if it was
+   * delivered, or false if it was abandoned. It is called at most once per snapshot, and not for a
+   * snapshot that a newer one replaced.
    */
   onSnapshotSent(receive: (peer: PeerId, ok: boolean) => void): () => void;
-  /** Where peers are reached: `host:port`. */
+  /** Sets the `host:port` address of each peer. */
   setPeers(addresses: ReadonlyMap<PeerId, string>): void;
 }

@@ -1,32 +1,40 @@
-/** A node while one group is placed: its counts grow with every task it is given. */
+/**
+ * The state of a node while a group of tasks is being placed. Its counts grow with each task that
+ * is assigned to it.
+ */
 import { claimResources, subtractResources } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
 import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
 import type { NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
-/** From so many failures of the group on a node, nodes with fewer come first (swarmkit scheduler.go maxFailures). */
+/**
+ * A node with at least this many failures for the group ranks after nodes with fewer (maxFailures
+ * in swarmkit's scheduler.go).
+ */
 const failuresMax = 5;
 
-/** A node as the filters see it. */
+/** The node data that the filters evaluate. */
 export interface Candidate {
   readonly node: Node;
   readonly free: Resources;
   readonly freeGeneric: readonly GenericResource[];
-  /** Generic resources that the task placed last on it was given. */
+  /** The generic resources assigned to the task that was most recently placed on this node. */
   readonly given: readonly GenericResource[];
   /** Active tasks of the group's service. */
   readonly serviceTasks: number;
   readonly activeTasks: number;
-  /** Recent failures of the group. */
+  /** The number of recent failures of the group's tasks on this node. */
   readonly failures: number;
   readonly hostPorts: ReadonlySet<string>;
   readonly services: ReadonlySet<string>;
   readonly shunned: ReadonlySet<string>;
 }
 
-/** The node as the group finds it, with so many tasks of its service. */
-export function candidateOf(
+/**
+ * Creates the initial candidate for a node that has `serviceTasks` tasks of the group's service.
+ */
+export function createCandidate(
   view: NodeView,
   requirements: TaskRequirements,
   serviceTasks: number = view.tasksOf.get(requirements.serviceId) ?? 0,
@@ -48,7 +56,7 @@ export function candidateOf(
   };
 }
 
-/** The node with one more task of the group. */
+/** Returns the candidate after one more task of the group is placed on it. */
 export function withTask(candidate: Candidate, requirements: TaskRequirements): Candidate {
   const given = claimResources(candidate.freeGeneric, requirements.genericReservations) ?? [];
   return {
@@ -65,7 +73,7 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
       requirements.hostPorts.length === 0
         ? candidate.hostPorts
         : new Set([...candidate.hostPorts, ...requirements.hostPorts]),
-    // A service may be apart from itself.
+    // A service can have anti-affinity with itself.
     services: requirements.company.apart.includes(requirements.serviceName)
       ? new Set([...candidate.services, requirements.serviceName])
       : candidate.services,
@@ -74,12 +82,15 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
 
 export type Order = (a: Candidate, b: Candidate) => boolean;
 
-/** The order in which a group's tasks take nodes. */
+/** Returns the order in which nodes are chosen for a group's tasks. */
 export function orderFor({ company }: TaskRequirements): Order {
   return company.isPacked ? packsBefore : ranksBefore;
 }
 
-/** True when `a` is fuller by its reservations, then by its tasks: bin-packing. */
+/**
+ * The bin-packing order. Returns true if `a` is fuller than `b`, first by reservations and then by
+ * task count.
+ */
 function packsBefore(a: Candidate, b: Candidate): boolean {
   const difference =
     failureRank(a) - failureRank(b) ||
@@ -88,16 +99,18 @@ function packsBefore(a: Candidate, b: Candidate): boolean {
   return difference === 0 ? a.node.id < b.node.id : difference < 0;
 }
 
-/** The larger of the shares of processors and memory that are reserved. */
+/** Returns the reserved fraction of CPU or memory, whichever is larger. */
 export function reservedShare({ node, free }: Candidate): number {
   const total = node.description?.resources ?? noResources;
-  const share = (left: number, all: number): number => (all > 0 ? 1 - left / all : 0);
+  const share = (available: number, capacity: number): number =>
+    capacity > 0 ? 1 - available / capacity : 0;
   return Math.max(share(free.nanoCpus, total.nanoCpus), share(free.memoryBytes, total.memoryBytes));
 }
 
 /**
- * True when a task goes to `a` rather than to `b`: one of them failed often and `a` less, then fewer tasks of the
- * service, then fewer tasks in all, then the lower id, so that every manager decides alike.
+ * Returns true if `a` is preferred over `b`. It compares repeated failures, then the service's task
+ * count, then the total task count, and lower is better. The node ID breaks ties, so that every
+ * manager makes the same choice.
  */
 export function ranksBefore(a: Candidate, b: Candidate): boolean {
   const difference =
@@ -107,12 +120,15 @@ export function ranksBefore(a: Candidate, b: Candidate): boolean {
   return difference === 0 ? a.node.id < b.node.id : difference < 0;
 }
 
-/** True for a node that comes before all that have tasks or many failures of the group. */
-export function isUntried(candidate: Candidate): boolean {
+/**
+ * Returns true if the node has no tasks of the service and no repeated failures. Such a node ranks
+ * before all others.
+ */
+export function isFirstChoice(candidate: Candidate): boolean {
   return candidate.serviceTasks === 0 && failureRank(candidate) === 0;
 }
 
-/** A few failures say nothing. */
+/** Returns the failure count for ranking. Counts below `failuresMax` are ignored. */
 function failureRank(candidate: Candidate): number {
   return candidate.failures >= failuresMax ? candidate.failures : 0;
 }

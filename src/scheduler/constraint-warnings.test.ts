@@ -1,4 +1,6 @@
-/** Goal: exactly the constraint keys that the scheduler does not know cause a warning. How: each key is given to both. */
+/**
+ * Checks that a constraint key causes a warning if and only if the scheduler does not support it.
+ */
 import { expect, test } from "vitest";
 import { aNode } from "../model/testing/rows.ts";
 import { nodeValue } from "./constraint.ts";

@@ -1,5 +1,5 @@
 /** Spreading over labels: a tree with one level a label, whose branches get equal shares for as long as they have room (swarmkit manager/scheduler/nodeset.go). */
-import { type Candidate, isUntried, type Order, orderFor, withTask } from "./candidate.ts";
+import { type Candidate, isFirstChoice, type Order, orderFor, withTask } from "./candidate.ts";
 import { refusingFilter } from "./filters.ts";
 import { Heap } from "./heap.ts";
 import { byLabel, type NodePool, type PoolTree } from "./node-pool.ts";
@@ -74,7 +74,7 @@ class TreeLeaf implements DecisionTree {
 
   best(): Candidate | null {
     const first = this.#open.peek();
-    if (this.#pool === null || (first !== null && isUntried(first))) return first;
+    if (this.#pool === null || (first !== null && isFirstChoice(first))) return first;
     const untried = this.#nextUntried(this.#pool);
     if (untried !== null) this.#open.push(untried);
     return this.#open.peek();

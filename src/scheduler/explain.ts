@@ -1,5 +1,5 @@
 /** Why a task is not on a node: in one line for all nodes, and node by node. */
-import { type Candidate, candidateOf, orderFor, reservedShare } from "./candidate.ts";
+import { type Candidate, createCandidate, orderFor, reservedShare } from "./candidate.ts";
 import { filters, refusingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
 import { requirementsOf, type TaskRequirements } from "./task-requirements.ts";
@@ -49,7 +49,7 @@ export function verdictsOn(
 ): readonly NodeVerdict[] {
   const requirements = requirementsOf(task);
   const order = orderFor(requirements);
-  const candidates = views.map((view) => candidateOf(view, requirements));
+  const candidates = views.map((view) => createCandidate(view, requirements));
   const fitting = candidates
     .filter((candidate) => refusingFilter(requirements, candidate) === null)
     .sort((a, b) => (order(a, b) ? -1 : 1));

@@ -5,7 +5,7 @@ import { eachInSteps, filterInSteps, finish, type Steps } from "../lib/steps.ts"
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
-import { type Candidate, candidateOf, isUntried, withTask } from "./candidate.ts";
+import { type Candidate, createCandidate, isFirstChoice, withTask } from "./candidate.ts";
 import { decisionTreeOf } from "./decision-tree.ts";
 import { explainRefusals, noSuitableNode } from "./explain.ts";
 import { refusingFilter } from "./filters.ts";
@@ -190,7 +190,7 @@ class Plan implements ScheduleResult {
     return [...ids]
       .flatMap((id) => this.#nodes.get(id) ?? [])
       .map((view) => this.#candidateOf(view, requirements))
-      .filter((candidate) => !isUntried(candidate));
+      .filter((candidate) => !isFirstChoice(candidate));
   }
 
   #poolsFor(requirements: TaskRequirements): PoolTree {
@@ -208,7 +208,7 @@ class Plan implements ScheduleResult {
 
   #candidateOf(view: NodeView, requirements: TaskRequirements): Candidate {
     const active = this.#services.activeOf(requirements).get(view.node.id);
-    return candidateOf(view, requirements, active ?? 0);
+    return createCandidate(view, requirements, active ?? 0);
   }
 
   /** `loaded` is the node with the task on it. */

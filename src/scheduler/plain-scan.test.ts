@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Task } from "../model/task.ts";
 import { aDescription, aNode, aStatus, aTask, aTaskSpec, instant } from "../model/testing/rows.ts";
-import { type Candidate, candidateOf, ranksBefore, withTask } from "./candidate.ts";
+import { type Candidate, createCandidate, ranksBefore, withTask } from "./candidate.ts";
 import { refusingFilter } from "./filters.ts";
 import { byLabel } from "./node-pool.ts";
 import { groupKey, type NodeView, nodeViewOf } from "./node-view.ts";
@@ -25,7 +25,7 @@ function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<stri
     );
     const requirements = requirementsOf(first ?? expect.fail("a group has tasks"));
     for (const task of group) {
-      const all = [...nodes.values()].map((view) => candidateOf(view, requirements));
+      const all = [...nodes.values()].map((view) => createCandidate(view, requirements));
       const best = bestOf(requirements, all, requirements.spreadOver);
       placed.set(task.id, best?.node.id ?? null);
       if (best === null) continue;

@@ -5,7 +5,7 @@ import { eachInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
 import { compareCreation } from "../model/stored.ts";
 import type { Task } from "../model/task.ts";
-import { candidateOf } from "./candidate.ts";
+import { createCandidate } from "./candidate.ts";
 import { refusingFilter } from "./filters.ts";
 import { groupKey, isActive, type NodeView, nodeViewOf, occupies } from "./node-view.ts";
 import { type Placement, type ScheduleResult, schedule, scheduleInSteps } from "./place.ts";
@@ -185,7 +185,7 @@ class PriorityPlan implements PrioritySchedule {
     const staying = tasks.filter((one) => isActive(one) || !occupies(one));
     const isRoomWithout = (some: readonly Task[]): boolean => {
       const rest = staying.filter((one) => !some.includes(one));
-      const candidate = candidateOf(nodeViewOf(node, rest, now), requirements);
+      const candidate = createCandidate(nodeViewOf(node, rest, now), requirements);
       return refusingFilter(requirements, candidate) === null;
     };
     if (!isRoomWithout(yielding)) return null;

@@ -1,6 +1,6 @@
 /** Which running tasks would be better off on another node, where tasks came to lie uneven after nodes joined or returned. */
 import type { Task } from "../model/task.ts";
-import { type Candidate, candidateOf, withTask } from "./candidate.ts";
+import { type Candidate, createCandidate, withTask } from "./candidate.ts";
 import { labelValue } from "./constraint.ts";
 import { refusingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
@@ -102,7 +102,7 @@ function bestMove(tasks: readonly Task[], views: ReadonlyMap<string, NodeView>):
 function rate(requirements: TaskRequirements, views: readonly NodeView[]): readonly Rated[] {
   const totals = new Map<string, number>();
   const placed = views.map((view) => {
-    const candidate = candidateOf(view, requirements);
+    const candidate = createCandidate(view, requirements);
     const values = requirements.spreadOver.map((label) => labelValue(label, view.node) ?? "");
     const places = values.map((_, depth) => JSON.stringify(values.slice(0, depth + 1)));
     for (const place of places) {

@@ -8,8 +8,8 @@ import {
   entry,
   expectSameSnapshot,
   heartbeat,
+  makeSnapshot,
   snapshotMessage,
-  snapshotOf,
   transportSuite,
 } from "../../raft/testing/transport-suite.ts";
 import type { Message, PeerId } from "../../raft/types.ts";
@@ -69,7 +69,7 @@ describe("a snapshot", () => {
   test("goes on where it was after the connection was lost", async () => {
     const { a, ofA, ofB, way } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
     const before = way.passed;
-    a.send([snapshotMessage("a", "b", snapshotOf(9, size))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     for (const part of [0.3, 0.6]) {
       await managers.until(() => way.passed - before > size * part, "a part of the snapshot");
       way.cut();
@@ -78,7 +78,7 @@ describe("a snapshot", () => {
     expect(ofA.snapshots).toEqual([true]);
     const got = ofB.messages.filter(({ kind }) => kind === "snapshot");
     expect(got.length).toBe(1);
-    expectSameSnapshot(got[0], snapshotMessage("a", "b", snapshotOf(9, size)));
+    expectSameSnapshot(got[0], snapshotMessage("a", "b", makeSnapshot(9, size)));
     // Cut twice and sent from its beginning each time, it would be nearly twice as much.
     expect(way.passed - before).toBeLessThan(size * 1.2);
   });
@@ -88,15 +88,15 @@ describe("a snapshot", () => {
     const c = await managers.open("c", {}, false);
     const ofC = ears(c);
     const before = way.passed;
-    a.send([snapshotMessage("a", "b", snapshotOf(9, size))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     await managers.until(() => way.passed - before > size * 0.6, "most of the snapshot");
     a.close();
     const passed = way.passed;
     c.setPeers(new Map([["b", managers.addresses().get("b") ?? ""]]));
-    c.send([{ ...snapshotMessage("c", "b", snapshotOf(9, size)), term: 8 }]);
+    c.send([{ ...snapshotMessage("c", "b", makeSnapshot(9, size)), term: 8 }]);
     await managers.until(() => ofC.snapshots.length > 0, "the end of the snapshot");
     expect(ofC.snapshots).toEqual([true]);
-    const want = { ...snapshotMessage("c", "b", snapshotOf(9, size)), term: 8 };
+    const want = { ...snapshotMessage("c", "b", makeSnapshot(9, size)), term: 8 };
     expectSameSnapshot(ofB.messages.at(-1), want);
     expect(way.passed - passed).toBeLessThan(size * 0.6);
   });
@@ -104,21 +104,21 @@ describe("a snapshot", () => {
   test("is replaced by a newer one, of which alone the end is told", async () => {
     const { a, ofA, ofB, way } = await oneWay();
     way.freeze();
-    a.send([snapshotMessage("a", "b", snapshotOf(9, size))]);
-    a.send([snapshotMessage("a", "b", snapshotOf(12, 1000))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(12, 1000))]);
     way.thaw();
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
     a.send([heartbeat("a", "b", 77)]);
     await managers.until(() => ofB.messages.at(-1)?.kind === "heartbeat", "a later heartbeat");
     const got = ofB.messages.filter(({ kind }) => kind === "snapshot");
-    expect(got).toEqual([snapshotMessage("a", "b", snapshotOf(12, 1000))]);
+    expect(got).toEqual([snapshotMessage("a", "b", makeSnapshot(12, 1000))]);
     expect(ofA.snapshots).toEqual([true]);
   });
 
   test("is given up when the peer takes nothing for a while", async () => {
     const { a, ofA, way } = await oneWay(quickToGiveUp);
     way.freeze();
-    a.send([snapshotMessage("a", "b", snapshotOf(9, size))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
     expect(ofA.snapshots).toEqual([false]);
   });
@@ -126,7 +126,7 @@ describe("a snapshot", () => {
   test("does not keep heartbeats waiting", async () => {
     const { a, ofA, ofB } = await oneWay();
     ofB.messages.length = 0;
-    a.send([snapshotMessage("a", "b", snapshotOf(9, 4 * size))]);
+    a.send([snapshotMessage("a", "b", makeSnapshot(9, 4 * size))]);
     await managers.until(() => {
       a.send([heartbeat("a", "b", 5)]);
       return ofA.snapshots.length > 0;
@@ -448,7 +448,7 @@ function greeting(
 }
 
 function offerOf(transfer: number, bytes: number, checksum: number): LinkFrame {
-  const { membership } = snapshotOf(1, 0);
+  const { membership } = makeSnapshot(1, 0);
   return {
     kind: "offer",
     transfer,

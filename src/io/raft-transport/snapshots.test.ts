@@ -3,8 +3,8 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { silentLog } from "../../lib/log.ts";
 import {
   expectSameSnapshot,
+  makeSnapshot,
   snapshotMessage,
-  snapshotOf,
 } from "../../raft/testing/transport-suite.ts";
 import type { Message } from "../../raft/types.ts";
 import type { LinkFrame } from "../../wire/raft-link.ts";
@@ -22,7 +22,7 @@ afterEach(() => {
 
 const kib = 1024;
 const message = (index: number, bytes: number, term = 7) =>
-  ({ ...snapshotMessage("a", "b", snapshotOf(index, bytes)), term }) as SnapshotMessage;
+  ({ ...snapshotMessage("a", "b", makeSnapshot(index, bytes)), term }) as SnapshotMessage;
 
 function makeEnds() {
   const reports: boolean[] = [];
@@ -170,7 +170,7 @@ test("the same snapshot asked for twice is sent once", () => {
 test("an older leader does not push out a newer one's; a newer one does", () => {
   const ends = makeEnds();
   const [newer, older, newest] = [new Line(), new Line(), new Line()];
-  const membership = snapshotOf(1, 0).membership;
+  const membership = makeSnapshot(1, 0).membership;
   const offer = (transfer: number, term: number, index: number) =>
     ({
       kind: "offer",

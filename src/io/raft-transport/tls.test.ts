@@ -6,8 +6,8 @@ import { type Log, silentLog } from "../../lib/log.ts";
 import {
   expectSameSnapshot,
   heartbeat,
+  makeSnapshot,
   snapshotMessage,
-  snapshotOf,
 } from "../../raft/testing/transport-suite.ts";
 import type { Message } from "../../raft/types.ts";
 import { clusterPaths } from "../../wire/session.ts";
@@ -38,7 +38,7 @@ test("two managers exchange messages and a snapshot over mutual TLS", async () =
     const ended: string[] = [];
     a.transport.onSnapshotSent((peer, ok) => ended.push(`${peer} ${ok}`));
     b.transport.onSnapshotSent((peer, ok) => ended.push(`${peer} ${ok}`));
-    const [there, back] = [snapshotOf(9, 3_000_000), snapshotOf(12, 1_000_000)];
+    const [there, back] = [makeSnapshot(9, 3_000_000), makeSnapshot(12, 1_000_000)];
     a.transport.send([snapshotMessage("a", "b", there)]);
     b.transport.send([snapshotMessage("b", "a", back)]);
     await until(() => ended.length === 2, "both snapshots");

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { WebSocket, WebSocketServer } from "ws";
 import { type Log, silentLog } from "../../lib/log.ts";
-import type { TransportWorld } from "../../raft/testing/transport-suite.ts";
+import type { TransportFixture } from "../../raft/testing/transport-suite.ts";
 import type { PeerId } from "../../raft/types.ts";
 import type { RaftTransportLimits } from "../raft-transport/limits.ts";
 import {
@@ -21,7 +21,7 @@ interface Manager {
   readonly proxy: Relay;
 }
 
-export class LoopbackManagers implements TransportWorld {
+export class LoopbackManagers implements TransportFixture {
   readonly #limits: Partial<RaftTransportLimits>;
   readonly #log: Log;
   readonly #managers = new Map<PeerId, Manager>();

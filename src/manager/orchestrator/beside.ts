@@ -4,7 +4,7 @@ import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { candidateOf } from "../../scheduler/candidate.ts";
+import { createCandidate } from "../../scheduler/candidate.ts";
 import { refusingFilter } from "../../scheduler/filters.ts";
 import { nodeViewOf } from "../../scheduler/node-view.ts";
 import { requirementsOf } from "../../scheduler/task-requirements.ts";
@@ -72,5 +72,5 @@ function fitsOn(
   // If the node is not ready, the new task waits for it, and the old task keeps serving meanwhile.
   const ready = { ...node, state: "ready" } as const;
   const nodeView = nodeViewOf(ready, view.table("tasks").by("node", node.id), now);
-  return refusingFilter(requirements, candidateOf(nodeView, requirements)) === null;
+  return refusingFilter(requirements, createCandidate(nodeView, requirements)) === null;
 }

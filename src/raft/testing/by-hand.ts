@@ -1,4 +1,4 @@
-/** Cores that a test drives by hand, and the few moves it needs. */
+/** Helpers for tests that drive a core manually. */
 import { assert } from "../../lib/assert.ts";
 import { createRaft } from "../core.ts";
 import { RAFT_DEFAULTS } from "../limits.ts";
@@ -8,17 +8,20 @@ import { seededRandom } from "./seeded-random.ts";
 
 export const ABC: readonly PeerId[] = ["a", "b", "c"];
 
-/** One change of one member. */
-export function one(kind: "add-voter" | "add-learner" | "remove", id: PeerId): MembershipChange {
+/** Returns a membership change that affects a single member. */
+export function singleChange(
+  kind: "add-voter" | "add-learner" | "remove",
+  id: PeerId,
+): MembershipChange {
   return { changes: [{ kind, id }], transition: "auto" };
 }
 
-/** A core without peers to answer it. */
-export function lone(id: PeerId, saved: SavedState): RaftCore {
+/** Creates a core that is not connected to any peers. */
+export function standaloneCore(id: PeerId, saved: SavedState): RaftCore {
   return createRaft({ ...RAFT_DEFAULTS, id, random: seededRandom(5) }, saved);
 }
 
-/** Works off everything, as a driver without peers does, and gives what was sent. */
+/** Processes all pending Readys and returns the messages that the core sent. */
 export function drain(core: RaftCore): Message[] {
   const sent: Message[] = [];
   while (core.hasReady()) {
@@ -29,7 +32,10 @@ export function drain(core: RaftCore): Message[] {
   return sent;
 }
 
-/** The saved state of a voter of a, b, c with entries of these terms from index 2 on. */
+/**
+ * Returns the saved state of a voter in the cluster a, b, c. Its entries start at index 2 and have
+ * the given terms.
+ */
 export function withLog(terms: readonly number[], commit = 1): SavedState {
   const entries = terms.map(
     (term, i): Entry => ({ index: 2 + i, term, kind: "normal", data: new Uint8Array(1) }),
@@ -38,7 +44,7 @@ export function withLog(terms: readonly number[], commit = 1): SavedState {
   return { ...startedWith(ABC), hardState, entries };
 }
 
-/** Makes `core` of voters a, b, c leader by hand, with b's vote. */
+/** Makes `core` (peer a) the leader by simulating b's pre-vote and vote. */
 export function electByHand(core: RaftCore): void {
   core.campaign();
   drain(core);
@@ -46,6 +52,6 @@ export function electByHand(core: RaftCore): void {
   core.step({ kind: "prevote-reply", from: "b", to: "a", term: term + 1, granted: true });
   drain(core);
   core.step({ kind: "vote-reply", from: "b", to: "a", term: term + 1, granted: true });
-  const { role, term: now } = core.status();
-  assert(role === "leader" && now === term + 1, "elected by hand");
+  const { role, term: currentTerm } = core.status();
+  assert(role === "leader" && currentTerm === term + 1, "elected by hand");
 }

@@ -1,4 +1,7 @@
-/** A cluster of cores in one synchronous world: network, disks, crashes, and the checks that must hold after each step. */
+/**
+ * A synchronous in-memory cluster of cores. It simulates the network, disks and crashes, and checks
+ * Raft's invariants after each step.
+ */
 import { assert, present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RaftConfig } from "../config.ts";
@@ -17,7 +20,10 @@ import type {
 import { MemoryDisk } from "./memory-disk.ts";
 import { seededRandom } from "./seeded-random.ts";
 
-/** Where a peer's power fails while it works on a Ready (with async storage writes: just before or after drawing one). */
+/**
+ * The point at which a peer crashes while it handles a Ready. With async storage writes, it is just
+ * before or after taking the Ready.
+ */
 export type CrashPoint = "before-save" | "before-send" | "before-advance";
 
 export class Peer {
@@ -29,7 +35,7 @@ export class Peer {
   applied: string[] = [];
   appliedIndex = 0;
   reads: Ready["reads"][number][] = [];
-  /** With async storage writes: Readys whose save, and entries whose application, is under way. */
+  /** The Readys being saved and the entries being applied, with async storage writes. */
   saving: Ready[] = [];
   applying: Entry[][] = [];
 
@@ -48,7 +54,7 @@ export class Peer {
     this.#restore(this.disk.state.snapshot);
   }
 
-  get up(): RaftCore {
+  get runningCore(): RaftCore {
     return present(this.core, `the core of ${this.id}`);
   }
 
@@ -66,13 +72,13 @@ export class Peer {
 export class Cluster {
   readonly peers: Map<PeerId, Peer> = new Map();
   readonly random: Random;
-  /** Under way; tests may drop, double and reorder. */
+  /** The messages in flight. Tests may drop, duplicate and reorder them. */
   network: Message[] = [];
-  /** Links that lose everything, as "from>to". */
+  /** The links that drop all messages, in the form "from>to". */
   readonly cut: Set<string> = new Set();
   readonly #options: Partial<RaftConfig>;
   readonly #leaders = new Map<number, PeerId>();
-  /** Every entry that any peer saw committed, by index: what nobody may ever contradict. */
+  /** Every entry that any peer has seen committed, by index. No peer may ever contradict it. */
   readonly committed: Map<number, string> = new Map();
   committedMax = 0;
 
@@ -81,7 +87,7 @@ export class Cluster {
     this.#options = options;
   }
 
-  /** A cluster whose `ids` are voters from the start. */
+  /** Creates a cluster whose initial voters are `ids`. */
   static of(ids: readonly PeerId[], seed = 1, options: Partial<RaftConfig> = {}): Cluster {
     const cluster = new Cluster(seed, options);
     for (const id of ids) cluster.add(id, startedWith(ids));
@@ -102,10 +108,10 @@ export class Cluster {
   }
 
   core(id: PeerId): RaftCore {
-    return this.peer(id).up;
+    return this.peer(id).runningCore;
   }
 
-  /** Power off: what was not saved is gone, messages under way stay under way. */
+  /** Simulates a power loss. Unsaved state is lost, and messages in flight are kept. */
   crash(id: PeerId): void {
     this.peer(id).core = null;
   }
@@ -114,7 +120,7 @@ export class Cluster {
     this.peer(id).start();
   }
 
-  /** Loses everything between `ids` and all others, both ways. */
+  /** Drops all messages between `ids` and the other peers, in both directions. */
   isolate(...ids: PeerId[]): void {
     for (const a of this.peers.keys()) {
       for (const b of this.peers.keys()) {
@@ -127,8 +133,8 @@ export class Cluster {
     this.cut.clear();
   }
 
-  /** Does one Ready of `id`, as a driver does: save, send, apply, advance. */
-  work(id: PeerId, crash: CrashPoint | null = null): void {
+  /** Handles one Ready of peer `id` as a driver does: save, send, apply and advance. */
+  processReady(id: PeerId, crash: CrashPoint | null = null): void {
     const peer = this.peer(id);
     if (peer.core === null || !peer.core.hasReady()) return;
     const ready = peer.core.ready();
@@ -158,7 +164,7 @@ export class Cluster {
     peer.core.advance();
   }
 
-  /** With async storage writes: the oldest save under way is durable. A snapshot waits for what is applied before it. */
+  /** Completes the oldest async save. If it has a snapshot, earlier entries are applied first. */
   finishSave(id: PeerId): void {
     const peer = this.peer(id);
     const ready = peer.saving[0];
@@ -171,15 +177,15 @@ export class Cluster {
     if (ready.save !== null) peer.core.storageAcked(ready.save);
   }
 
-  /** With async storage writes: the oldest entries under way are applied, some or all of them. */
+  /** Applies up to `count` entries of the oldest pending batch, with async storage writes. */
   finishApply(id: PeerId, count: number = Number.MAX_SAFE_INTEGER): void {
     const peer = this.peer(id);
     const entries = peer.applying[0];
     if (peer.core === null || entries === undefined) return;
-    const now = entries.splice(0, count);
+    const batch = entries.splice(0, count);
     if (entries.length === 0) peer.applying.shift();
-    for (const entry of now) this.#apply(peer, entry);
-    const last = now.at(-1);
+    for (const entry of batch) this.#apply(peer, entry);
+    const last = batch.at(-1);
     if (last !== undefined) peer.core.applied(last.index);
   }
 
@@ -187,7 +193,10 @@ export class Cluster {
     assert(entry.index === peer.appliedIndex + 1, "entries are applied in order, without gaps");
     const text = describe(entry);
     const before = this.committed.get(entry.index);
-    assert(before === undefined || before === text, `entry ${entry.index} was committed otherwise`);
+    assert(
+      before === undefined || before === text,
+      `entry ${entry.index} is the same on all peers`,
+    );
     this.committed.set(entry.index, text);
     this.committedMax = Math.max(this.committedMax, entry.index);
     peer.appliedIndex = entry.index;
@@ -196,7 +205,7 @@ export class Cluster {
 
   #checkLeader(peer: Peer, ready: Ready): void {
     if (ready.role !== "leader") return;
-    const { term } = peer.up.status();
+    const { term } = peer.runningCore.status();
     const other = this.#leaders.get(term);
     assert(other === undefined || other === peer.id, `term ${term} has one leader`);
     if (other !== undefined) return;
@@ -209,7 +218,9 @@ export class Cluster {
     }
   }
 
-  /** Log matching: logs that agree on one entry agree on all before it. */
+  /**
+   * Checks the Log Matching property: logs that agree on one entry agree on all earlier entries.
+   */
   checkLogs(): void {
     const logs = [...this.peers.values()].map((peer) => peer.disk.state.entries);
     for (const [at, a] of logs.entries()) {
@@ -217,16 +228,17 @@ export class Cluster {
         const other = new Map(b.map((entry) => [entry.index, entry]));
         let agreed = false;
         for (const entry of [...a].reverse()) {
-          const twin = other.get(entry.index);
-          if (twin === undefined) continue;
-          if (twin.term === entry.term) agreed = true;
-          if (agreed) assert(describe(twin) === describe(entry), `logs match at ${entry.index}`);
+          const counterpart = other.get(entry.index);
+          if (counterpart === undefined) continue;
+          if (counterpart.term === entry.term) agreed = true;
+          if (agreed)
+            assert(describe(counterpart) === describe(entry), `logs match at ${entry.index}`);
         }
       }
     }
   }
 
-  /** Hands over the message at `at` of the network. */
+  /** Delivers the message at index `at` of the network queue. */
   deliver(at = 0): void {
     const [message] = this.network.splice(at, 1);
     if (message === undefined) return;
@@ -239,25 +251,25 @@ export class Cluster {
     peer.core.step(message);
   }
 
-  /** Loses the message at `at` of the network. */
-  lose(at: number): void {
+  /** Drops the message at index `at` of the network queue. */
+  drop(at: number): void {
     const [message] = this.network.splice(at, 1);
     if (message !== undefined) this.#reportSnapshot(message, false);
   }
 
-  /** As the transport of a real cluster does. */
+  /** Reports the result of a snapshot transfer to its sender, as a real transport does. */
   #reportSnapshot(message: Message, ok: boolean): void {
     if (message.kind !== "snapshot") return;
     this.peers.get(message.from)?.core?.snapshotSent(message.to, ok);
   }
 
-  /** Works and delivers until nothing is left to do. */
+  /** Processes Readys and delivers messages until the cluster is idle. */
   settle(stepsMax = 100_000): void {
     for (let steps = 0; steps < stepsMax; steps += 1) {
       let busy = false;
       for (const peer of this.peers.values()) {
         while (peer.core?.hasReady() === true) {
-          this.work(peer.id);
+          this.processReady(peer.id);
           busy = true;
         }
         for (; peer.core !== null && peer.saving.length > 0; busy = true) this.finishSave(peer.id);
@@ -265,14 +277,14 @@ export class Cluster {
           this.finishApply(peer.id);
         }
       }
-      const under = this.network.length;
-      for (let i = 0; i < under; i += 1) this.deliver();
-      if (!busy && under === 0) return;
+      const inFlight = this.network.length;
+      for (let i = 0; i < inFlight; i += 1) this.deliver();
+      if (!busy && inFlight === 0) return;
     }
-    assert(false, "a cluster that nobody disturbs becomes quiet");
+    assert(false, "a cluster without faults becomes idle");
   }
 
-  /** Ticks all peers that are up `count` times, settling after each. */
+  /** Ticks all running peers `count` times, and settles the cluster after each tick. */
   tick(count: number, ids: readonly PeerId[] = [...this.peers.keys()]): void {
     for (let i = 0; i < count; i += 1) {
       for (const id of ids) this.peer(id).core?.tick();
@@ -280,7 +292,7 @@ export class Cluster {
     }
   }
 
-  /** Makes `id` leader and settles. */
+  /** Elects `id` as the leader and settles the cluster. */
   elect(id: PeerId): void {
     this.core(id).campaign();
     this.settle();
@@ -302,12 +314,12 @@ export class Cluster {
     return this.core(id).propose(new TextEncoder().encode(text));
   }
 
-  /** Snapshots what `id` has applied and forgets entries before `keepFrom`. */
+  /** Snapshots the state that `id` has applied, and discards the entries before `keepFrom`. */
   compact(id: PeerId, keepFrom: number): void {
     const peer = this.peer(id);
-    const { membership, applied } = peer.up.status();
+    const { membership, applied } = peer.runningCore.status();
     assert(applied === peer.appliedIndex, "core and state machine agree on what is applied");
-    const term = this.#termOf(peer, applied);
+    const term = this.#termAt(peer, applied);
     const snapshot: Snapshot = {
       index: applied,
       term,
@@ -315,10 +327,10 @@ export class Cluster {
       data: new TextEncoder().encode(peer.applied.join(",")),
     };
     peer.disk.compact(snapshot, keepFrom);
-    peer.up.compact(snapshot, keepFrom);
+    peer.runningCore.compact(snapshot, keepFrom);
   }
 
-  #termOf(peer: Peer, index: number): number {
+  #termAt(peer: Peer, index: number): number {
     const { snapshot, entries } = peer.disk.state;
     if (snapshot?.index === index) return snapshot.term;
     return present(
@@ -328,7 +340,7 @@ export class Cluster {
   }
 }
 
-/** The saved state of a peer in a cluster whose `voters` are so from the start. */
+/** Returns the saved state of a peer in a cluster whose initial voters are `voters`. */
 export function startedWith(voters: readonly PeerId[]): SavedState {
   const membership: Membership = {
     voters: [...voters].sort(),

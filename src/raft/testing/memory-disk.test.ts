@@ -1,4 +1,6 @@
-/** Goal: the fake that the core is tested on keeps Storage's promises. Method: the suite that the real log runs. */
+/**
+ * Runs the Storage contract tests against the in-memory implementation that the core's tests use.
+ */
 import { MemoryDisk, memoryStorage } from "./memory-disk.ts";
 import { storageSuite } from "./storage-suite.ts";
 

@@ -1,9 +1,9 @@
-/** A Storage in memory: every save is whole and durable at once. */
+/** An in-memory Storage. Every save is atomic and immediately durable. */
 import { assert } from "../../lib/assert.ts";
 import { EMPTY_STATE } from "../bootstrap.ts";
 import type { Ready, SavedState, Snapshot, Storage } from "../types.ts";
 
-/** The synchronous heart of it, for clusters of cores that run in one call. */
+/** The synchronous implementation, for test clusters that do not use promises. */
 export class MemoryDisk {
   #state: SavedState;
 
@@ -36,14 +36,14 @@ export class MemoryDisk {
   }
 
   compact(snapshot: Snapshot, keepFrom: number): void {
-    // A newer one came from the leader meanwhile.
+    // A newer snapshot arrived from the leader in the meantime.
     if (this.#state.snapshot !== null && snapshot.index <= this.#state.snapshot.index) return;
     const entries = this.#state.entries.filter((entry) => entry.index >= keepFrom);
     this.#state = { ...this.#state, snapshot, entries };
   }
 }
 
-/** A memory disk behind the Storage contract. */
+/** Wraps a MemoryDisk in the Storage interface. */
 export function memoryStorage(disk: MemoryDisk = new MemoryDisk()): Storage {
   return {
     load: async () => disk.state,

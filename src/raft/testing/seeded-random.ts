@@ -1,8 +1,11 @@
-/** A seeded source of chance for tests: the same seed gives the same run. */
+/** A seeded random number generator for reproducible tests. */
 import { assert } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
 
-/** xorshift32 over `seed`, mixed first so that neighbouring seeds part at once. */
+/**
+ * Returns an xorshift32 generator. The seed is scrambled first, so that adjacent seeds give
+ * different sequences.
+ */
 export function seededRandom(seed: number): Random {
   let state = (Math.imul(seed + 1, 0x9e3779b1) ^ 0x5bd1e995) >>> 0 || 1;
   const next = (): number => {

@@ -1,40 +1,47 @@
-/** The contract of Transport as tests: run them on each implementation. */
+/** Contract tests that every Transport implementation must pass. */
 import { afterEach, describe, expect, test } from "vitest";
 import type { Entry, Message, PeerId, Snapshot, Transport } from "../types.ts";
 
-/** A network that loses nothing by chance, and the peers on it. */
-export interface TransportWorld {
-  /** Starts peer `id`; it and all peers that are up are told where they are. */
+/** A test network without random message loss, and its peers. */
+export interface TransportFixture {
+  /** Starts peer `id`, and gives all running peers each other's addresses. */
   open(id: PeerId): Promise<Transport>;
-  /** The peer's process dies: what it was connected to sees its connections close. */
+  /** Simulates a crash of the peer. The other peers see their connections to it close. */
   crash(id: PeerId): Promise<void>;
-  /** Lets time go on until `holds`. Rejects when it does not for long. */
-  until(holds: () => boolean, what: string): Promise<void>;
-  /** Ends everything that was opened. */
+  /** Advances time until `condition` is true. Rejects after a timeout. */
+  until(condition: () => boolean, description: string): Promise<void>;
+  /** Closes all peers. */
   remove(): Promise<void>;
 }
 
-/** Everything that one peer was told, in order. */
-interface Ears {
+/** Records the messages and notifications that one peer receives, in order. */
+interface RecordingPeer {
   readonly transport: Transport;
   readonly messages: Message[];
   readonly closed: PeerId[];
   readonly snapshots: { readonly peer: PeerId; readonly ok: boolean }[];
 }
 
-/** Registers the suite for the implementation that `makeWorld` gives an empty world of. */
-export function transportSuite(name: string, makeWorld: () => Promise<TransportWorld>): void {
+/** Registers the tests for one implementation. `createFixture` must return an empty network. */
+export function transportSuite(name: string, createFixture: () => Promise<TransportFixture>): void {
   describe(`${name} as a Transport`, () => {
-    let world: TransportWorld | null = null;
-    const open = async (id: PeerId): Promise<Ears> => {
-      world ??= await makeWorld();
-      return listenTo(await world.open(id));
+    let fixture: TransportFixture | null = null;
+    const open = async (id: PeerId): Promise<RecordingPeer> => {
+      fixture ??= await createFixture();
+      return listenTo(await fixture.open(id));
     };
-    const until = async (holds: () => boolean, what: string): Promise<void> => {
-      await world?.until(holds, what);
+    const until = async (condition: () => boolean, description: string): Promise<void> => {
+      await fixture?.until(condition, description);
     };
-    /** Sends until it arrives: before peers are connected, messages may be lost. */
-    const reach = async (from: Ears, to: Ears, message: Message): Promise<void> => {
+    /**
+     * Resends a message until it arrives, because messages may be lost before the peers are
+     * connected.
+     */
+    const sendUntilReceived = async (
+      from: RecordingPeer,
+      to: RecordingPeer,
+      message: Message,
+    ): Promise<void> => {
       const before = to.messages.length;
       await until(() => {
         if (to.messages.length > before) return true;
@@ -43,14 +50,14 @@ export function transportSuite(name: string, makeWorld: () => Promise<TransportW
       }, `a ${message.kind} from ${message.from} at ${message.to}`);
     };
     afterEach(async () => {
-      await world?.remove();
-      world = null;
+      await fixture?.remove();
+      fixture = null;
     });
 
-    test("send() carries every kind of message whole", async () => {
+    test("send() delivers every kind of message intact", async () => {
       const a = await open("a");
       const b = await open("b");
-      await reach(a, b, heartbeat("a", "b", 0));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
       b.messages.length = 0;
       const sent = everyKind("a", "b");
       a.transport.send(sent);
@@ -59,15 +66,15 @@ export function transportSuite(name: string, makeWorld: () => Promise<TransportW
       for (const message of sent) expect(got.get(message.kind)).toEqual(message);
     });
 
-    test("send() gives each message to its receiver only", async () => {
+    test("send() delivers each message only to its recipient", async () => {
       const [a, b, c] = [await open("a"), await open("b"), await open("c")];
-      await reach(a, b, heartbeat("a", "b", 0));
-      await reach(a, c, heartbeat("a", "c", 0));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
+      await sendUntilReceived(a, c, heartbeat("a", "c", 0));
       b.messages.length = 0;
       c.messages.length = 0;
       a.transport.send([heartbeat("a", "b", 5), heartbeat("a", "c", 6), heartbeat("a", "b", 7)]);
-      const commits = (ears: Ears) =>
-        ears.messages.flatMap((message) =>
+      const commits = (recorder: RecordingPeer) =>
+        recorder.messages.flatMap((message) =>
           message.kind === "heartbeat" && message.commit > 0 ? [message.commit] : [],
         );
       await until(() => commits(b).length === 2 && commits(c).length === 1, "three heartbeats");
@@ -76,17 +83,17 @@ export function transportSuite(name: string, makeWorld: () => Promise<TransportW
       expect(a.messages).toEqual([]);
     });
 
-    test("send() to a peer that nobody knows does nothing", async () => {
+    test("send() to an unknown peer does nothing", async () => {
       const a = await open("a");
       const b = await open("b");
       a.transport.send([heartbeat("a", "nobody", 1)]);
-      await reach(a, b, heartbeat("a", "b", 1));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 1));
       expect(a.closed).toEqual([]);
     });
 
     test("a received entry does not change when the sender's bytes do", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
       b.messages.length = 0;
       a.transport.send([append("a", "b", [entry(1, 34_000), entry(2, 10)])]);
       await until(() => b.messages.length > 0, "the append");
@@ -95,37 +102,37 @@ export function transportSuite(name: string, makeWorld: () => Promise<TransportW
       expect(b.messages[0]).toEqual(append("a", "b", [entry(1, 34_000), entry(2, 10)]));
     });
 
-    test("a snapshot arrives whole, and its sender is told once", async () => {
+    test("a snapshot arrives intact, and its sender is notified once", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
-      const snapshot = snapshotOf(9, 3 * 1024 * 1024 + 17);
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
+      const snapshot = makeSnapshot(9, 3 * 1024 * 1024 + 17);
       a.transport.send([snapshotMessage("a", "b", snapshot)]);
-      await until(() => a.snapshots.length > 0, "word of the snapshot");
+      await until(() => a.snapshots.length > 0, "the snapshot result");
       const got = b.messages.find(({ kind }) => kind === "snapshot");
       expectSameSnapshot(got, snapshotMessage("a", "b", snapshot));
-      await reach(b, a, heartbeat("b", "a", 0));
+      await sendUntilReceived(b, a, heartbeat("b", "a", 0));
       expect(a.snapshots).toEqual([{ peer: "b", ok: true }]);
     });
 
     test("an empty snapshot arrives", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
-      a.transport.send([snapshotMessage("a", "b", snapshotOf(1, 0))]);
-      await until(() => a.snapshots.length > 0, "word of the snapshot");
-      expect(b.messages.at(-1)).toEqual(snapshotMessage("a", "b", snapshotOf(1, 0)));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
+      a.transport.send([snapshotMessage("a", "b", makeSnapshot(1, 0))]);
+      await until(() => a.snapshots.length > 0, "the snapshot result");
+      expect(b.messages.at(-1)).toEqual(snapshotMessage("a", "b", makeSnapshot(1, 0)));
     });
 
     test("a snapshot for a peer that is gone fails", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
-      await world?.crash("b");
-      await until(() => a.closed.length > 0, "word of the crash");
-      a.transport.send([snapshotMessage("a", "b", snapshotOf(9, 1000))]);
-      await until(() => a.snapshots.length > 0, "word of the snapshot");
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
+      await fixture?.crash("b");
+      await until(() => a.closed.length > 0, "the close notification");
+      a.transport.send([snapshotMessage("a", "b", makeSnapshot(9, 1000))]);
+      await until(() => a.snapshots.length > 0, "the snapshot result");
       expect(a.snapshots).toEqual([{ peer: "b", ok: false }]);
     });
 
-    test("onClosed() tells of a peer that died", async () => {
+    test("onClosed() reports a peer that crashed", async () => {
       const [a, b, c] = [await open("a"), await open("b"), await open("c")];
       for (const [from, to] of [
         [a, b],
@@ -137,50 +144,50 @@ export function transportSuite(name: string, makeWorld: () => Promise<TransportW
           [b, "b"],
           [c, "c"],
         ]);
-        await reach(from, to, heartbeat(ids.get(from) ?? "", ids.get(to) ?? "", 0));
+        await sendUntilReceived(from, to, heartbeat(ids.get(from) ?? "", ids.get(to) ?? "", 0));
       }
       a.closed.length = 0;
       c.closed.length = 0;
-      await world?.crash("b");
-      await until(() => a.closed.includes("b") && c.closed.includes("b"), "word of the crash");
+      await fixture?.crash("b");
+      await until(() => a.closed.includes("b") && c.closed.includes("b"), "the close notification");
       expect([...a.closed, ...c.closed]).toEqual(["b", "b"]);
     });
 
-    test("a peer that comes back is reached again, both ways", async () => {
+    test("a restarted peer is reachable again in both directions", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
-      await world?.crash("b");
-      await until(() => a.closed.length > 0, "word of the crash");
-      const again = await open("b");
-      await reach(a, again, heartbeat("a", "b", 2));
-      await reach(again, a, heartbeat("b", "a", 3));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
+      await fixture?.crash("b");
+      await until(() => a.closed.length > 0, "the close notification");
+      const restarted = await open("b");
+      await sendUntilReceived(a, restarted, heartbeat("a", "b", 2));
+      await sendUntilReceived(restarted, a, heartbeat("b", "a", 3));
       expect(a.messages.at(-1)).toEqual(heartbeat("b", "a", 3));
     });
 
-    test("whoever stopped listening hears nothing", async () => {
+    test("an unsubscribed listener is not called", async () => {
       const [a, b] = [await open("a"), await open("b")];
-      await reach(a, b, heartbeat("a", "b", 0));
+      await sendUntilReceived(a, b, heartbeat("a", "b", 0));
       const stop = b.transport.onMessage(() => {
         throw new Error("must not be called any more");
       });
       stop();
-      const heard = b.messages.length;
+      const receivedCount = b.messages.length;
       a.transport.send([heartbeat("a", "b", 1)]);
-      await reach(b, a, heartbeat("b", "a", 1));
-      expect(b.messages.length).toBe(heard);
+      await sendUntilReceived(b, a, heartbeat("b", "a", 1));
+      expect(b.messages.length).toBe(receivedCount);
     });
   });
 }
 
-function listenTo(transport: Transport): Ears {
-  const ears: Ears = { transport, messages: [], closed: [], snapshots: [] };
-  transport.onMessage((message) => ears.messages.push(message));
-  transport.onClosed((peer) => ears.closed.push(peer));
-  transport.onSnapshotSent((peer, ok) => ears.snapshots.push({ peer, ok }));
-  return ears;
+function listenTo(transport: Transport): RecordingPeer {
+  const recorder: RecordingPeer = { transport, messages: [], closed: [], snapshots: [] };
+  transport.onMessage((message) => recorder.messages.push(message));
+  transport.onClosed((peer) => recorder.closed.push(peer));
+  transport.onSnapshotSent((peer, ok) => recorder.snapshots.push({ peer, ok }));
+  return recorder;
 }
 
-/** One message of each kind. */
+/** Returns one message of each kind. */
 export function everyKind(from: PeerId, to: PeerId): readonly Message[] {
   const envelope = { from, to, term: 7 };
   return [
@@ -212,8 +219,10 @@ export function entry(index: number, bytes: number): Entry {
   return { index, term: 1, kind: "normal", data: new Uint8Array(bytes).fill(index) };
 }
 
-/** A snapshot whose every byte depends on where it is, so that a piece in the wrong place shows. */
-export function snapshotOf(index: number, bytes: number): Snapshot {
+/**
+ * Creates a snapshot whose bytes depend on their position, so that misplaced chunks are detected.
+ */
+export function makeSnapshot(index: number, bytes: number): Snapshot {
   const data = new Uint8Array(bytes);
   for (let at = 0; at < bytes; at += 1) data[at] = (at * 31 + (at >>> 8) * 7 + index) & 0xff;
   const membership = {
@@ -230,7 +239,10 @@ export function snapshotMessage(from: PeerId, to: PeerId, snapshot: Snapshot): M
   return { kind: "snapshot", from, to, term: 7, snapshot };
 }
 
-/** As toEqual, which takes half a minute for megabytes. */
+/**
+ * Compares two snapshot messages. It replaces toEqual, which takes half a minute for megabytes of
+ * data.
+ */
 export function expectSameSnapshot(got: Message | undefined, want: Message): void {
   if (got?.kind !== "snapshot" || want.kind !== "snapshot") {
     throw new Error(`must be snapshots: ${got?.kind} and ${want.kind}`);
