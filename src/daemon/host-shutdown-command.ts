@@ -1,7 +1,7 @@
 /** `shoald --host-shutdown`: asks the daemon to stop the containers, or stops them itself if the daemon does not. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { isNative } from "../engine/native-core.ts";
+import { isNativeError } from "../engine/native-core.ts";
 import { readChecked, writeCheckedQuickly } from "../io/files/checked-json.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
@@ -91,7 +91,7 @@ async function sendSignal(
     if (status === "paused") await orTimeOut(native.call("resume", { containerId }), replyMsMax);
   } catch (error) {
     // The container has exited in the meantime, which its own event reports.
-    if (!isNative(error, "not-found") && !isNative(error, "conflict")) throw error;
+    if (!isNativeError(error, "not-found") && !isNativeError(error, "conflict")) throw error;
   }
 }
 

@@ -30,7 +30,7 @@ import { computeResourceUpdate } from "./containers/resource-update.ts";
 import type { ContainerTable, Entry } from "./containers/table.ts";
 import { checkNanoCpus, supportedChange } from "./containers/unsupported-limits.ts";
 import type { UserContainers } from "./containers/user-containers.ts";
-import { isNative, type NativeCore } from "./native-core.ts";
+import { isNativeError, type NativeCore } from "./native-core.ts";
 
 /**
  * The maximum time that an attached stream stays open while waiting for the container's exit to be
@@ -231,7 +231,7 @@ export class ContainerOperations implements ContainerControl {
       await this.#options.native
         .call("update", { containerId: id, resources })
         .catch((error: unknown) => {
-          if (!isNative(error, "invalid") && !isNative(error, "system")) throw error;
+          if (!isNativeError(error, "invalid") && !isNativeError(error, "system")) throw error;
           throw failure("internal", `Cannot update container ${id}: ${errorMessage(error)}`, error);
         });
     }
@@ -317,7 +317,7 @@ export class ContainerOperations implements ContainerControl {
       if ((await native.call("pids", { containerId })).pids.length > 0) return;
     } catch (error) {
       // The engine deletes a container from the core shortly before it publishes the exit.
-      if (!isNative(error, "not-found") && !isNative(error, "conflict")) return;
+      if (!isNativeError(error, "not-found") && !isNativeError(error, "conflict")) return;
     }
     const timeout = AbortSignal.timeout(exitRecordedMsMax);
     // The wait is rejected when the container is removed or the timeout expires. The stream closes
@@ -350,7 +350,10 @@ export class ContainerOperations implements ContainerControl {
    * restart, so there is no process to stop.
    */
   async #markStoppedByUser({ container }: Entry): Promise<boolean> {
-    return container.host !== undefined && (await this.#options.standalone.letEnd(container.id));
+    return (
+      container.host !== undefined &&
+      (await this.#options.standalone.markStoppedByUser(container.id))
+    );
   }
 
   #find(reference: string): Entry {

@@ -13,7 +13,7 @@ import {
 } from "./containers/etc-files.ts";
 import { mergeHealthcheck, nativeHealthcheck } from "./containers/health.ts";
 import { parsePs } from "./containers/top.ts";
-import { capabilitiesOf, defaultCapabilities } from "./oci/capabilities.ts";
+import { defaultCapabilities, resolveCapabilities } from "./oci/capabilities.ts";
 import { argumentsOf, environmentOf, ociSpec } from "./oci/spec.ts";
 import { findUser } from "./oci/user.ts";
 import { instantNs } from "./rfc3339.ts";
@@ -37,7 +37,7 @@ function made(
     user: { uid: 0, gid: 0, additionalGids: [0], home: "/root" },
     hostname: "h",
     openFilesMax: 4096,
-    heatPaths: ["/heat"],
+    thermalThrottlePaths: ["/heat"],
     initPath: "/core",
     hostNetwork: false,
     cgroupParent: "/shoal",
@@ -46,7 +46,7 @@ function made(
   });
 }
 
-describe("what is executed", () => {
+describe("the container's command", () => {
   test.each([
     [["e"], ["c"], [], [], ["e"], ["c"]],
     [["e"], ["c"], [], ["a"], ["e"], ["a"]],
@@ -58,11 +58,11 @@ describe("what is executed", () => {
     expect(result).toEqual({ entrypoint: wantEntry, args: wantArgs });
   });
 
-  test("nothing at all is refused", () => {
+  test("an empty command is rejected", () => {
     expect(() => argumentsOf(emptyImageConfig, spec())).toThrow("no command specified");
   });
 
-  test("environment: image over defaults, spec over image, a bare name removes", () => {
+  test("environment: the image overrides the defaults, the spec overrides the image, and a bare name unsets a variable", () => {
     const env = environmentOf(
       image({ env: ["PATH=/i", "A=1", "B=1"] }),
       { env: ["B=2", "A"], tty: false },
@@ -86,7 +86,7 @@ describe("what is executed", () => {
   });
 
   test.each(["FOO", "SIG", "", "0", "65", "-9", "RTMIN+31", "RTMIN-1", "SIGSIGTERM"])(
-    "no signal: %j",
+    "rejects the invalid signal %j",
     (text) => {
       expect(() => signalName(text)).toThrow(`invalid signal: ${text}`);
     },
@@ -94,7 +94,7 @@ describe("what is executed", () => {
 });
 
 describe("the OCI configuration", () => {
-  test("limits as docker sets them", () => {
+  test("sets limits as Docker does", () => {
     const { resources } = made({}, { nanoCpus: 500_000_000, memoryBytes: 1_000, pids: 5 }).linux;
     expect(resources).toEqual({
       memory: { limit: 1_000, reservation: null, swap: 2_000 },
@@ -104,7 +104,7 @@ describe("the OCI configuration", () => {
     expect(made().linux.resources).toEqual({ memory: null, cpu: null, pids: null });
   });
 
-  test("mounts: docker's own, the files under /etc, then the user's by depth", () => {
+  test("orders mounts: Docker's defaults, the files under /etc, then the user's mounts by depth", () => {
     const bind = aMount({ source: "/s" });
     const tmpfs = aMount({ kind: "tmpfs", source: null });
     const { mounts } = made({
@@ -128,7 +128,7 @@ describe("the OCI configuration", () => {
     expect(mounts.find((item) => item.destination === "/a/b/c")?.options).toContain("mode=700");
   });
 
-  test("a container that may only read cannot write its files below /etc either", () => {
+  test("a read-only container cannot write its files under /etc either", () => {
     const optionsOf = (readOnly: boolean) =>
       made({ readOnly })
         .mounts.filter(({ destination }) => destination.startsWith("/etc/"))
@@ -137,7 +137,7 @@ describe("the OCI configuration", () => {
     expect(optionsOf(true)).toEqual([true, true, true]);
   });
 
-  test("privilege and what is hidden are docker's", () => {
+  test("privileges and masked paths match Docker's", () => {
     const fourteen =
       "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
     const wanted = fourteen.split(" ").map((name) => `CAP_${name}`);
@@ -156,11 +156,11 @@ describe("the OCI configuration", () => {
 
   test("capabilities", () => {
     expect(made().process.capabilities.bounding).toEqual(defaultCapabilities);
-    expect(capabilitiesOf(["net_admin"], ["CAP_CHOWN"])).toContain("CAP_NET_ADMIN");
-    expect(capabilitiesOf(["net_admin"], ["CAP_CHOWN"])).not.toContain("CAP_CHOWN");
-    expect(capabilitiesOf(["KILL"], ["ALL"])).toEqual(["CAP_KILL"]);
-    expect(capabilitiesOf(["ALL"], [])).toHaveLength(41);
-    expect(() => capabilitiesOf(["NOPE"], [])).toThrow('invalid capability: "NOPE"');
+    expect(resolveCapabilities(["net_admin"], ["CAP_CHOWN"])).toContain("CAP_NET_ADMIN");
+    expect(resolveCapabilities(["net_admin"], ["CAP_CHOWN"])).not.toContain("CAP_CHOWN");
+    expect(resolveCapabilities(["KILL"], ["ALL"])).toEqual(["CAP_KILL"]);
+    expect(resolveCapabilities(["ALL"], [])).toHaveLength(41);
+    expect(() => resolveCapabilities(["NOPE"], [])).toThrow('invalid capability: "NOPE"');
   });
 });
 
@@ -186,13 +186,13 @@ describe("users", () => {
   ])("%j is refused", (text, message) => {
     expect(() => findUser(text, [], files)).toThrow(message);
   });
-  test("an image without files runs numbers", () => {
+  test("numeric IDs work in an image without /etc/passwd and /etc/group", () => {
     expect(findUser("5:6", [], { passwd: null, group: null })).toMatchObject({ uid: 5, gid: 6 });
   });
 });
 
 describe("files under /etc", () => {
-  test("a networked container asks our resolver, another the host's", () => {
+  test("a networked container uses the embedded resolver, and other containers use the host's name servers", () => {
     const dns = { nameservers: ["9.9.9.9"], search: ["x"], options: [] };
     expect(resolvConfFile(true, dns)).toBe("nameserver 127.0.0.11\nsearch x\noptions ndots:0\n");
     expect(resolvConfFile(false, dns)).toBe("nameserver 9.9.9.9\nsearch x\n");
@@ -224,18 +224,18 @@ describe("files under /etc", () => {
       { nameservers: [], search: ["."], options: [] },
       { ...own, search: [] },
     ],
-  ])("where %j is asked for, the node's own fill the rest", (asked, want) => {
+  ])("when %j is requested, the node's settings fill the remaining fields", (asked, want) => {
     expect(mergeResolvConf(asked, own)).toEqual(want);
   });
 });
 
-test("times keep their nanoseconds", () => {
+test("timestamps keep their nanoseconds", () => {
   expect(instantNs("1970-01-01T00:00:01.000000002Z")).toBe(1_000_000_002n);
   expect(instantNs("1970-01-01T01:00:00+01:00")).toBe(0n);
   expect(instantNs("yesterday")).toBeNull();
 });
 
-test("top keeps the rows of the container", () => {
+test("top returns only the container's processes", () => {
   const output = "UID  PID CMD\nroot  1 init\nroot 20 sleep 300 x\n";
   expect(parsePs(output, [20])).toEqual({
     titles: ["UID", "PID", "CMD"],
@@ -261,7 +261,7 @@ describe("health checks", () => {
     retries: 0,
     ...over,
   });
-  test("a service's values stand over its image's", () => {
+  test("a service's values override its image's", () => {
     const ofImage = check({ test: ["CMD", "a"], intervalNs: 5, retries: 2 });
     expect(mergeHealthcheck(null, ofImage)).toEqual(ofImage);
     expect(mergeHealthcheck(check({ intervalNs: 7 }), ofImage)).toEqual({
@@ -286,7 +286,7 @@ describe("health checks", () => {
   ])("%j is executed as %j", (test, want) => {
     expect(nativeHealthcheck(check({ test }))?.test ?? null).toEqual(want);
   });
-  test("times are never rounded to nothing", () => {
+  test("durations are never rounded down to zero", () => {
     const made = nativeHealthcheck(check({ test: ["CMD", "a"], timeoutNs: 1_000_001 }));
     expect(made).toMatchObject({ timeoutMs: 2, intervalMs: 0 });
   });
@@ -299,7 +299,7 @@ test.each([
   [{ name: "json-file", options: { "max-size": "1m" } }, sized, { "max-size": "1m" }],
   [{ name: "none", options: {} }, sized, { name: "none", options: {} }],
   [null, null, null],
-])("log driver %j on a node whose own is %j", (asked, own, want) => {
+])("log driver %j on a node whose default is %j", (asked, own, want) => {
   const merged =
     want !== null && !("name" in want)
       ? { ...sized, options: { ...sized.options, ...want } }

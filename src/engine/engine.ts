@@ -1,4 +1,7 @@
-/** Containers of one machine: made from images, run by the native core, found again after any crash. */
+/**
+ * The container engine of one node. It creates containers from images, runs them through the native
+ * core, and recovers them after a crash.
+ */
 import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import { imageActor } from "../image/format/image-event.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
@@ -23,12 +26,12 @@ import { ContainerRuns } from "./containers/runs.ts";
 import { Stopper } from "./containers/stopper.ts";
 import { type ContainerExit, ContainerTable } from "./containers/table.ts";
 import { TaskContainers } from "./containers/task-containers.ts";
-import { type Top, topOf } from "./containers/top.ts";
+import { listProcesses, type Top } from "./containers/top.ts";
 import { UserContainers } from "./containers/user-containers.ts";
 import { createEventLog, type EventLog } from "./event-log.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
-import { isNative, type NativeCore } from "./native-core.ts";
-import { execUser, type ReadContainerFile } from "./oci/exec-user.ts";
+import { isNativeError, type NativeCore } from "./native-core.ts";
+import { type ReadContainerFile, resolveExecUser } from "./oci/exec-user.ts";
 import { patientCore } from "./retrying-core.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
 import type { VolumeStore } from "./volumes/volume-store.ts";
@@ -42,19 +45,25 @@ export interface EngineOptions {
   readonly logs: ContainerLogs;
   readonly host: HostFacts;
   readonly readFile: ReadContainerFile;
-  /** Of containers that users make. */
+  /** Connects standalone containers to networks. */
   readonly networks: ContainerNetworks;
   readonly clock: Clock;
   readonly log: Log;
-  /** The program that is a container's init where one is wanted: the core itself, called `init`. */
+  /**
+   * The path of the init program for containers that request one. It is the core's binary, invoked
+   * under the name `init`.
+   */
   readonly initPath: string;
-  /** `/NAME` under each cgroup hierarchy. */
+  /** The parent cgroup of containers, as a path `/NAME` in each cgroup hierarchy. */
   readonly cgroupParent: string;
-  /** Go's name: amd64. */
+  /** The host's architecture as Go names it, such as `amd64`. */
   readonly architecture: string;
-  /** Of containers that name none; null or absent: json-file. */
+  /**
+   * The default log driver for containers that do not specify one. If null or absent, it is
+   * json-file.
+   */
   readonly logDriver?: TaskSpec["logDriver"];
-  /** For containers that say nothing of them; absent: none. */
+  /** The node's defaults for settings that a container does not specify. */
   readonly defaults?: ContainerDefaults;
 }
 export interface ContainerLogsQuery {
@@ -66,7 +75,7 @@ export interface ContainerLogsQuery {
   readonly untilNs: bigint | null;
   readonly signal: AbortSignal;
 }
-/** A line of a container's log, with the labels' ids of its task. */
+/** A line of a container's log, with the task, service and node IDs from the container's labels. */
 export interface EngineLogLine {
   readonly taskId: string;
   readonly serviceId: string;
@@ -77,37 +86,63 @@ export interface EngineLogLine {
   readonly attributes?: ContainerLogLine["attributes"];
 }
 
-/** Errors are ShoalErrors; "unavailable" while the core is away: the same call again is right. */
+/**
+ * The methods reject with ShoalErrors. The code "unavailable" means that the core is down and that
+ * the call can be retried.
+ */
 export interface Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
   readonly execs: ExecBackend;
   readonly control: ContainerControl;
-  /** Reads the records and meets the core's; then every container is known. Waits until the core answers. */
+  /**
+   * Loads the container records and reconciles them with the core. Waits until the core responds.
+   */
   open(): Promise<void>;
-  /** Told each time the core is there and what it has is known. The returned function ends it. */
+  /**
+   * Calls `listener` each time the core has connected and its containers have been reconciled.
+   * Returns a function that unsubscribes.
+   */
   onReady(listener: () => void): () => void;
   close(): void;
-  /** Warnings for `docker info`. */
+  /** Returns the warnings for `docker info`. */
   warnings(): readonly string[];
-  /** All that can be refused without making anything: image, platform, user, mounts, log driver. */
+  /**
+   * Validates the image, platform, user, mounts and log driver of a request without creating
+   * anything.
+   */
   check(request: ContainerRequest): Promise<void>;
   create(request: ContainerRequest): Promise<Container>;
-  /** Runs it; one that runs, or ran, stays as it is. */
+  /** Starts a task's container. Does nothing if it is running or has already run. */
   start(id: string): Promise<Container>;
-  /** Asks with `signal`, kills after `graceMs`, and waits for the end. Null: the container's own signal and grace. */
+  /**
+   * Sends `signal`, kills the container after `graceMs`, and waits for it to exit. A null argument
+   * selects the container's own setting.
+   */
   stop(id: string, graceMs: number | null, signal?: string | null): Promise<void>;
-  /** Keeps standalone containers from starting until the next daemon runs. Resolves when no start is in progress. */
+  /**
+   * Prevents standalone containers from starting until the daemon restarts. Resolves when no start
+   * is in progress.
+   */
   blockStarts(): Promise<void>;
-  /** Ends it at once, and waits for that. */
+  /** Kills the container immediately and waits for it to exit. */
   kill(id: string): Promise<void>;
-  /** Resolves when it ended. Rejects not-found when there is no such container, or it is removed before. */
+  /**
+   * Resolves when the container exits. Rejects with "not-found" if it does not exist or is removed
+   * first.
+   */
   wait(id: string, signal: AbortSignal): Promise<ContainerExit>;
-  /** Of one that was started; resolves once it is known whether it works: when it is healthy or unhealthy, has no health check, or has ended. Rejects as `wait`. */
-  settled(id: string, signal: AbortSignal): Promise<Container>;
-  /** Resolves when it is unhealthy or has ended. Rejects as `wait`. */
-  sick(id: string, signal: AbortSignal): Promise<Container>;
-  /** Nothing there is fine. Running ones are refused without `force`. Anonymous volumes go with it unless they are kept. */
+  /**
+   * Resolves when a started container is healthy, is unhealthy or has exited, or immediately if it
+   * has no health check. Rejects like `wait`.
+   */
+  waitUntilHealthKnown(id: string, signal: AbortSignal): Promise<Container>;
+  /** Resolves when the container is unhealthy or has exited. Rejects like `wait`. */
+  waitUntilUnhealthy(id: string, signal: AbortSignal): Promise<Container>;
+  /**
+   * Removes the container, or does nothing if it does not exist. A running container requires
+   * `force`. Anonymous volumes are also removed unless `keepsVolumes` is set.
+   */
   remove(id: string, force: boolean, keepsVolumes?: boolean): Promise<void>;
   list(): Promise<readonly Container[]>;
   get(reference: string): Promise<Container>;
@@ -115,7 +150,7 @@ export interface Engine {
   top(reference: string, psArguments: string): Promise<Top>;
 }
 
-/** The engine; call `open` first. */
+/** Creates the engine. Call `open` before using it. */
 export function createEngine(options: EngineOptions): Engine {
   return new NativeEngine(options);
 }
@@ -129,12 +164,15 @@ class NativeEngine implements Engine {
   readonly #table: ContainerTable;
   readonly #stopper: Stopper;
   readonly #tasks: TaskContainers;
-  readonly #users: UserContainers;
-  readonly #forget: (() => void)[] = [];
-  /** While we learn what a core that just connected has: nothing new is made before that is known. */
-  #meeting: Promise<void> = Promise.resolve();
-  #hasMet = false;
-  /** The process ids of running containers that the data root has no record of, by container id. */
+  readonly #standalone: UserContainers;
+  readonly #unsubscribers: (() => void)[] = [];
+  /**
+   * Pending while the engine reconciles with a newly connected core. Container creation waits for
+   * it.
+   */
+  #reconciling: Promise<void> = Promise.resolve();
+  #hasReconciled = false;
+  /** The PIDs of running containers that have no record in the data root, keyed by container ID. */
   readonly #unrecorded = new Map<string, number>();
   readonly #readyListeners = new Set<() => void>();
 
@@ -152,33 +190,33 @@ class NativeEngine implements Engine {
     const { images, host } = options;
     const native = patientCore(options.native, options.clock);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
-    const parts = {
+    const shared = {
       ...options,
       native,
       table: this.#table,
       volumes: this.volumes,
       context: { ...options, volumes: this.volumes },
       attachments: new PendingAttachments(),
-      turns: new KeyedQueue(),
+      containerLocks: new KeyedQueue(),
       onEnd: (id: string) => this.execs.markAllKilled(id),
     };
     this.#tasks = new TaskContainers({
-      ...parts,
-      // A task's runner asks again by itself.
+      ...shared,
+      // Tasks use the core without retries, because the task runner retries failed calls itself.
       native: options.native,
       requests: options,
       logDriver: options.logDriver ?? null,
     });
-    const runs = new ContainerRuns(parts);
-    this.#users = new UserContainers({ ...parts, runs });
+    const runs = new ContainerRuns(shared);
+    this.#standalone = new UserContainers({ ...shared, runs });
     this.control = new ContainerOperations({
-      ...parts,
+      ...shared,
       host,
       engine: this,
-      standalone: this.#users,
-      endpoints: new ContainerEndpoints(parts),
+      standalone: this.#standalone,
+      endpoints: new ContainerEndpoints(shared),
       creator: new ContainerCreator({
-        ...parts,
+        ...shared,
         context: options,
         logDriver: options.logDriver ?? null,
       }),
@@ -187,7 +225,7 @@ class NativeEngine implements Engine {
       native,
       host,
       table: this.#table,
-      resolveUser: (container, wanted) => execUser(images, options.readFile, container, wanted),
+      resolveUser: (container, user) => resolveExecUser(images, options.readFile, container, user),
     });
   }
 
@@ -217,14 +255,14 @@ class NativeEngine implements Engine {
       }),
     );
     const { native } = this.#options;
-    this.#forget.push(
+    this.#unsubscribers.push(
       native.onEvent((event) => {
         const { containerId } = event;
         switch (event.event) {
           case "oom":
             return this.#table.publish(containerId, "oom", {});
           case "exit":
-            return this.#background(this.#exited(containerId, event));
+            return this.#runInBackground(this.#exited(containerId, event));
           case "exec-exit":
             return this.execs.recordExit(event.execId, event.exitCode);
           case "health":
@@ -235,12 +273,12 @@ class NativeEngine implements Engine {
       }),
     );
     await new Promise<void>((resolve) => {
-      this.#forget.push(
+      this.#unsubscribers.push(
         native.onConnected(() => {
-          const met = this.#meetCore();
-          this.#meeting = met.catch(() => {});
-          this.#background(
-            met.then(() => {
+          const reconciled = this.#reconcileWithCore();
+          this.#reconciling = reconciled.catch(() => {});
+          this.#runInBackground(
+            reconciled.then(() => {
               resolve();
               for (const listener of [...this.#readyListeners]) listener();
             }),
@@ -256,7 +294,7 @@ class NativeEngine implements Engine {
   }
 
   close(): void {
-    for (const forget of this.#forget) forget();
+    for (const unsubscribe of this.#unsubscribers) unsubscribe();
   }
 
   warnings(): readonly string[] {
@@ -264,7 +302,7 @@ class NativeEngine implements Engine {
       .filter(([id]) => this.#table.find(id) === undefined)
       .map(
         ([id, pid]) =>
-          `WARNING: container ${id} is running (process ${pid}), but the data root has no record of it.\n         Check that --data-root is correct and mounted, or end the process.`,
+          `WARNING: container ${id} is running (process ${pid}), but the data root has no record of it.\n         Check that --data-root is correct and mounted, or stop the process.`,
       );
   }
 
@@ -273,7 +311,7 @@ class NativeEngine implements Engine {
   }
 
   async create(request: ContainerRequest): Promise<Container> {
-    await this.#meeting;
+    await this.#reconciling;
     return await this.#tasks.create(request);
   }
 
@@ -286,7 +324,7 @@ class NativeEngine implements Engine {
   }
 
   blockStarts(): Promise<void> {
-    return this.#users.blockStarts();
+    return this.#standalone.blockStarts();
   }
 
   async kill(id: string): Promise<void> {
@@ -297,13 +335,13 @@ class NativeEngine implements Engine {
     return await this.#table.until(id, signal, (entry) => entry.exit);
   }
 
-  async settled(id: string, signal: AbortSignal): Promise<Container> {
+  async waitUntilHealthKnown(id: string, signal: AbortSignal): Promise<Container> {
     return await this.#table.until(id, signal, ({ container, exit }) =>
       exit === null && container.health?.status === "starting" ? null : container,
     );
   }
 
-  async sick(id: string, signal: AbortSignal): Promise<Container> {
+  async waitUntilUnhealthy(id: string, signal: AbortSignal): Promise<Container> {
     return await this.#table.until(id, signal, ({ container, exit }) =>
       exit === null && container.health?.status !== "unhealthy" ? null : container,
     );
@@ -318,7 +356,7 @@ class NativeEngine implements Engine {
         `cannot remove container "/${entry.container.name}": container is running: stop the container before removing or force remove`,
       );
     }
-    if (entry.container.host !== undefined) return await this.#users.remove(id, keepsVolumes);
+    if (entry.container.host !== undefined) return await this.#standalone.remove(id, keepsVolumes);
     await this.#tasks.remove(entry, keepsVolumes);
   }
 
@@ -329,7 +367,7 @@ class NativeEngine implements Engine {
   async get(reference: string): Promise<Container> {
     const container = findByReference(this.#table.containers(), reference);
     if (container.state !== "running" || container.health === null) return container;
-    // Results of checks are the core's to tell; an event says only that the status has changed.
+    // Fetch the check results from the core, because health events carry only the status.
     const { health } = await this.#options.native
       .call("state", { containerId: container.id })
       .catch(() => container);
@@ -341,20 +379,22 @@ class NativeEngine implements Engine {
     if (container.logPath === "") {
       throw failure("not-implemented", "configured logging driver does not support reading");
     }
-    const ended = new AbortController();
-    const stop = () => ended.abort();
+    const followAbort = new AbortController();
+    const stop = () => followAbort.abort();
     query.signal.addEventListener("abort", stop, { once: true });
     if (query.signal.aborted) stop();
     const label = (key: string) => container.labels[`com.docker.swarm.${key}`] ?? "";
     const [taskId, serviceId, nodeId] = [label("task.id"), label("service.id"), label("node.id")];
-    // A task is about to start, but a user's container may never be started.
-    const isIdle = container.host !== undefined && container.state === "created";
+    // Do not follow a standalone container that was only created. Unlike a task's container, it may
+    // never start.
+    const isNeverStarted = container.host !== undefined && container.state === "created";
     try {
       const follow =
-        query.follow && !isIdle
-          ? this.wait(container.id, ended.signal).then(
+        query.follow && !isNeverStarted
+          ? this.wait(container.id, followAbort.signal).then(
               () => {},
-              // Gone, or nobody listens any more: either way the log ends.
+              // The container was removed or the client disconnected. In either case the log stream
+              // ends.
               () => {},
             )
           : null;
@@ -374,44 +414,47 @@ class NativeEngine implements Engine {
       throw failure("conflict", `container ${container.id} is not running`);
     }
     const { pids } = await this.#options.native.call("pids", { containerId: container.id });
-    return await topOf(psArguments, pids, this.#options.host);
+    return await listProcesses(psArguments, pids, this.#options.host);
   }
 
-  /** Makes what we know and what the core has the same. */
-  async #meetCore(): Promise<void> {
+  /** Reconciles the container table with the containers in the core. */
+  async #reconcileWithCore(): Promise<void> {
     const { native, log } = this.#options;
-    // Before asking: what is made while the core answers is not in its list.
+    // Read the table before querying the core, because containers created during the query are
+    // missing from its list.
     const entries = this.#table.entries();
-    const users = entries.filter(({ container }) => container.host !== undefined);
-    const idle = entries.filter(
-      (entry) => entry.operationsInFlight === 0 && !users.includes(entry),
+    const standalone = entries.filter(({ container }) => container.host !== undefined);
+    const idleTasks = entries.filter(
+      (entry) => entry.operationsInFlight === 0 && !standalone.includes(entry),
     );
     const { containers } = await native.call("list", {});
-    const there = new Map(containers.map((item) => [item.containerId, item]));
+    const coreContainers = new Map(containers.map((item) => [item.containerId, item]));
     this.#unrecorded.clear();
     for (const item of containers) {
       const entry = this.#table.find(item.containerId);
       if (entry !== undefined) {
-        if (entry.container.host === undefined) await this.#tasks.take(entry, item);
+        if (entry.container.host === undefined) await this.#tasks.applyCoreState(entry, item);
         continue;
       }
-      // Its record may be in another data root, or on a disk that is not mounted yet. Only one that never ran has no data.
+      // The record may be in another data root, or on a disk that is not mounted yet. Delete the
+      // container only if it never ran, because then it has no data.
       const { containerId, status, pid } = item;
       log.warn({ containerId, status }, "the core has a container without a record");
       if (status === "running" || status === "paused") this.#unrecorded.set(containerId, pid);
       if (item.startedAtMs !== null || this.#unrecorded.has(containerId)) continue;
       await native.call("delete", { containerId, force: true }).catch((error: unknown) => {
-        if (!isNative(error, "not-found")) throw error;
+        if (!isNativeError(error, "not-found")) throw error;
       });
     }
-    for (const entry of idle) {
+    for (const entry of idleTasks) {
       const { id } = entry.container;
-      if (there.has(id) || entry.operationsInFlight > 0 || this.#table.find(id) !== entry) continue;
-      await this.#tasks.missing(entry);
+      if (coreContainers.has(id) || entry.operationsInFlight > 0 || this.#table.find(id) !== entry)
+        continue;
+      await this.#tasks.handleMissing(entry);
     }
-    const isFirst = !this.#hasMet;
-    await Promise.all(users.map((entry) => this.#users.meet(entry, isFirst)));
-    this.#hasMet = true;
+    const isFirst = !this.#hasReconciled;
+    await Promise.all(standalone.map((entry) => this.#standalone.reconcile(entry, isFirst)));
+    this.#hasReconciled = true;
   }
 
   async #exited(id: string, exit: NativeExit): Promise<void> {
@@ -420,26 +463,33 @@ class NativeEngine implements Engine {
     if (entry === undefined) return;
     const { host, health, startedAt } = entry.container;
     if (health !== null) {
-      // The core forgets the results of the checks with the container, but they explain why it was stopped.
-      const last = await this.#options.native.call("state", { containerId: id }).catch(() => null);
+      // Save the health check results before the core discards them with the container, because
+      // they explain why it was stopped.
+      const coreState = await this.#options.native
+        .call("state", { containerId: id })
+        .catch(() => null);
       if (this.#table.find(id) !== entry || entry.container.startedAt !== startedAt) return;
-      if (last?.health) this.#table.change(entry, { health: last.health });
+      if (coreState?.health) this.#table.change(entry, { health: coreState.health });
     }
-    await (host === undefined ? this.#tasks : this.#users).exited(entry, exit);
+    await (host === undefined ? this.#tasks : this.#standalone).exited(entry, exit);
   }
 
   #healthChanged(id: string, status: ContainerHealth["status"]): void {
     const entry = this.#table.find(id);
     if (entry === undefined || entry.container.health?.status === status) return;
-    const known = entry.container.health ?? { failingStreak: 0, results: [] };
-    this.#table.change(entry, { health: { ...known, status } });
+    const previous = entry.container.health ?? { failingStreak: 0, results: [] };
+    this.#table.change(entry, { health: { ...previous, status } });
     this.#table.publish(id, `health_status: ${status}`, {});
   }
 
-  #background(work: Promise<unknown>): void {
+  #runInBackground(work: Promise<unknown>): void {
     work.catch((error: unknown) => {
-      // The core went away in the middle; the next connection begins anew.
-      this.#options.log.warn({ error: errorMessage(error) }, "meeting the native core failed");
+      // The core disconnected during the operation. Reconciliation starts again on the next
+      // connection.
+      this.#options.log.warn(
+        { error: errorMessage(error) },
+        "failed to reconcile containers with the native core",
+      );
     });
   }
 }

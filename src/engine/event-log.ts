@@ -1,12 +1,15 @@
-/** The events of this node: the last ones, and live ones for subscribers. */
+/** The node's event log, which keeps recent events and streams new ones to subscribers. */
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Container } from "../model/container.ts";
 import type { EngineEvent } from "../model/event.ts";
 
-/** Events that are remembered, as docker. */
+/** The number of recent events to keep, the same as in Docker. */
 const eventsMax = 256;
-/** Events that may wait for one listener; a listener that falls behind is ended. */
-const waitingMax = 4_096;
+/**
+ * The maximum number of queued events for one subscriber. A subscriber that falls further behind is
+ * disconnected.
+ */
+const queuedMax = 4_096;
 const nsPerMs = 1_000_000n;
 
 export interface EventQuery {
@@ -16,15 +19,18 @@ export interface EventQuery {
 }
 export interface EventLog {
   publish(event: Omit<EngineEvent, "timeNs">): void;
-  /** Remembered events from `sinceNs`, then live ones until `untilNs` or `signal`. */
+  /**
+   * Yields the stored events since `sinceNs`, then new events until `untilNs` is reached or
+   * `signal` aborts.
+   */
   read(query: EventQuery): AsyncIterable<EngineEvent>;
-  /** Events since the start, and who listens. */
+  /** Returns the number of events published so far and the number of current subscribers. */
   counts(): { readonly published: number; readonly listeners: number };
 }
 
-/** An empty log. */
+/** Creates an empty event log. */
 export function createEventLog(clock: Clock): EventLog {
-  const held: EngineEvent[] = [];
+  const history: EngineEvent[] = [];
   const listeners = new Set<(event: EngineEvent) => void>();
   let lastNs = 0n;
   let published = 0;
@@ -32,28 +38,29 @@ export function createEventLog(clock: Clock): EventLog {
     counts: () => ({ published, listeners: listeners.size }),
     publish(event) {
       const nowNs = BigInt(clock.now()) * nsPerMs;
-      // Two events of one millisecond keep their order.
+      // Make timestamps strictly increasing, so that events within one millisecond keep their
+      // order.
       lastNs = nowNs > lastNs ? nowNs : lastNs + 1n;
-      const full: EngineEvent = { ...event, timeNs: lastNs };
+      const timestamped: EngineEvent = { ...event, timeNs: lastNs };
       published += 1;
-      held.push(full);
-      if (held.length > eventsMax) held.shift();
-      for (const listener of [...listeners]) listener(full);
+      history.push(timestamped);
+      if (history.length > eventsMax) history.shift();
+      for (const listener of [...listeners]) listener(timestamped);
     },
     async *read({ sinceNs, untilNs, signal }) {
-      const waiting = sinceNs === null ? [] : held.filter((event) => event.timeNs >= sinceNs);
+      const queue = sinceNs === null ? [] : history.filter((event) => event.timeNs >= sinceNs);
       let wake: () => void = () => {};
-      let over = signal.aborted;
+      let isDone = signal.aborted;
       const end = () => {
-        over = true;
+        isDone = true;
         wake();
       };
-      const take = (event: EngineEvent) => {
-        if (waiting.length >= waitingMax) return end();
-        waiting.push(event);
+      const enqueue = (event: EngineEvent) => {
+        if (queue.length >= queuedMax) return end();
+        queue.push(event);
         wake();
       };
-      listeners.add(take);
+      listeners.add(enqueue);
       signal.addEventListener("abort", end);
       const cancel =
         untilNs === null
@@ -61,31 +68,34 @@ export function createEventLog(clock: Clock): EventLog {
           : clock.wakeAt(Number((untilNs + nsPerMs - 1n) / nsPerMs) as InstantMs, end);
       try {
         for (;;) {
-          const event = waiting.shift();
+          const event = queue.shift();
           if (event !== undefined) {
             if (untilNs === null || event.timeNs <= untilNs) yield event;
             continue;
           }
-          if (over) return;
+          if (isDone) return;
           await new Promise<void>((resolve) => {
             wake = resolve;
           });
         }
       } finally {
         cancel();
-        listeners.delete(take);
+        listeners.delete(enqueue);
         signal.removeEventListener("abort", end);
       }
     },
   };
 }
 
-/** An event on a container as docker words it: with its labels, its image and its name. */
+/**
+ * Builds a container event in Docker's format, with the container's labels, image and name as
+ * attributes.
+ */
 export function containerEvent(
   { id, imageRef, labels, name }: Container,
   action: string,
-  more: Readonly<Record<string, string>> = {},
+  extraAttributes: Readonly<Record<string, string>> = {},
 ): Omit<EngineEvent, "timeNs"> {
-  const attributes = { ...labels, image: imageRef, name, ...more };
+  const attributes = { ...labels, image: imageRef, name, ...extraAttributes };
   return { type: "container", action, actorId: id, attributes, scope: "local" };
 }

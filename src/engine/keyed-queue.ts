@@ -1,18 +1,23 @@
-/** A serial queue for each id: what is done to one thing is done in the order in which it was asked for; different things do not wait for each other. */
+/**
+ * A serial queue for each key. Operations on the same key run in the order of submission, and
+ * operations on different keys run concurrently.
+ */
 export class KeyedQueue {
-  readonly #last = new Map<string, Promise<unknown>>();
+  readonly #tails = new Map<string, Promise<unknown>>();
 
-  /** Runs `work` after everything that was asked for on `id` before it, whether that failed or not. */
-  take<T>(id: string, work: () => Promise<T>): Promise<T> {
-    const turn = (this.#last.get(id) ?? Promise.resolve()).then(work);
-    const settled = turn.then(
+  /**
+   * Runs `work` after all earlier operations for `id` have finished, whether or not they succeeded.
+   */
+  run<T>(id: string, work: () => Promise<T>): Promise<T> {
+    const result = (this.#tails.get(id) ?? Promise.resolve()).then(work);
+    const settled = result.then(
       () => {},
       () => {},
     );
-    this.#last.set(id, settled);
+    this.#tails.set(id, settled);
     settled.finally(() => {
-      if (this.#last.get(id) === settled) this.#last.delete(id);
+      if (this.#tails.get(id) === settled) this.#tails.delete(id);
     });
-    return turn;
+    return result;
   }
 }

@@ -1,4 +1,7 @@
-/** The native core as the engine sees it: calls that answer, events that come. io/native/client.ts speaks the socket. */
+/**
+ * The engine's interface to the native core, consisting of calls and events. io/native/client.ts
+ * implements it over the core's socket.
+ */
 import type { Duplex } from "node:stream";
 import { type ErrorCode, ShoalError } from "../lib/errors.ts";
 import type {
@@ -9,7 +12,7 @@ import type {
   NativeResults,
 } from "../wire/native.ts";
 
-/** The fields of a call, without its name and id. */
+/** The fields of a call, without its name and request ID. */
 export type NativeArguments<C extends NativeCall> = Omit<
   Extract<NativeRequest, { readonly call: C }>,
   "id" | "call"
@@ -19,43 +22,59 @@ export type NativeArguments<C extends NativeCall> = Omit<
 export type NativeStreamCall = "attach" | "exec" | "unpack" | "diff" | "export";
 
 export interface NativeCore {
-  /** Rejects with NativeError when the core refuses, with ShoalError("unavailable") while it is away or when it went away before it answered (the call may have been done). */
+  /**
+   * Sends a call to the core. Rejects with NativeError if the core returns an error. Rejects with
+   * ShoalError("unavailable") if the core is down or disconnects before responding, in which case
+   * the call may have been executed.
+   */
   call<C extends NativeCall>(call: C, fields: NativeArguments<C>): Promise<NativeResults[C]>;
-  /** Makes the one request of a connection of its own, which is the stream after the answer: write stdin to it, `end()` it, read its output. */
+  /**
+   * Sends a call on a dedicated connection, which becomes the stream after the response. Write
+   * input to the stream, close the input with `end()`, and read the output from it.
+   */
   stream<C extends NativeStreamCall>(
     call: C,
     fields: NativeArguments<C>,
   ): Promise<{ readonly value: NativeResults[C]; readonly stream: Duplex }>;
   readonly connected: boolean;
-  /** How many connections there have been: one more means that the core has died. */
+  /**
+   * The number of connections established so far. An increase means that the core has crashed and
+   * restarted.
+   */
   readonly connections: number;
-  /** Events in order; the returned function ends it. Exits come again on each new connection until `delete`. */
+  /**
+   * Subscribes to events, which arrive in order. Exit events are repeated on each new connection
+   * until the container is deleted. Returns a function that unsubscribes.
+   */
   onEvent(listener: (event: NativeEvent) => void): () => void;
-  /** Called on each new connection, and soon when there is one already. */
+  /**
+   * Calls `listener` on each new connection, and also soon after subscribing if the core is already
+   * connected.
+   */
   onConnected(listener: () => void): () => void;
 }
 
-/** A refusal of the native core, with its own code. */
+/** An error that the native core returned, with the core's own error code. */
 export class NativeError extends ShoalError {
   readonly nativeCode: NativeFailure["code"];
   readonly errno: number | null;
-  /** The core's own words, for a user who does not know of it. */
+  /** The core's message without the engine's prefix, for showing to users. */
   readonly reason: string;
-  constructor(doing: string, failure: NativeFailure) {
+  constructor(operation: string, failure: NativeFailure) {
     const reason = `${failure.doing}: ${failure.message}`;
-    super(codes[failure.code], `${doing}: ${reason}`);
+    super(errorCodeByNativeCode[failure.code], `${operation}: ${reason}`);
     this.reason = reason;
     this.nativeCode = failure.code;
     this.errno = failure.errno;
   }
 }
 
-/** True for the refusal `code` of the native core. */
-export function isNative(error: unknown, code: NativeFailure["code"]): boolean {
+/** Returns true if `error` is a NativeError with the given code. */
+export function isNativeError(error: unknown, code: NativeFailure["code"]): boolean {
   return error instanceof NativeError && error.nativeCode === code;
 }
 
-const codes: Readonly<Record<NativeFailure["code"], ErrorCode>> = {
+const errorCodeByNativeCode: Readonly<Record<NativeFailure["code"], ErrorCode>> = {
   "not-found": "not-found",
   "already-exists": "conflict",
   invalid: "invalid",

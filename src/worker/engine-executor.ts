@@ -42,12 +42,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       return { containerId: container.id, pid: container.pid };
     },
     async works(taskId, signal) {
-      const { health } = await engine.settled(taskContainerId(taskId), signal);
+      const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);
       return health === null || health.status === "healthy";
     },
     async wait(taskId, signal) {
       const id = taskContainerId(taskId);
-      const { health } = await engine.sick(id, signal);
+      const { health } = await engine.waitUntilUnhealthy(id, signal);
       if (health?.status !== "unhealthy") return await engine.wait(id, signal);
       await engine.stop(id, null);
       return { ...(await engine.wait(id, signal)), error: "task: unhealthy container" };

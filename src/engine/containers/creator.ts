@@ -42,7 +42,7 @@ export interface CreatorOptions {
   readonly volumes: Volumes;
   readonly networks: ContainerNetworks;
   /** The locks that serialize operations, keyed by container ID. */
-  readonly turns: KeyedQueue;
+  readonly containerLocks: KeyedQueue;
   /** The default log driver for containers that do not specify one. Null means json-file. */
   readonly logDriver: TaskSpec["logDriver"];
 }
@@ -107,7 +107,7 @@ export class ContainerCreator {
       image,
       inherited,
     );
-    await this.#options.turns.take(id, () => this.#register({ ...container, host }, image));
+    await this.#options.containerLocks.run(id, () => this.#register({ ...container, host }, image));
     return {
       id,
       warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...appArmorWarnings],

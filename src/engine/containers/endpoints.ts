@@ -23,7 +23,7 @@ export interface EndpointsOptions {
   readonly networks: ContainerNetworks;
   readonly context: CreateContext;
   /** The locks that serialize operations, keyed by container ID. */
-  readonly turns: KeyedQueue;
+  readonly containerLocks: KeyedQueue;
 }
 
 export class ContainerEndpoints {
@@ -38,7 +38,7 @@ export class ContainerEndpoints {
    * failure, it rolls back and throws an error with Docker's wording.
    */
   async connect(id: string, requested: EndpointConfig): Promise<void> {
-    await this.#options.turns.take(id, async () => {
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
       const host = requireHostConfig(entry.container);
       if (host.networkMode === "host" || host.networkMode.startsWith("container:")) {
@@ -72,7 +72,7 @@ export class ContainerEndpoints {
   }
 
   async disconnect(id: string, network: NetworkName): Promise<void> {
-    await this.#options.turns.take(id, async () => {
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
       const host = requireHostConfig(entry.container);
       const remaining = host.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
@@ -97,7 +97,7 @@ export class ContainerEndpoints {
 
   /** Removes the legacy link named `alias` from this container and its /etc/hosts. */
   async unlink(id: string, alias: string): Promise<void> {
-    await this.#options.turns.take(id, async () => {
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
       const host = requireHostConfig(entry.container);
       let isFound = false;
@@ -114,11 +114,11 @@ export class ContainerEndpoints {
 
   /** Updates the container's name on its networks, and in the legacy links that point to it. */
   async renamed(id: string, oldName: string): Promise<void> {
-    const { table, turns: containerLocks, context } = this.#options;
+    const { table, containerLocks, context } = this.#options;
     const name = table.find(id)?.container.name ?? oldName;
     for (const parent of table.containers()) {
       if (!legacyLinks(parent).some(({ target }) => target === oldName)) continue;
-      await containerLocks.take(parent.id, async () => {
+      await containerLocks.run(parent.id, async () => {
         const entry = table.find(parent.id);
         if (!entry?.container.host) return;
         table.change(entry, {
@@ -129,7 +129,7 @@ export class ContainerEndpoints {
         await context.records.save(entry.container, true);
       });
     }
-    await this.#options.turns.take(id, async () => {
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.find(id);
       const host = entry?.container.host;
       if (host !== undefined && entry?.container.state === "running") {

@@ -11,7 +11,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeExec } from "../../wire/native.ts";
 import { type NativeCore, NativeError } from "../native-core.ts";
-import { capabilitiesOf, containerCapabilities } from "../oci/capabilities.ts";
+import { containerCapabilities, resolveCapabilities } from "../oci/capabilities.ts";
 import { mergedEnvironment, ociProcess } from "../oci/process.ts";
 import type { ContainerUser } from "../oci/user.ts";
 import { linkVariables } from "./links.ts";
@@ -192,7 +192,9 @@ export class Execs implements ExecBackend {
       }),
       cwd: request.workingDir || container.workingDir,
       terminal,
-      capabilities: privileged ? capabilitiesOf(["ALL"], []) : containerCapabilities(spec, options),
+      capabilities: privileged
+        ? resolveCapabilities(["ALL"], [])
+        : containerCapabilities(spec, options),
       openFilesMax: await host.openFilesMax(),
     });
   }

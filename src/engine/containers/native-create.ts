@@ -14,7 +14,7 @@ import { buildJournalFields, parseLogOptions } from "../../model/log-options.ts"
 import type { Mount } from "../../model/task.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
-import { findHostParts } from "../oci/host-resources.ts";
+import { resolveHostDevices } from "../oci/host-resources.ts";
 import type { OciInput } from "../oci/input.ts";
 import { shmBytes } from "../oci/mounts.ts";
 import type { Joins } from "../oci/namespaces.ts";
@@ -89,7 +89,7 @@ export async function prepareCreate(
       initPath: context.initPath,
       openFilesMax: await host.openFilesMax(),
       appArmorProfile: container.appArmorProfile,
-      heatPaths: await host.thermalThrottlePaths(),
+      thermalThrottlePaths: await host.thermalThrottlePaths(),
       hostNetwork,
       cgroupParent: context.cgroupParent,
       etc,
@@ -98,7 +98,7 @@ export async function prepareCreate(
       ...(await prepareSharedMemory(records, container)),
       ...(hostConfig !== undefined && {
         host: hostConfig,
-        hostParts: await findHostParts(hostConfig, mounts, host),
+        hostParts: await resolveHostDevices(hostConfig, mounts, host),
       }),
     }),
     rootfs: {

@@ -7,7 +7,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
-import { isNative, type NativeCore, NativeError } from "../native-core.ts";
+import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
 import { despiteDeaths } from "../retrying-core.ts";
 import { withLinks } from "./links.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
@@ -103,7 +103,7 @@ export class ContainerRuns {
           await native.call("start", { containerId: id });
           return;
         } catch (error) {
-          if (!isNative(error, "conflict")) throw error;
+          if (!isNativeError(error, "conflict")) throw error;
           // A core that crashed has already started the container, or was in the middle of starting
           // it.
           const { status, startedAtMs } = await native.call("state", { containerId: id });
@@ -159,7 +159,7 @@ export class ContainerRuns {
     try {
       await this.#options.native.call("delete", { containerId: entry.container.id, force: true });
     } catch (error) {
-      if (!isNative(error, "not-found")) throw error;
+      if (!isNativeError(error, "not-found")) throw error;
     }
     entry.existsInCore = false;
   }

@@ -6,7 +6,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalNumber } from "../../lib/signals.ts";
 import type { Container } from "../../model/container.ts";
-import { isNative, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../native-core.ts";
 import { shortIdDigits } from "./request.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
@@ -78,7 +78,7 @@ export class Stopper {
       }
     } catch (error) {
       // The container has exited in the meantime. A separate event reports its exit.
-      if (!isNative(error, "not-found") && !isNative(error, "conflict")) throw error;
+      if (!isNativeError(error, "not-found") && !isNativeError(error, "conflict")) throw error;
     }
   }
 

@@ -1,4 +1,7 @@
-/** Containers of services' tasks: each is made in the core at once, runs once, and is removed. */
+/**
+ * Manages the containers of service tasks. Each one is created in the core immediately, runs once,
+ * and is then removed.
+ */
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -7,7 +10,7 @@ import type { Container } from "../../model/container.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
-import { isNative, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
@@ -21,7 +24,10 @@ import {
 } from "./request.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
-/** Bytes that must be free on the data root's disk for a new container: what runs needs room for its records and logs. */
+/**
+ * The free space that the data root must have before a container is created. It is reserved for the
+ * records and logs of running containers.
+ */
 const freeBytesMin: number = 16 * 1024 * 1024;
 
 export interface TaskContainersOptions {
@@ -33,9 +39,9 @@ export interface TaskContainersOptions {
   readonly context: CreateContext;
   readonly clock: Clock;
   readonly log: Log;
-  /** Of containers that name none; null: json-file. */
+  /** The default log driver for containers that do not specify one. Null means json-file. */
   readonly logDriver: TaskSpec["logDriver"];
-  /** Told of each end before anybody else. */
+  /** Called when a container exits, before the exit is published. */
   readonly onEnd: (containerId: string) => void;
 }
 
@@ -46,33 +52,34 @@ export class TaskContainers {
     this.#options = options;
   }
 
-  async check(asked: ContainerRequest): Promise<void> {
-    const request = withDefaultLog(asked, this.#options.logDriver);
+  async check(originalRequest: ContainerRequest): Promise<void> {
+    const request = withDefaultLog(originalRequest, this.#options.logDriver);
     await prepareContainer(this.#options.requests, request);
     const freeBytes = await this.#options.records.freeBytes();
     if (freeBytes < freeBytesMin) {
       throw failure(
         "failed-precondition",
-        `no space left on device: ${freeBytes} bytes are free under the data root, and ${freeBytesMin} are kept for what runs already; free some space`,
+        `no space left on device: ${freeBytes} bytes are free under the data root, but ${freeBytesMin} are reserved for running containers; free some space`,
       );
     }
     if (!this.#options.native.connected) {
       throw failure(
         "unavailable",
-        "the native core does not answer; it is started again by itself",
+        "the native core is not responding; it is being restarted automatically",
       );
     }
   }
 
-  async create(asked: ContainerRequest): Promise<Container> {
+  async create(originalRequest: ContainerRequest): Promise<Container> {
     const { native, records, context, requests, table, logDriver } = this.#options;
-    const request = withDefaultLog(asked, logDriver);
-    const known = table.find(request.id);
-    if (known?.existsInCore) return known.container;
+    const request = withDefaultLog(originalRequest, logDriver);
+    const existing = table.find(request.id);
+    if (existing?.existsInCore) return existing.container;
     const { image, user } = await prepareContainer(requests, request);
     const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
     const container = { ...buildContainerRecord(requests, request, image), appArmorProfile };
-    // In the same turn as the last look at the image: from here on it is held.
+    // There is no `await` between this check and the insert, so the image cannot be removed in
+    // between.
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);
     }
@@ -80,23 +87,25 @@ export class TaskContainers {
     entry.operationsInFlight++;
     try {
       await records.save(entry.container, true);
-      const parts = { image, user, files: request.files(), joins: {} };
+      const inputs = { image, user, files: request.files(), joins: {} };
       const created = await native
-        .call("create", await prepareCreate(context, entry.container, parts))
+        .call("create", await prepareCreate(context, entry.container, inputs))
         .catch(async (error: unknown) => {
-          // Made before a crash that lost the answer: it is ours, the id says so.
-          if (!isNative(error, "already-exists")) throw error;
+          // The container was created earlier, but the response was lost in a crash. The ID proves
+          // that it belongs to this request.
+          if (!isNativeError(error, "already-exists")) throw error;
           return await native.call("state", { containerId: request.id });
         });
       entry.existsInCore = true;
       entry.container = { ...entry.container, pid: created.pid };
-      if ("status" in created) await this.take(entry, created);
+      if ("status" in created) await this.applyCoreState(entry, created);
       table.publish(request.id, "create", {});
       return entry.container;
     } catch (error) {
-      // While the core is away nobody knows whether it was made; asking again tells.
+      // If the core is unavailable, the container may or may not exist. Keep the record so that a
+      // retry can find out.
       if (!(error instanceof ShoalError && error.code === "unavailable")) {
-        await this.#forgetContainer(entry, null);
+        await this.#discardContainer(entry, null);
       }
       throw error;
     } finally {
@@ -104,30 +113,31 @@ export class TaskContainers {
     }
   }
 
-  /** One that runs, or ran, stays as it is. */
+  /** Starts the container. Does nothing if it is running or has already run. */
   async start(entry: Entry): Promise<Container> {
     const { native, records, table, clock } = this.#options;
     const { id } = entry.container;
     if (entry.container.state !== "created") return entry.container;
     entry.operationsInFlight++;
-    // Before the start: a quick program must not end before it has begun.
+    // Read the time before the start, so that a short-lived process cannot appear to finish before
+    // it started.
     const startedAt = clock.now();
     try {
       await native.call("start", { containerId: id });
       if (entry.container.state === "created") {
-        const checked = nativeHealthcheck(entry.container.healthcheck) !== null;
+        const hasHealthcheck = nativeHealthcheck(entry.container.healthcheck) !== null;
         table.change(entry, {
           state: "running",
           startedAt,
-          health: checked ? { status: "starting", failingStreak: 0, results: [] } : null,
+          health: hasHealthcheck ? { status: "starting", failingStreak: 0, results: [] } : null,
         });
         await records.save(entry.container, false);
       }
       table.publish(id, "start", {});
       return entry.container;
     } catch (error) {
-      if (isNative(error, "conflict")) {
-        await this.take(entry, await native.call("state", { containerId: id }));
+      if (isNativeError(error, "conflict")) {
+        await this.applyCoreState(entry, await native.call("state", { containerId: id }));
         if (entry.container.state !== "created") return entry.container;
       }
       if (!(error instanceof ShoalError && error.code === "unavailable")) {
@@ -139,7 +149,7 @@ export class TaskContainers {
     }
   }
 
-  /** Kills it where it runs. */
+  /** Removes the container, killing it if it is running. */
   async remove(entry: Entry, keepsVolumes: boolean): Promise<void> {
     entry.operationsInFlight++;
     entry.removing = true;
@@ -147,40 +157,47 @@ export class TaskContainers {
       await this.#options.native
         .call("delete", { containerId: entry.container.id, force: true })
         .catch((error: unknown) => {
-          if (!isNative(error, "not-found")) throw error;
+          if (!isNativeError(error, "not-found")) throw error;
         });
-      await this.#forgetContainer(entry, "destroy", keepsVolumes);
+      await this.#discardContainer(entry, "destroy", keepsVolumes);
     } finally {
       entry.removing = false;
       entry.operationsInFlight--;
     }
   }
 
-  /** Takes over what the core says of a container; never back from its end. */
-  async take(entry: Entry, item: NativeContainer): Promise<void> {
+  /**
+   * Updates the entry with the state that the core reports. A container that has exited stays
+   * exited.
+   */
+  async applyCoreState(entry: Entry, coreState: NativeContainer): Promise<void> {
     entry.existsInCore = true;
     if (entry.exit !== null) return;
-    if (item.status === "stopped") {
-      await this.exited(entry, item.exit ?? lostExit(this.#options.clock.now()));
-    } else if (item.status === "running" || item.status === "paused") {
+    if (coreState.status === "stopped") {
+      await this.exited(entry, coreState.exit ?? lostExit(this.#options.clock.now()));
+    } else if (coreState.status === "running" || coreState.status === "paused") {
       this.#options.table.change(entry, {
-        paused: item.status === "paused",
-        health: item.health,
+        paused: coreState.status === "paused",
+        health: coreState.health,
         state: "running",
-        pid: item.pid,
-        startedAt: getStartTime(entry.container, item),
+        pid: coreState.pid,
+        startedAt: getStartTime(entry.container, coreState),
       });
     }
   }
 
-  /** The core does not have it. */
-  async missing(entry: Entry): Promise<void> {
-    // A crash came between its record and its making; whoever wanted it asks again.
-    if (entry.container.state === "created") return await this.#forgetContainer(entry, null);
+  /** Handles a container that has a record but does not exist in the core. */
+  async handleMissing(entry: Entry): Promise<void> {
+    // The daemon crashed between saving the record and creating the container. The task runner will
+    // request it again.
+    if (entry.container.state === "created") return await this.#discardContainer(entry, null);
     await this.exited(entry, lostExit(this.#options.clock.now()));
   }
 
-  /** Records an end, durably, before anybody hears of it; the core keeps its own record until `delete`. */
+  /**
+   * Saves an exit durably and then publishes it. The core keeps its own record of the exit until
+   * `delete`.
+   */
   async exited(entry: Entry, exit: NativeExit): Promise<void> {
     if (entry.exit !== null) return;
     const { records, table, log, onEnd } = this.#options;
@@ -190,7 +207,8 @@ export class TaskContainers {
     try {
       if (!entry.removing) await records.save(entry.container, true);
     } catch (error) {
-      // A full disk must not hide an end; the code stays with the core until the container is removed.
+      // Publish the exit even if the disk is full. The core keeps the exit code until the container
+      // is removed.
       log.error({ id, error: errorMessage(error) }, "recording an exit failed");
     }
     onEnd(id);
@@ -198,8 +216,11 @@ export class TaskContainers {
     table.notify(entry);
   }
 
-  /** The container's record, its files, and what only it had. */
-  async #forgetContainer(
+  /**
+   * Removes the container's record, its files and, unless `keepsVolumes` is set, its anonymous
+   * volumes.
+   */
+  async #discardContainer(
     entry: Entry,
     event: "destroy" | null,
     keepsVolumes = false,

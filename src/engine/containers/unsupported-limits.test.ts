@@ -1,4 +1,7 @@
-/** A limit without its cgroup controller is discarded with a warning, and all other limits stay. */
+/**
+ * Tests that a limit without its cgroup controller is discarded with a warning, and that all other
+ * limits are kept.
+ */
 import { expect, test } from "vitest";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import { someHostResources } from "../../model/testing/host-config.ts";

@@ -20,7 +20,10 @@ const messages = {
   cpuset: unsupported("cpuset", "Cpuset discarded"),
 };
 
-/** A warning, whether the request causes it, and the fields that then replace the requested ones. */
+/**
+ * A rule consists of a warning, whether it applies to the request, and the values that replace the
+ * requested ones if it does.
+ */
 type Rule<T> = readonly [warning: string, applies: boolean, replacement: Partial<T>];
 
 export interface SupportedLimits<R> {
@@ -29,7 +32,10 @@ export interface SupportedLimits<R> {
   readonly warnings: readonly string[];
 }
 
-/** `resources` is null for a task, which has only `limits`. */
+/**
+ * Returns the limits that the host supports, with a warning for each discarded one. `resources` is
+ * null for a task, which has only `limits`.
+ */
 export function supportedLimits<R extends HostResources | null>(
   limits: Limits,
   resources: R,
@@ -74,14 +80,14 @@ export function supportedLimits<R extends HostResources | null>(
   };
 }
 
-/** The same for `docker update`, where null leaves a limit unchanged. */
+/** Like `supportedLimits`, but for `docker update`, where null leaves a limit unchanged. */
 export function supportedChange(
   change: ResourceChange,
   support: CgroupSupport,
 ): { readonly value: ResourceChange; readonly warnings: readonly string[] } {
-  const sets = (...fields: (keyof ResourceChange)[]) =>
+  const changesAny = (...fields: (keyof ResourceChange)[]) =>
     fields.some((field) => (change[field] ?? null) !== null);
-  const setsMemory = sets("memoryBytes", "memorySwapBytes");
+  const setsMemory = changesAny("memoryBytes", "memorySwapBytes");
   return applyRules<ResourceChange>(change, [
     [messages.memory, !support.memory && setsMemory, { memoryBytes: null, memorySwapBytes: null }],
     [
@@ -91,19 +97,19 @@ export function supportedChange(
     ],
     [
       messages.reservation,
-      !support.memory && sets("memoryReservationBytes"),
+      !support.memory && changesAny("memoryReservationBytes"),
       { memoryReservationBytes: null },
     ],
-    [messages.pids, !support.pids && sets("pids"), { pids: null }],
-    [messages.shares, !support.cpuShares && sets("cpuShares"), { cpuShares: null }],
+    [messages.pids, !support.pids && changesAny("pids"), { pids: null }],
+    [messages.shares, !support.cpuShares && changesAny("cpuShares"), { cpuShares: null }],
     [
       messages.quota,
-      !support.cpuQuota && sets("cpuPeriod", "cpuQuota"),
+      !support.cpuQuota && changesAny("cpuPeriod", "cpuQuota"),
       { cpuPeriod: null, cpuQuota: null },
     ],
     [
       messages.cpuset,
-      !support.cpuset && sets("cpus", "memoryNodes"),
+      !support.cpuset && changesAny("cpus", "memoryNodes"),
       { cpus: null, memoryNodes: null },
     ],
   ]);

@@ -1,4 +1,7 @@
-/** Goal: a container that a user makes lives as docker's do. How: an engine over a fake core, whose daemon ends and begins again. */
+/**
+ * Tests that standalone containers have the same lifecycle as in Docker. The tests run the engine
+ * on a fake core and simulate daemon restarts.
+ */
 import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
@@ -15,7 +18,7 @@ const restart = (name: "always" | "unless-stopped" | "on-failure", most = 0) => 
   restart: { name, maximumRetryCount: most },
 });
 
-test("docker run: create, attach, wait, start; what was written before the start arrives", async () => {
+test("docker run: create, attach, wait and start deliver input that was written before the start", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const id = await world.create({ stdinOnce: true });
@@ -44,7 +47,7 @@ test.each<[Partial<HostConfig>, string]>([
   [{ privileged: true }, "unconfined"],
   [{ securityOptions: ["apparmor:unconfined"] }, "unconfined"],
   [{ securityOptions: ["apparmor=mine"], privileged: true }, "mine"],
-])("with %j, it runs under the AppArmor profile %s", async (host, profile) => {
+])("with %j, a container runs under the AppArmor profile %s", async (host, profile) => {
   const world = await EngineWorld.open();
   const id = await world.create(host);
   await world.engine.control.start(id);
@@ -52,7 +55,7 @@ test.each<[Partial<HostConfig>, string]>([
   expect((await world.container(id))?.appArmorProfile).toBe(profile);
 });
 
-test("it starts again, and is removed with its anonymous volume", async () => {
+test("a container can be started again, and is removed with its anonymous volume", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const mount = aMount({ kind: "volume", source: null, target: "/data" });
@@ -74,21 +77,24 @@ test.each([
   ['exec: "x": executable file not found in $PATH', 127, "invalid"],
   ["exec: /etc/passwd: permission denied", 126, "invalid"],
   ["no more processes", 128, "internal"],
-])("a start that fails with %j leaves it created", async (message, exitCode, code) => {
-  const world = await EngineWorld.open();
-  const id = await world.create();
-  const { stream } = await world.engine.control.attach(id, streams);
-  world.core.refused.set("start", { code: "system", message });
-  await expect(world.engine.control.start(id)).rejects.toMatchObject({ code });
-  const container = await world.container(id);
-  expect(container).toMatchObject({ state: "created", exitCode });
-  expect(container?.error).toContain(message);
-  expect(await text(stream)).toBe("");
-  expect(world.core.containers.size).toBe(0);
-  expect(world.networkCalls.at(-1)).toBe("release");
-});
+])(
+  "a start that fails with %j leaves the container in the created state",
+  async (message, exitCode, code) => {
+    const world = await EngineWorld.open();
+    const id = await world.create();
+    const { stream } = await world.engine.control.attach(id, streams);
+    world.core.refused.set("start", { code: "system", message });
+    await expect(world.engine.control.start(id)).rejects.toMatchObject({ code });
+    const container = await world.container(id);
+    expect(container).toMatchObject({ state: "created", exitCode });
+    expect(container?.error).toContain(message);
+    expect(await text(stream)).toBe("");
+    expect(world.core.containers.size).toBe(0);
+    expect(world.networkCalls.at(-1)).toBe("release");
+  },
+);
 
-test("--rm: who waits for the removal hears the exit code", async () => {
+test("--rm: a client that waits for the removal receives the exit code", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const id = await world.create({ autoRemove: true });
@@ -104,7 +110,7 @@ test("--rm: who waits for the removal hears the exit code", async () => {
   expect(await gone).toMatchObject({ exitCode: 128 });
 });
 
-test("variables are shown and inherited as they were set, HOME and HOSTNAME too", async () => {
+test("variables are shown and inherited unchanged, including HOME and HOSTNAME", async () => {
   const world = await EngineWorld.open();
   const env = ["A=1", "HOME=/data", "HOSTNAME=x", "A=2=3", "PATH"];
   const spec = { ...aTaskSpec().container, image: "busybox", env, tty: true };
@@ -112,7 +118,7 @@ test("variables are shown and inherited as they were set, HOME and HOSTNAME too"
   expect((await world.container(id))?.env).toEqual(env);
 });
 
-test("docker rm --link takes away one name of another container", async () => {
+test("docker rm --link removes one alias of a linked container", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   for (const name of ["db1", "db2"]) await world.create({}, { name });
@@ -128,7 +134,7 @@ test("docker rm --link takes away one name of another container", async () => {
   await expect(control.unlink("web")).rejects.toThrow("cannot remove the default link name");
 });
 
-test("names are docker's, and each belongs to one container", async () => {
+test("names follow Docker's syntax and are unique", async () => {
   const world = await EngineWorld.open();
   const id = await world.create();
   await expect(world.create()).rejects.toThrow(
@@ -141,7 +147,7 @@ test("names are docker's, and each belongs to one container", async () => {
   await expect(missing).rejects.toMatchObject({ code: "invalid" });
 });
 
-test("what a container's state forbids is refused in docker's words", async () => {
+test("operations that the container's state does not allow fail with Docker's errors", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const id = await world.create();
@@ -166,7 +172,7 @@ test("what a container's state forbids is refused in docker's words", async () =
   );
 });
 
-test("docker kill ends a container, and nobody is told that it was stopped", async () => {
+test("docker kill terminates a container without publishing a stop event", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const id = await world.create();
@@ -176,7 +182,7 @@ test("docker kill ends a container, and nobody is told that it was stopped", asy
   expect(world.events.slice(-3)).toEqual(["start", "kill", "die"]);
 });
 
-test("volumes of other containers take the place of anonymous ones, and of no others", async () => {
+test("--volumes-from replaces anonymous volumes but no other mounts", async () => {
   const world = await EngineWorld.open();
   const volume = (source: string | null, target: string) =>
     aMount({ kind: "volume", source, target });
@@ -202,14 +208,14 @@ test.each([
   ["host", "host", "cannot disconnect container from host network - container was created in"],
   ["host", "lan", /^container \w+ is not connected to the network lan$/],
   ["none", "lan", /^container \w+ is not connected to the network lan$/],
-])("a container on %s does not leave %s", async (networkMode, name, message) => {
+])("a container on %s cannot be disconnected from %s", async (networkMode, name, message) => {
   const world = await EngineWorld.open();
   await world.create({ networkMode });
   const left = world.engine.control.disconnect("web", { id: `id-${name}`, name }, false);
   await expect(left).rejects.toThrow(message);
 });
 
-test("a container without a network leaves none, as scripts do before they connect it", async () => {
+test("a container without a network can be disconnected from none, as scripts do before connecting it", async () => {
   const world = await EngineWorld.open();
   await world.create();
   const { control } = world.engine;
@@ -218,7 +224,7 @@ test("a container without a network leaves none, as scripts do before they conne
   );
 });
 
-test("a network with a higher gateway priority comes before those that a container has", async () => {
+test("a network with a higher gateway priority is ordered before the container's existing networks", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const id = await world.create({ networkMode: "lan" });
@@ -238,7 +244,7 @@ test("a network with a higher gateway priority comes before those that a contain
   expect(endpoints.map(({ networkName }) => networkName)).toEqual(["fast", "lan", "slow"]);
 });
 
-test("a start that the networks prevent says so in docker's words", async () => {
+test("a start that fails because of networking reports Docker's error", async () => {
   const world = await EngineWorld.open();
   const id = await world.create();
   world.networkProblem = failure(
@@ -273,7 +279,7 @@ describe("restart policies", () => {
     });
   });
 
-  test("a container that waits for its next start can be stopped, and then stays so", async () => {
+  test("a container that is waiting to restart can be stopped, and stays stopped", async () => {
     const world = await EngineWorld.open();
     const { control } = world.engine;
     const id = await world.create(restart("always"));
@@ -301,7 +307,7 @@ describe("restart policies", () => {
     expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 143 });
   });
 
-  test("a negative stop timeout sends the stop signal instead of killing at once", async () => {
+  test("a negative stop timeout sends the stop signal instead of killing immediately", async () => {
     const world = await EngineWorld.open();
     const spec = { ...aTaskSpec().container, image: "busybox", stopGraceNs: -1e9 };
     const id = await world.create({}, { spec });
@@ -310,7 +316,7 @@ describe("restart policies", () => {
     expect(await world.container(id)).toMatchObject({ exitCode: 143 });
   });
 
-  test("a core that is away does not end it", async () => {
+  test("restarts continue after the core was unavailable", async () => {
     const world = await EngineWorld.open();
     const id = await world.create(restart("always"));
     await world.engine.control.start(id);
@@ -325,7 +331,7 @@ describe("restart policies", () => {
   });
 });
 
-test.each(["create", "start"])("a core that dies under %s costs no start", async (call) => {
+test.each(["create", "start"])("a core crash during %s does not fail the start", async (call) => {
   const world = await EngineWorld.open();
   const id = await world.create();
   world.core.deaths.add(call);
@@ -336,7 +342,7 @@ test.each(["create", "start"])("a core that dies under %s costs no start", async
   expect(await world.container(id)).toMatchObject({ state: "exited", exitCode: 3 });
 });
 
-test("on a full disk nothing new begins, and what runs can be stopped and removed", async () => {
+test("on a full disk, no container can be created or started, but running ones can be stopped and removed", async () => {
   const world = await EngineWorld.open();
   const { control } = world.engine;
   const [ends, goes, waits] = [
@@ -357,7 +363,7 @@ test("on a full disk nothing new begins, and what runs can be stopped and remove
   expect([...world.core.containers.keys()]).toEqual([ends]);
 });
 
-test("an end that a full disk did not take is told to the next daemon by the core", async () => {
+test("an exit that could not be saved on a full disk is reported to the next daemon by the core", async () => {
   const world = await EngineWorld.open();
   const ended = await world.create({}, { name: "ended" });
   const again = await world.create(restart("on-failure"), { name: "again" });
@@ -365,7 +371,7 @@ test("an end that a full disk did not take is told to the next daemon by the cor
   world.diskFull = true;
   for (const id of [ended, again]) world.core.end(id, 7);
   expect(await world.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
-  // Its next start finds no room either, and is tried again.
+  // The restart also fails for lack of space, and is retried.
   await world.clock.pass(100);
   expect(await world.container(again)).toMatchObject({ state: "exited", restarting: true });
   world.leave();
@@ -377,8 +383,8 @@ test("an end that a full disk did not take is told to the next daemon by the cor
   expect(await world.container(again)).toMatchObject({ state: "running", restartCount: 1 });
 });
 
-describe("a new daemon", () => {
-  test("knows what the last one started, and had not noted yet", async () => {
+describe("after a daemon restart", () => {
+  test("adopts a container that the previous daemon started but had not recorded yet", async () => {
     const world = await EngineWorld.open();
     const runs = await world.create(restart("always"), { name: "runs" });
     const ended = await world.create({}, { name: "ended" });
@@ -398,7 +404,7 @@ describe("a new daemon", () => {
     expect(await world.container(gone)).toBeUndefined();
   });
 
-  test("ends a container whose start had failed for its user", async () => {
+  test("terminates a container whose start was reported to the user as failed", async () => {
     const world = await EngineWorld.open();
     const id = await world.create();
     await world.engine.control.start(id);
@@ -410,7 +416,7 @@ describe("a new daemon", () => {
     expect(world.core.containers.size).toBe(0);
   });
 
-  test("takes over what runs, and hears what ended meanwhile", async () => {
+  test("adopts running containers and records the exits that occurred in the meantime", async () => {
     const world = await EngineWorld.open();
     const ids = await Promise.all([
       world.create({}, { name: "runs" }),
@@ -433,14 +439,14 @@ describe("a new daemon", () => {
     expect(await world.container(runs)).toMatchObject({ state: "exited", exitCode: 6 });
   });
 
-  test("after a restart of the machine starts who shares a network after its owner", async () => {
+  test("after a host reboot, starts a container that shares a network after the network's owner", async () => {
     const world = await EngineWorld.open();
     const policy = restart("always");
     const owner = await world.create(policy, { name: "owner" });
     const networkMode = `container:${owner}`;
     const guest = await world.create({ ...policy, networkMode }, { name: "guest" });
     for (const id of [owner, guest]) await world.engine.control.start(id);
-    // The record of the guest is read first.
+    // Make sure that the record of the joining container is loaded first.
     world.records.delete(owner);
     world.records.set(owner, (await world.container(owner)) as Container);
     world.leave();
@@ -451,7 +457,7 @@ describe("a new daemon", () => {
     expect(containers.map((container) => container?.state)).toEqual(["running", "running"]);
   });
 
-  test("after a restart of the machine starts what is to run always", async () => {
+  test("after a host reboot, starts containers with the restart policy always", async () => {
     const world = await EngineWorld.open();
     const names = ["always", "unless-stopped", "stopped", "once"] as const;
     const ids = new Map<string, string>();
@@ -474,10 +480,10 @@ describe("a new daemon", () => {
   });
 });
 
-test("a restart of the daemon does not change the start time of a container", async () => {
+test("a daemon restart does not change the start time of a container", async () => {
   const world = await EngineWorld.open();
   const id = await world.create({});
-  // The core records the start a moment after the daemon has requested it.
+  // The core records the start shortly after the daemon requests it.
   world.core.startDelayMs = 30;
   await world.engine.control.start(id);
   const { startedAt } = await world.engine.get(id);

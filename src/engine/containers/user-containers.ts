@@ -1,11 +1,14 @@
-/** The life of containers that users make: started any number of times with the same files, until they are removed. */
+/**
+ * Manages the lifecycle of standalone containers, which can be started any number of times with the
+ * same files until they are removed.
+ */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
-import { isNative, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import {
   dieAttributes,
@@ -33,137 +36,162 @@ export interface UserContainersOptions {
   readonly networks: ContainerNetworks;
   readonly runs: ContainerRuns;
   readonly attachments: PendingAttachments;
-  /** By container. */
-  readonly turns: KeyedQueue;
+  /** The locks that serialize operations, keyed by container ID. */
+  readonly containerLocks: KeyedQueue;
   readonly clock: Clock;
   readonly log: Log;
-  /** Told of each end before anybody else. */
+  /** Called when a container exits, before the exit is published. */
   readonly onEnd: (containerId: string) => void;
 }
 
-/** Facts of a container that end with this process. */
-interface Life {
-  /** Its program has been started, and the core has not told its end. */
-  expectsEnd: boolean;
-  /** Forgets the start that is planned; null: none is. */
+/** Per-container state that is kept only in memory. */
+interface RunState {
+  /** Whether the process has been started and the core has not reported its exit yet. */
+  expectsExit: boolean;
+  /** Cancels the scheduled restart. Null if no restart is scheduled. */
   cancelRestart: (() => void) | null;
-  /** Wait before this run, in milliseconds; 0: it was started by hand. */
+  /** The restart delay that preceded this run, or 0 if the container was started manually. */
   waitedMs: number;
-  /** Its user restarts it: its end is not the end of it. */
-  isBetweenRuns: boolean;
-  /** The disk was full when it ended: the core alone can tell the end to the next daemon. */
-  isEndUnwritten: boolean;
+  /**
+   * Whether `docker restart` is in progress, in which case an exit triggers neither the restart
+   * policy nor auto-removal.
+   */
+  isRestartRequested: boolean;
+  /**
+   * Whether the last exit could not be saved, for example on a full disk. Only the core can then
+   * report it to the next daemon.
+   */
+  isExitUnsaved: boolean;
 }
 
 export class UserContainers {
   readonly #options: UserContainersOptions;
-  readonly #lives = new Map<string, Life>();
+  readonly #runStates = new Map<string, RunState>();
   #isShuttingDown = false;
 
   constructor(options: UserContainersOptions) {
     this.#options = options;
   }
 
-  /** False: it runs already. Rejects in docker's words; then it is as before, with the reason. */
+  /**
+   * Starts the container. Returns false if it is already running. On failure, restores the previous
+   * state, records the reason and rejects with Docker's error.
+   */
   async start(id: string): Promise<boolean> {
-    return await this.#options.turns.take(id, async () => {
+    return await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
       if (entry.container.state === "running") return false;
       if (this.#isShuttingDown) {
         throw failure("unavailable", `cannot start container ${id}: the host is shutting down`);
       }
-      this.#forgetRestart(id);
+      this.#cancelRestart(id);
       entry.container = { ...entry.container, restartCount: 0, stoppedByUser: false };
       await this.#run(entry);
       return true;
     });
   }
 
-  /** Its restart policy is not to start it again: a user ends it. True: it waited for its next start, and has ended with this. */
-  async letEnd(id: string): Promise<boolean> {
-    const { table, turns } = this.#options;
-    return await turns.take(id, async () => {
+  /**
+   * Marks the container as stopped by the user, so that its restart policy does not start it again.
+   * Returns true if it was waiting to restart, in which case it is now stopped.
+   */
+  async markStoppedByUser(id: string): Promise<boolean> {
+    const { table, containerLocks } = this.#options;
+    return await containerLocks.run(id, async () => {
       const entry = table.require(id);
-      const waited = entry.container.restarting === true;
-      this.#forgetRestart(id);
+      const wasRestarting = entry.container.restarting === true;
+      this.#cancelRestart(id);
       table.change(entry, { stoppedByUser: true, restarting: false });
-      await this.#note(entry, waited);
-      return waited;
+      await this.#trySave(entry, wasRestarting);
+      return wasRestarting;
     });
   }
 
-  /** Refuses further starts, and waits for those in progress. Restart policies apply again in the next daemon. */
+  /**
+   * Rejects further starts and waits for those in progress. Restart policies apply again after the
+   * daemon restarts.
+   */
   async blockStarts(): Promise<void> {
-    const { table, turns } = this.#options;
+    const { table, containerLocks } = this.#options;
     this.#isShuttingDown = true;
-    await Promise.all(table.containers().map(({ id }) => turns.take(id, async () => {})));
+    await Promise.all(table.containers().map(({ id }) => containerLocks.run(id, async () => {})));
   }
 
-  /** Stops it with `stop` and starts it again. */
+  /** Stops the container by calling `stop`, and starts it again. */
   async restart(id: string, stop: () => Promise<unknown>): Promise<void> {
-    const life = this.#lifeOf(id);
-    life.isBetweenRuns = true;
+    const runState = this.#getRunState(id);
+    runState.isRestartRequested = true;
     try {
       await stop();
       await this.start(id);
     } finally {
-      life.isBetweenRuns = false;
+      runState.isRestartRequested = false;
     }
     this.#options.table.publish(id, "restart", {});
   }
 
   async remove(id: string, keepsVolumes: boolean): Promise<void> {
-    await this.#options.turns.take(id, async () => {
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.find(id);
       if (entry !== undefined) await this.#remove(entry, keepsVolumes);
     });
   }
 
-  /** The core tells the end of a run, perhaps not for the first time. */
+  /** Handles an exit event from the core. Duplicate events are ignored. */
   async exited({ container: { id } }: Entry, exit: NativeExit): Promise<void> {
-    const life = this.#lifeOf(id);
-    if (!life.expectsEnd) return;
-    life.expectsEnd = false;
-    await this.#options.turns.take(id, async () => {
+    const runState = this.#getRunState(id);
+    if (!runState.expectsExit) return;
+    runState.expectsExit = false;
+    await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.find(id);
-      if (entry?.container.state === "running") await this.#end(entry, exit);
+      if (entry?.container.state === "running") await this.#handleExit(entry, exit);
     });
   }
 
-  /** Makes our record and what the core has the same. `isFirst`: since this process began. Rejects only while the core is away. */
-  async meet({ container: { id } }: Entry, isFirst: boolean): Promise<void> {
+  /**
+   * Reconciles the container's record with its state in the core. `isFirst` is true for the first
+   * reconciliation since the daemon started. Rejects only if the core is unavailable.
+   */
+  async reconcile({ container: { id } }: Entry, isFirst: boolean): Promise<void> {
     try {
-      await this.#options.turns.take(id, () => this.#meet(id, isFirst));
+      await this.#options.containerLocks.run(id, () => this.#reconcile(id, isFirst));
     } catch (error) {
       if (error instanceof ShoalError && error.code === "unavailable") throw error;
-      this.#options.log.error({ id, error: errorMessage(error) }, "taking a container over failed");
+      this.#options.log.error(
+        { id, error: errorMessage(error) },
+        "failed to reconcile a container with the native core",
+      );
     }
   }
 
-  async #meet(id: string, isFirst: boolean): Promise<void> {
+  async #reconcile(id: string, isFirst: boolean): Promise<void> {
     const entry = this.#options.table.find(id);
     if (entry === undefined) return;
-    const there = await this.#askCore(id);
-    entry.existsInCore = there !== null;
-    if (there !== null && isFirst && hasUnknownRun(entry.container, there)) {
-      await this.#takeOver(entry, there);
+    const coreState = await this.#queryCore(id);
+    entry.existsInCore = coreState !== null;
+    if (coreState !== null && isFirst && hasUnknownRun(entry.container, coreState)) {
+      await this.#recordUnsavedStart(entry, coreState);
     }
     if (entry.container.state === "running") {
-      if (there?.status === "running" || there?.status === "paused") {
-        return this.#goOn(entry, there, isFirst);
+      if (coreState?.status === "running" || coreState?.status === "paused") {
+        return this.#resumeTracking(entry, coreState, isFirst);
       }
-      await this.#end(entry, there?.exit ?? lostExit(this.#options.clock.now()));
-    } else if (!this.#lifeOf(id).isEndUnwritten) {
-      // Its start was given up when the core died, or its end is known.
+      await this.#handleExit(entry, coreState?.exit ?? lostExit(this.#options.clock.now()));
+    } else if (!this.#getRunState(id).isExitUnsaved) {
+      // Either the start was abandoned when the core crashed, or the exit is already recorded.
       await this.#options.runs.delete(entry);
     }
-    // Removed with its end.
+    // The container may have been auto-removed when its exit was handled.
     if (this.#options.table.find(id) !== entry) return;
     const { container } = entry;
     if (container.host?.autoRemove && (container.state === "exited" || container.error !== "")) {
       await this.#remove(entry, false);
-    } else if (isFirst && this.#lifeOf(id).cancelRestart === null && startsWithDaemon(container)) {
-      this.#planRestart(entry, nextDelayMs(0));
+    } else if (
+      isFirst &&
+      this.#getRunState(id).cancelRestart === null &&
+      startsWithDaemon(container)
+    ) {
+      this.#scheduleRestart(entry, nextDelayMs(0));
     }
   }
 
@@ -171,27 +199,29 @@ export class UserContainers {
     const { table, records, runs, clock } = this.#options;
     const before = entry.container;
     const { id } = before;
-    const life = this.#lifeOf(id);
+    const runState = this.#getRunState(id);
     try {
       await runs.prepare(entry);
-      life.expectsEnd = true;
-      // Before the start: a quick program must not end before it has begun.
+      runState.expectsExit = true;
+      // Read the time before the start, so that a short-lived process cannot appear to finish
+      // before it started.
       const startedAt = clock.now();
       await runs.start(id);
       entry.exit = null;
-      table.change(entry, runOf(before, startedAt));
-      // One that starts again by itself has to be known as running after a crash of the machine.
+      table.change(entry, toRunningFields(before, startedAt));
+      // With a restart policy the record must be durable, so that it shows the container as running
+      // after a host crash.
       await records.save(entry.container, before.host?.restart.name !== "no");
       table.publish(id, "start", {});
       await runs.openAttachments(id);
     } catch (error) {
-      life.expectsEnd = false;
-      await this.#notStarted(entry, before, error);
+      runState.expectsExit = false;
+      await this.#handleStartFailure(entry, before, error);
     }
   }
 
-  /** Leaves a container as it was, with the reason, and throws that. */
-  async #notStarted(entry: Entry, before: Container, cause: unknown): Promise<never> {
+  /** Restores the container's state after a failed start, records the error, and throws it. */
+  async #handleStartFailure(entry: Entry, before: Container, cause: unknown): Promise<never> {
     const { table, records, runs, attachments, log } = this.#options;
     const { exitCode, error } = startFailure(cause);
     table.change(entry, {
@@ -204,99 +234,114 @@ export class UserContainers {
       exitCode,
       error: error.message,
     });
-    await runs.release(entry, this.#lifeOf(before.id).isEndUnwritten);
+    await runs.release(entry, this.#getRunState(before.id).isExitUnsaved);
     attachments.end(before.id);
     try {
       if (before.host?.autoRemove) await this.#remove(entry, false);
       else await records.save(entry.container, true);
-    } catch (problem) {
-      log.warn({ id: before.id, error: errorMessage(problem) }, "after a container did not start");
+    } catch (cleanupError) {
+      log.warn(
+        { id: before.id, error: errorMessage(cleanupError) },
+        "failed to clean up after a container did not start",
+      );
     }
     throw error;
   }
 
-  /** Records the end durably before the core forgets it, and before anybody hears of it. */
-  async #end(entry: Entry, exit: NativeExit): Promise<void> {
+  /** Saves the exit durably, then deletes the container from the core and publishes the exit. */
+  async #handleExit(entry: Entry, exit: NativeExit): Promise<void> {
     const { table, records, runs, log } = this.#options;
     const { id } = entry.container;
-    const life = this.#lifeOf(id);
-    life.expectsEnd = false;
-    const ended = { ...entry.container, ...toExitedFields(exit) };
-    const end = { exitCode: exit.exitCode, ranMs: runDurationMs(ended), waitedMs: life.waitedMs };
-    const waitMs = life.isBetweenRuns ? null : restartDelayMs(ended, end);
-    const { restartCount = 0 } = ended;
+    const runState = this.#getRunState(id);
+    runState.expectsExit = false;
+    const exitedContainer = { ...entry.container, ...toExitedFields(exit) };
+    const runResult = {
+      exitCode: exit.exitCode,
+      ranMs: runDurationMs(exitedContainer),
+      waitedMs: runState.waitedMs,
+    };
+    const delayMs = runState.isRestartRequested ? null : restartDelayMs(exitedContainer, runResult);
+    const { restartCount = 0 } = exitedContainer;
     const changes: Partial<Container> = {
       ...toExitedFields(exit),
       networks: [],
       ports: [],
-      restarting: waitMs !== null,
-      restartCount: waitMs === null || this.#isShuttingDown ? restartCount : restartCount + 1,
+      restarting: delayMs !== null,
+      restartCount: delayMs === null || this.#isShuttingDown ? restartCount : restartCount + 1,
     };
     try {
-      await records.save({ ...ended, ...changes }, true);
-      life.isEndUnwritten = false;
+      await records.save({ ...exitedContainer, ...changes }, true);
+      runState.isExitUnsaved = false;
     } catch (error) {
-      // A full disk must not hide an end.
+      // Publish the exit even if the disk is full.
       log.error({ id, error: errorMessage(error) }, "recording an exit failed");
-      life.isEndUnwritten = true;
+      runState.isExitUnsaved = true;
     }
     this.#options.onEnd(id);
-    await runs.release(entry, life.isEndUnwritten);
-    entry.exit = toContainerExit(exit, ended.error);
+    await runs.release(entry, runState.isExitUnsaved);
+    entry.exit = toContainerExit(exit, exitedContainer.error);
     entry.container = { ...entry.container, ...changes };
     table.publish(id, "die", dieAttributes(entry.container));
     table.notify(entry);
-    if (waitMs !== null) this.#planRestart(entry, waitMs);
-    else if (entry.container.host?.autoRemove && !life.isBetweenRuns) {
+    if (delayMs !== null) this.#scheduleRestart(entry, delayMs);
+    else if (entry.container.host?.autoRemove && !runState.isRestartRequested) {
       await this.#remove(entry, false);
     }
   }
 
-  #planRestart(entry: Entry, waitMs: number): void {
+  #scheduleRestart(entry: Entry, delayMs: number): void {
     const { id } = entry.container;
-    const { clock, turns, table, log } = this.#options;
-    const life = this.#lifeOf(id);
+    const { clock, containerLocks, table, log } = this.#options;
+    const runState = this.#getRunState(id);
     const start = async () => {
-      // Somebody else was faster.
-      if (table.find(id) !== entry || life.cancelRestart !== cancel || this.#isShuttingDown) return;
-      life.cancelRestart = null;
-      life.waitedMs = waitMs;
+      // Skip the restart if the container was removed, stopped or started in the meantime, or if
+      // the host is shutting down.
+      if (table.find(id) !== entry || runState.cancelRestart !== cancel || this.#isShuttingDown)
+        return;
+      runState.cancelRestart = null;
+      runState.waitedMs = delayMs;
       try {
         await this.#run(entry);
       } catch (error) {
-        log.warn({ id, error: errorMessage(error) }, "starting a container again failed");
-        if (!this.#isTemporary(entry, error)) return;
-        this.#planRestart(entry, nextDelayMs(waitMs));
+        log.warn({ id, error: errorMessage(error) }, "failed to restart a container");
+        if (!this.#isTransientFailure(entry, error)) return;
+        this.#scheduleRestart(entry, nextDelayMs(delayMs));
       }
     };
     table.change(entry, { restarting: true });
-    const cancel = clock.wakeAt(after(clock.now(), waitMs), () => void turns.take(id, start));
-    life.cancelRestart = cancel;
+    const cancel = clock.wakeAt(
+      after(clock.now(), delayMs),
+      () => void containerLocks.run(id, start),
+    );
+    runState.cancelRestart = cancel;
   }
 
-  /** A core or a network that is away, a full disk, or a container whose namespaces it shares and that starts too, says nothing about it. */
-  #isTemporary({ container: { host } }: Entry, error: unknown): boolean {
-    const others = [host?.networkMode, host?.pidMode, host?.ipcMode].map((mode) =>
+  /**
+   * Returns true if a failed restart should be retried: the core or a network is unavailable, the
+   * disk is full, or a container whose namespace it shares is also restarting.
+   */
+  #isTransientFailure({ container: { host } }: Entry, error: unknown): boolean {
+    const namespaceOwners = [host?.networkMode, host?.pidMode, host?.ipcMode].map((mode) =>
       this.#options.table.find(joinedContainerId(mode ?? "") ?? ""),
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||
       /no space left on device/i.test(errorMessage(error)) ||
-      others.some((other) => other?.container.restarting === true)
+      namespaceOwners.some((other) => other?.container.restarting === true)
     );
   }
 
-  #forgetRestart(id: string): void {
-    const life = this.#lifeOf(id);
-    life.cancelRestart?.();
-    life.cancelRestart = null;
-    life.waitedMs = 0;
+  #cancelRestart(id: string): void {
+    const runState = this.#getRunState(id);
+    runState.cancelRestart?.();
+    runState.cancelRestart = null;
+    runState.waitedMs = 0;
   }
 
   async #remove(entry: Entry, keepsVolumes: boolean): Promise<void> {
     const { table, records, volumes, runs, networks, attachments } = this.#options;
     const { id } = entry.container;
-    this.#forgetRestart(id);
+    this.#cancelRestart(id);
     entry.removing = true;
     try {
       await runs.delete(entry);
@@ -309,66 +354,75 @@ export class UserContainers {
     attachments.end(id);
     table.publish(id, "destroy", {});
     table.drop(entry);
-    this.#lives.delete(id);
+    this.#runStates.delete(id);
   }
 
-  /** The daemon died before it had noted that this container was started. */
-  async #takeOver(entry: Entry, { createdAtMs, startedAtMs }: NativeContainer): Promise<void> {
+  /** Records a start that the previous daemon did not save before it crashed. */
+  async #recordUnsavedStart(
+    entry: Entry,
+    { createdAtMs, startedAtMs }: NativeContainer,
+  ): Promise<void> {
     const { table } = this.#options;
     const startedAt = (startedAtMs ?? createdAtMs) as InstantMs;
     entry.exit = null;
-    table.change(entry, runOf(entry.container, startedAt));
-    await this.#note(entry, true);
+    table.change(entry, toRunningFields(entry.container, startedAt));
+    await this.#trySave(entry, true);
   }
 
-  /** Writes the record, if the disk has room: what is noted has happened, or has to happen, all the same. */
-  async #note({ container }: Entry, durable: boolean): Promise<void> {
+  /**
+   * Saves the record and only logs a failure, because the change takes effect whether or not the
+   * disk has space.
+   */
+  async #trySave({ container }: Entry, durable: boolean): Promise<void> {
     const { records, log } = this.#options;
     await records.save(container, durable).catch((error: unknown) => {
-      log.error({ id: container.id, error: errorMessage(error) }, "a container's record is behind");
+      log.error(
+        { id: container.id, error: errorMessage(error) },
+        "failed to save a container's record",
+      );
     });
   }
 
-  /** It has run on while the daemon or the core was away. */
-  #goOn(entry: Entry, there: NativeContainer, isFirst: boolean): void {
-    this.#lifeOf(entry.container.id).expectsEnd = true;
+  /** Resumes tracking a container that kept running while the daemon or the core was down. */
+  #resumeTracking(entry: Entry, coreState: NativeContainer, isFirst: boolean): void {
+    this.#getRunState(entry.container.id).expectsExit = true;
     if (isFirst) this.#options.networks.adopt(entry.container);
     entry.exit = null;
     this.#options.table.change(entry, {
-      paused: there.status === "paused",
-      startedAt: getStartTime(entry.container, there),
-      pid: there.pid,
-      health: there.health,
+      paused: coreState.status === "paused",
+      startedAt: getStartTime(entry.container, coreState),
+      pid: coreState.pid,
+      health: coreState.health,
     });
   }
 
-  async #askCore(id: string): Promise<NativeContainer | null> {
+  async #queryCore(id: string): Promise<NativeContainer | null> {
     try {
       return await this.#options.native.call("state", { containerId: id });
     } catch (error) {
-      if (isNative(error, "not-found")) return null;
+      if (isNativeError(error, "not-found")) return null;
       throw error;
     }
   }
 
-  #lifeOf(id: string): Life {
-    const known = this.#lives.get(id);
-    if (known !== undefined) return known;
-    const life: Life = {
-      expectsEnd: false,
+  #getRunState(id: string): RunState {
+    const existing = this.#runStates.get(id);
+    if (existing !== undefined) return existing;
+    const runState: RunState = {
+      expectsExit: false,
       cancelRestart: null,
       waitedMs: 0,
-      isBetweenRuns: false,
-      isEndUnwritten: false,
+      isRestartRequested: false,
+      isExitUnsaved: false,
     };
-    this.#lives.set(id, life);
-    return life;
+    this.#runStates.set(id, runState);
+    return runState;
   }
 }
 
-/** Fields of a container whose program has just been started. */
-function runOf({ healthcheck }: Container, startedAt: InstantMs): Partial<Container> {
-  const isChecked = nativeHealthcheck(healthcheck) !== null;
+/** Returns the record fields for a container whose process has just started. */
+function toRunningFields({ healthcheck }: Container, startedAt: InstantMs): Partial<Container> {
+  const hasHealthcheck = nativeHealthcheck(healthcheck) !== null;
   return {
     state: "running",
     paused: false,
@@ -377,11 +431,14 @@ function runOf({ healthcheck }: Container, startedAt: InstantMs): Partial<Contai
     exitCode: 0,
     oomKilled: false,
     error: "",
-    health: isChecked ? { status: "starting", failingStreak: 0, results: [] } : null,
+    health: hasHealthcheck ? { status: "starting", failingStreak: 0, results: [] } : null,
   };
 }
 
-/** Whether the core had a run of the container that its record does not tell. One with an error was given up: that was told. */
+/**
+ * Returns true if the core knows of a run that the record does not show. A start whose error is
+ * recorded does not count, because it was already reported as failed.
+ */
 function hasUnknownRun(
   { error, finishedAt, state }: Container,
   { exit, startedAtMs }: NativeContainer,

@@ -1,4 +1,4 @@
-/** Which capabilities a container gets: docker's fourteen, with what is added and dropped. */
+/** Computes a container's capabilities from Docker's 14 defaults and the added and dropped ones. */
 import { failure } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { ContainerSpec } from "../../model/task.ts";
@@ -20,7 +20,7 @@ export const defaultCapabilities: readonly string[] = [
   "CAP_KILL",
   "CAP_AUDIT_WRITE",
 ];
-/** All that Linux knows (capability.h), as of 5.9. */
+/** All Linux capabilities as of kernel 5.9 (capability.h). */
 const allCapabilities: readonly string[] = [
   ...defaultCapabilities,
   "CAP_DAC_READ_SEARCH",
@@ -52,30 +52,43 @@ const allCapabilities: readonly string[] = [
   "CAP_CHECKPOINT_RESTORE",
 ];
 
-/** The capabilities after adding and dropping, `ALL` included (moby oci/caps/utils.go TweakCapabilities). Throws invalid for an unknown one. */
-export function capabilitiesOf(add: readonly string[], drop: readonly string[]): readonly string[] {
-  const added = add.map(fullName);
-  const dropped = new Set(drop.map(fullName));
-  const base = dropped.has(all) ? [] : added.includes(all) ? allCapabilities : defaultCapabilities;
-  const wanted = new Set([...base.filter((name) => !dropped.has(name)), ...added]);
-  wanted.delete(all);
-  return [...wanted];
+/**
+ * Returns the capabilities after applying `add` and `drop`, which may contain `ALL` (moby
+ * oci/caps/utils.go TweakCapabilities). Throws "invalid" for an unknown capability.
+ */
+export function resolveCapabilities(
+  add: readonly string[],
+  drop: readonly string[],
+): readonly string[] {
+  const added = add.map(normalizeName);
+  const dropped = new Set(drop.map(normalizeName));
+  const base = dropped.has(allKeyword)
+    ? []
+    : added.includes(allKeyword)
+      ? allCapabilities
+      : defaultCapabilities;
+  const result = new Set([...base.filter((name) => !dropped.has(name)), ...added]);
+  result.delete(allKeyword);
+  return [...result];
 }
 
-/** The capabilities of a container and of every further program in it; a privileged one has all, whatever it drops. */
+/**
+ * Returns the capabilities of a container and its exec processes. A privileged container has all
+ * capabilities, even those that it drops.
+ */
 export function containerCapabilities(
   spec: Pick<ContainerSpec, "capabilityAdd" | "capabilityDrop">,
   host: Pick<HostConfig, "privileged"> | undefined,
 ): readonly string[] {
   if (host?.privileged) return allCapabilities;
-  return capabilitiesOf(spec.capabilityAdd, spec.capabilityDrop);
+  return resolveCapabilities(spec.capabilityAdd, spec.capabilityDrop);
 }
 
-const all = "ALL";
+const allKeyword = "ALL";
 
-function fullName(name: string): string {
+function normalizeName(name: string): string {
   const upper = name.toUpperCase();
-  if (upper === all) return all;
+  if (upper === allKeyword) return allKeyword;
   const full = upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
   if (!allCapabilities.includes(full)) {
     throw failure("invalid", `invalid capability: ${JSON.stringify(name)}`);

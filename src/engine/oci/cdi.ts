@@ -1,14 +1,17 @@
-/** Devices that a file of the machine describes (Container Device Interface, SPEC.md): what a container gets with each of them. */
+/**
+ * Parses Container Device Interface (CDI) spec files, which describe what to add to a container for
+ * each device (see the CDI SPEC.md).
+ */
 import { failure } from "../../lib/errors.ts";
 
-/** A file of /etc/cdi or /var/run/cdi, read but not checked. */
+/** A file from /etc/cdi or /var/run/cdi that has been parsed but not validated. */
 export interface DeviceFile {
   readonly path: string;
   readonly content: unknown;
 }
 export interface CdiNode {
   readonly path: string;
-  /** Empty: the same path. */
+  /** The path on the host. If empty, it is the same as `path`. */
   readonly hostPath: string;
   readonly permissions: string;
 }
@@ -23,7 +26,7 @@ export interface CdiHook {
   readonly args: readonly string[];
   readonly env: readonly string[];
 }
-/** Changes of a container's configuration. */
+/** The changes to apply to a container's configuration. */
 export interface CdiEdits {
   readonly env: readonly string[];
   readonly nodes: readonly CdiNode[];
@@ -34,82 +37,87 @@ export interface CdiEdits {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Every device by its full name, `vendor.com/class=name`; the kind's own edits are in each. A later file covers an earlier one. */
-export function describedDevices(files: readonly DeviceFile[]): ReadonlyMap<string, CdiEdits> {
+/**
+ * Returns the edits for each device, keyed by its qualified name `vendor.com/class=name`. They
+ * include the edits that the file specifies for all of its devices. A later file overrides an
+ * earlier one.
+ */
+export function parseCdiDevices(files: readonly DeviceFile[]): ReadonlyMap<string, CdiEdits> {
   const found = new Map<string, CdiEdits>();
   for (const { path, content } of files) {
-    const file = fieldsOf(content, path);
-    const shared = editsOf(file["containerEdits"], path);
-    for (const item of listOf(file["devices"], path)) {
-      const device = fieldsOf(item, path);
-      const name = `${textOf(file["kind"])}=${textOf(device["name"])}`;
-      found.set(name, joined([editsOf(device["containerEdits"], path), shared]));
+    const file = expectObject(content, path);
+    const shared = parseEdits(file["containerEdits"], path);
+    for (const item of expectList(file["devices"], path)) {
+      const device = expectObject(item, path);
+      const name = `${toText(file["kind"])}=${toText(device["name"])}`;
+      found.set(name, mergeEdits([parseEdits(device["containerEdits"], path), shared]));
     }
   }
   return found;
 }
 
-/** The edits of several devices together; what two of them ask for is there once. */
-export function joined(edits: readonly CdiEdits[]): CdiEdits {
-  const once = <T>(items: readonly T[]) => [
+/** Merges the edits of several devices and removes duplicates. */
+export function mergeEdits(edits: readonly CdiEdits[]): CdiEdits {
+  const unique = <T>(items: readonly T[]) => [
     ...new Map(items.map((item) => [JSON.stringify(item), item])).values(),
   ];
   return {
-    env: once(edits.flatMap(({ env }) => env)),
-    nodes: once(edits.flatMap(({ nodes }) => nodes)),
-    mounts: once(edits.flatMap(({ mounts }) => mounts)),
-    hooks: once(edits.flatMap(({ hooks }) => hooks)),
-    groups: once(edits.flatMap(({ groups }) => groups)),
+    env: unique(edits.flatMap(({ env }) => env)),
+    nodes: unique(edits.flatMap(({ nodes }) => nodes)),
+    mounts: unique(edits.flatMap(({ mounts }) => mounts)),
+    hooks: unique(edits.flatMap(({ hooks }) => hooks)),
+    groups: unique(edits.flatMap(({ groups }) => groups)),
   };
 }
 
-function editsOf(value: unknown, path: string): CdiEdits {
-  const edits = value === undefined ? {} : fieldsOf(value, path);
-  const each = (name: string) => listOf(edits[name], path).map((item) => fieldsOf(item, path));
+function parseEdits(value: unknown, path: string): CdiEdits {
+  const edits = value === undefined ? {} : expectObject(value, path);
+  const objectsIn = (name: string) =>
+    expectList(edits[name], path).map((item) => expectObject(item, path));
   return {
-    env: textsOf(edits["env"], path),
-    nodes: each("deviceNodes").map((node) => ({
-      path: textOf(node["path"]),
-      hostPath: textOf(node["hostPath"]),
-      permissions: textOf(node["permissions"]),
+    env: expectStringList(edits["env"], path),
+    nodes: objectsIn("deviceNodes").map((node) => ({
+      path: toText(node["path"]),
+      hostPath: toText(node["hostPath"]),
+      permissions: toText(node["permissions"]),
     })),
-    mounts: each("mounts").map((mount) => ({
-      hostPath: textOf(mount["hostPath"]),
-      containerPath: textOf(mount["containerPath"]),
-      options: textsOf(mount["options"], path),
+    mounts: objectsIn("mounts").map((mount) => ({
+      hostPath: toText(mount["hostPath"]),
+      containerPath: toText(mount["containerPath"]),
+      options: expectStringList(mount["options"], path),
     })),
-    hooks: each("hooks").map((hook) => ({
-      hookName: textOf(hook["hookName"]),
-      path: textOf(hook["path"]),
-      args: textsOf(hook["args"], path),
-      env: textsOf(hook["env"], path),
+    hooks: objectsIn("hooks").map((hook) => ({
+      hookName: toText(hook["hookName"]),
+      path: toText(hook["path"]),
+      args: expectStringList(hook["args"], path),
+      env: expectStringList(hook["env"], path),
     })),
-    groups: listOf(edits["additionalGids"], path).map(Number),
+    groups: expectList(edits["additionalGids"], path).map(Number),
   };
 }
 
-function fieldsOf(value: unknown, path: string): Fields {
+function expectObject(value: unknown, path: string): Fields {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Fields;
-  throw wrong(path, value, "an object");
+  throw typeError(path, value, "an object");
 }
 
-function listOf(value: unknown, path: string): readonly unknown[] {
+function expectList(value: unknown, path: string): readonly unknown[] {
   if (value === undefined || value === null) return [];
   if (Array.isArray(value)) return value;
-  throw wrong(path, value, "a list");
+  throw typeError(path, value, "a list");
 }
 
-function textsOf(value: unknown, path: string): readonly string[] {
-  return listOf(value, path).map(textOf);
+function expectStringList(value: unknown, path: string): readonly string[] {
+  return expectList(value, path).map(toText);
 }
 
-function textOf(value: unknown): string {
+function toText(value: unknown): string {
   return value === undefined || value === null ? "" : String(value);
 }
 
-function wrong(path: string, value: unknown, wanted: string): Error {
+function typeError(path: string, value: unknown, expected: string): Error {
   return failure(
     "invalid",
-    `reading the device description ${path}: ${JSON.stringify(value)} is not ${wanted}`,
+    `reading the device description ${path}: ${JSON.stringify(value)} is not ${expected}`,
   );
 }

@@ -1,8 +1,10 @@
-/** Goal: a container gets the devices that it asks for by what they are. How: descriptions of devices, requests, and what comes of both. */
+/**
+ * Tests that device requests select the right devices, given a set of CDI specs and host devices.
+ */
 import { describe, expect, test } from "vitest";
 import type { DeviceRequest } from "../../model/host-config.ts";
 import type { HostDevice } from "../containers/records.ts";
-import { requestedDevices } from "./device-requests.ts";
+import { resolveDeviceRequests } from "./device-requests.ts";
 
 const request = (over: Partial<DeviceRequest>): DeviceRequest => ({
   driver: "",
@@ -32,7 +34,7 @@ const machine = ["/dev/null", "/dev/nvidia0", "/dev/nvidia1", "/dev/nvidiactl"].
   (path): HostDevice => ({ path, kind: "c", major: 195, minor: 0, mode: 0o666, uid: 0, gid: 0 }),
 );
 
-describe("described GPUs", () => {
+describe("GPUs with a CDI spec", () => {
   test.each([
     [{ count: -1 }, ["/dev/nvidiaall"]],
     [{ count: 1 }, ["/dev/nvidia0"]],
@@ -40,7 +42,7 @@ describe("described GPUs", () => {
     [{ driver: "nvidia", count: 2 }, ["/dev/nvidia0", "/dev/nvidia1"]],
     [{ driver: "cdi", deviceIds: ["nvidia.com/gpu=1"], capabilities: [] }, ["/dev/nvidia1"]],
   ])("%j", (over, paths) => {
-    expect(requestedDevices([request(over)], [gpuFile], machine)).toEqual({
+    expect(resolveDeviceRequests([request(over)], [gpuFile], machine)).toEqual({
       env: ["ALL=1"],
       nodes: paths.map(node),
       mounts: [{ hostPath: "/l", containerPath: "/l", options: ["ro", "rbind"] }],
@@ -50,8 +52,8 @@ describe("described GPUs", () => {
   });
 });
 
-test("GPUs that nobody described are their device nodes", () => {
-  const edits = requestedDevices([request({ count: 1 })], [], machine);
+test("GPUs without a CDI spec are exposed as device nodes", () => {
+  const edits = resolveDeviceRequests([request({ count: 1 })], [], machine);
   expect(edits.env).toEqual(["NVIDIA_VISIBLE_DEVICES=0"]);
   expect(edits.nodes).toEqual(["/dev/nvidia0", "/dev/nvidiactl"].map(node));
 });
@@ -66,13 +68,13 @@ test.each([
     { driver: "cdi", deviceIds: ["v.com/x=1"] },
     "CDI device injection failed: unresolvable CDI devices v.com/x=1",
   ],
-])("%j on a machine without any is refused", (over, message) => {
-  expect(() => requestedDevices([request(over)], [], [])).toThrow(message);
+])("%j is rejected on a host without such devices", (over, message) => {
+  expect(() => resolveDeviceRequests([request(over)], [], [])).toThrow(message);
 });
 
-test("a description that is none is named", () => {
+test("an invalid CDI spec is named in the error", () => {
   const files = [{ path: "/etc/cdi/x.json", content: { kind: "a.b/c", devices: 5 } }];
-  expect(() => requestedDevices([request({})], files, [])).toThrow(
+  expect(() => resolveDeviceRequests([request({})], files, [])).toThrow(
     "reading the device description /etc/cdi/x.json: 5 is not a list",
   );
 });

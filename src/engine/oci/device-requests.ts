@@ -1,87 +1,100 @@
-/** Devices that a container asks for by what they are: `--gpus`, and names of described devices (moby daemon/devices.go, daemon/cdi.go). */
+/**
+ * Resolves device requests, which come from `--gpus` and from CDI device names (moby
+ * daemon/devices.go, daemon/cdi.go).
+ */
 import { failure } from "../../lib/errors.ts";
 import type { DeviceRequest } from "../../model/host-config.ts";
 import type { HostDevice } from "../containers/records.ts";
-import { type CdiEdits, type DeviceFile, describedDevices, joined } from "./cdi.ts";
+import { type CdiEdits, type DeviceFile, mergeEdits, parseCdiDevices } from "./cdi.ts";
 
-/** Kinds of described devices that are GPUs. */
+/** The CDI device kinds that are GPUs. */
 const gpuKinds = ["nvidia.com/gpu", "amd.com/gpu"];
-/** Capabilities that the driver of GPUs answers to. */
+/** The capabilities that the GPU driver supports. */
 const gpuCapabilities = new Set([
   ...["gpu", "nvidia", "compute", "compat32", "graphics", "utility", "video", "display"],
 ]);
 const gpuPath = /^\/dev\/nvidia(\d+)$/;
-const gpuControls = /^\/dev\/nvidia(ctl|-uvm|-uvm-tools|-modeset)$/;
+const gpuControlPath = /^\/dev\/nvidia(ctl|-uvm|-uvm-tools|-modeset)$/;
 
-/** Answers the changes of the container's configuration. Throws invalid, in docker's words, for what this machine does not have. */
-export function requestedDevices(
+/**
+ * Returns the changes to the container's configuration for the requests. Throws "invalid" with
+ * Docker's wording if the host lacks a requested device.
+ */
+export function resolveDeviceRequests(
   requests: readonly DeviceRequest[],
   files: readonly DeviceFile[],
-  machine: readonly HostDevice[],
+  hostDevices: readonly HostDevice[],
 ): CdiEdits {
-  const described = describedDevices(files);
-  return joined(
+  const cdiDevices = parseCdiDevices(files);
+  return mergeEdits(
     requests.map((request) => {
-      if (request.driver === "cdi") return named(request.deviceIds, described);
-      const edits = answersGpus(request) ? gpus(request, described, machine) : null;
+      if (request.driver === "cdi") return resolveCdiNames(request.deviceIds, cdiDevices);
+      const edits = isGpuRequest(request) ? resolveGpus(request, cdiDevices, hostDevices) : null;
       if (edits !== null) return edits;
-      const wanted = request.capabilities.map((all) => `[${all.join(" ")}]`).join(" ");
+      const capabilitiesText = request.capabilities
+        .map((capabilitySet) => `[${capabilitySet.join(" ")}]`)
+        .join(" ");
       throw failure(
         "invalid",
-        `could not select device driver ${JSON.stringify(request.driver)} with capabilities: [${wanted}]`,
+        `could not select device driver ${JSON.stringify(request.driver)} with capabilities: [${capabilitiesText}]`,
       );
     }),
   );
 }
 
-function answersGpus({ driver, capabilities }: DeviceRequest): boolean {
+function isGpuRequest({ driver, capabilities }: DeviceRequest): boolean {
   if (driver !== "") return driver === "nvidia";
-  return capabilities.some((all) => all.every((one) => gpuCapabilities.has(one)));
+  return capabilities.some((capabilitySet) =>
+    capabilitySet.every((capability) => gpuCapabilities.has(capability)),
+  );
 }
 
-function named(names: readonly string[], described: ReadonlyMap<string, CdiEdits>): CdiEdits {
-  const missing = names.filter((name) => !described.has(name));
+function resolveCdiNames(
+  names: readonly string[],
+  cdiDevices: ReadonlyMap<string, CdiEdits>,
+): CdiEdits {
+  const missing = names.filter((name) => !cdiDevices.has(name));
   if (missing.length > 0) {
     throw failure(
       "invalid",
       `CDI device injection failed: unresolvable CDI devices ${missing.join(", ")}`,
     );
   }
-  return joined(names.flatMap((name) => described.get(name) ?? []));
+  return mergeEdits(names.flatMap((name) => cdiDevices.get(name) ?? []));
 }
 
-/** Null: this machine has none. */
-function gpus(
+/** Returns the edits for the requested GPUs, or null if the host has no GPUs. */
+function resolveGpus(
   request: DeviceRequest,
-  described: ReadonlyMap<string, CdiEdits>,
-  machine: readonly HostDevice[],
+  cdiDevices: ReadonlyMap<string, CdiEdits>,
+  hostDevices: readonly HostDevice[],
 ): CdiEdits | null {
   if (request.count !== 0 && request.deviceIds.length > 0) {
     throw failure("invalid", "cannot set both Count and DeviceIDs on device request");
   }
   for (const kind of gpuKinds) {
-    const ids = [...described.keys()]
+    const ids = [...cdiDevices.keys()]
       .filter((name) => name.startsWith(`${kind}=`))
       .map((name) => name.slice(kind.length + 1));
     if (ids.length === 0) continue;
-    const whole = request.count < 0 && ids.includes("all") ? ["all"] : null;
+    const allDevices = request.count < 0 && ids.includes("all") ? ["all"] : null;
     const chosen =
-      whole ??
-      chosenOf(
+      allDevices ??
+      selectDeviceIds(
         request,
         ids.filter((id) => id !== "all"),
       );
-    return named(
+    return resolveCdiNames(
       chosen.map((id) => `${kind}=${id}`),
-      described,
+      cdiDevices,
     );
   }
-  const ids = machine.flatMap(({ path }) => gpuPath.exec(path)?.[1] ?? []);
+  const ids = hostDevices.flatMap(({ path }) => gpuPath.exec(path)?.[1] ?? []);
   if (ids.length === 0) return null;
-  const chosen = chosenOf(request, ids);
+  const chosen = selectDeviceIds(request, ids);
   const paths = [
     ...chosen.map((id) => `/dev/nvidia${id}`),
-    ...machine.map(({ path }) => path).filter((path) => gpuControls.test(path)),
+    ...hostDevices.map(({ path }) => path).filter((path) => gpuControlPath.test(path)),
   ];
   return {
     env: [`NVIDIA_VISIBLE_DEVICES=${request.count < 0 ? "all" : chosen.join(",")}`],
@@ -92,8 +105,14 @@ function gpus(
   };
 }
 
-/** The first ones, or those that are named; less than 0 is all. */
-function chosenOf({ count, deviceIds }: DeviceRequest, ids: readonly string[]): readonly string[] {
+/**
+ * Returns the requested device IDs, or else the first `count` devices. A negative count selects all
+ * devices.
+ */
+function selectDeviceIds(
+  { count, deviceIds }: DeviceRequest,
+  ids: readonly string[],
+): readonly string[] {
   if (deviceIds.length > 0) return deviceIds;
   return count < 0 ? ids : ids.slice(0, count);
 }

@@ -1,83 +1,94 @@
-/** Devices of a container: which nodes it has beside the usual ones, and what it may do with them (moby daemon/oci_linux.go WithDevices). */
+/**
+ * Computes a container's additional device nodes and its device cgroup rules (moby
+ * daemon/oci_linux.go WithDevices).
+ */
 import { failure } from "../../lib/errors.ts";
 import type { DeviceMapping, HostConfig } from "../../model/host-config.ts";
 import type { OciDevice, OciDeviceRule } from "../../wire/oci.ts";
 import type { HostDevice } from "../containers/records.ts";
-import { deviceDirectory, type HostParts } from "./host-resources.ts";
+import { deviceDirectory, type ResolvedDevices } from "./host-resources.ts";
 
 export interface ContainerDevices {
   readonly nodes: readonly OciDevice[];
   readonly rules: readonly OciDeviceRule[];
 }
 
-const everyRight = "rwm";
-const everything: OciDeviceRule = {
+const fullAccess = "rwm";
+const allowAllRule: OciDeviceRule = {
   allow: true,
   type: "a",
   major: -1,
   minor: -1,
-  access: everyRight,
+  access: fullAccess,
 };
 
-/** Throws invalid in docker's words for a rule that is none. */
-export function devicesOf(host: HostConfig, { devices, requested }: HostParts): ContainerDevices {
-  const described = (requested?.nodes ?? []).map(({ path, hostPath, permissions }) => ({
+/**
+ * Returns the device nodes and rules. Throws "invalid" with Docker's wording for a malformed rule.
+ */
+export function buildContainerDevices(
+  host: HostConfig,
+  { devices, requested }: ResolvedDevices,
+): ContainerDevices {
+  const cdiMappings = (requested?.nodes ?? []).map(({ path, hostPath, permissions }) => ({
     pathOnHost: hostPath || path,
     pathInContainer: path,
     permissions,
   }));
-  const mappings = [...host.devices, ...described];
-  const mapped = (mapping: DeviceMapping) =>
+  const mappings = [...host.devices, ...cdiMappings];
+  const expandMapping = (mapping: DeviceMapping) =>
     (devices.get(mapping.pathOnHost) ?? []).map((device) => ({
       device,
-      node: nodeOf(device, mapping.pathInContainer + device.path.slice(mapping.pathOnHost.length)),
-      access: mapping.permissions || everyRight,
+      node: toOciDevice(
+        device,
+        mapping.pathInContainer + device.path.slice(mapping.pathOnHost.length),
+      ),
+      access: mapping.permissions || fullAccess,
     }));
   if (host.privileged) {
-    const own = mappings.filter((one) => one.pathOnHost !== one.pathInContainer);
+    const remapped = mappings.filter((mapping) => mapping.pathOnHost !== mapping.pathInContainer);
     const all = devices.get(deviceDirectory) ?? [];
     return {
       nodes: [
-        ...all.map((device) => nodeOf(device, device.path)),
-        ...own.flatMap(mapped).map(({ node }) => node),
+        ...all.map((device) => toOciDevice(device, device.path)),
+        ...remapped.flatMap(expandMapping).map(({ node }) => node),
       ],
-      rules: [everything],
+      rules: [allowAllRule],
     };
   }
-  const given = mappings.flatMap(mapped);
+  const granted = mappings.flatMap(expandMapping);
   return {
-    nodes: given.map(({ node }) => node),
+    nodes: granted.map(({ node }) => node),
     rules: [
-      ...given.map(({ device: { kind, major, minor }, access }) => ({
+      ...granted.map(({ device: { kind, major, minor }, access }) => ({
         allow: true,
         type: kind,
         major,
         minor,
         access,
       })),
-      ...host.deviceCgroupRules.map(ruleOf),
+      ...host.deviceCgroupRules.map(parseDeviceRule),
     ],
   };
 }
 
-function nodeOf(device: HostDevice, path: string): OciDevice {
+function toOciDevice(device: HostDevice, path: string): OciDevice {
   const { kind, major, minor, mode, uid, gid } = device;
   return { path, type: kind, major, minor, fileMode: mode, uid, gid };
 }
 
-/** Reads `c 42:* rmw`. */
-function ruleOf(text: string): OciDeviceRule {
+/** Parses a device cgroup rule such as `c 42:* rmw`. */
+function parseDeviceRule(text: string): OciDeviceRule {
   const [, type, major, minor, access] =
     /^([acb]) ([0-9]+|\*):([0-9]+|\*) ([rwm]{1,3})$/.exec(text) ?? [];
   if (type === undefined || access === undefined) {
     throw failure("invalid", `invalid device cgroup rule format: '${text}'`);
   }
-  const number = (part: string | undefined) => (part === "*" ? -1 : Number(part));
+  const parseNumber = (part: string | undefined) => (part === "*" ? -1 : Number(part));
   return {
     allow: true,
     type: type as OciDeviceRule["type"],
-    major: number(major),
-    minor: number(minor),
+    major: parseNumber(major),
+    minor: parseNumber(minor),
     access,
   };
 }

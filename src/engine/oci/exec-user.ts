@@ -1,27 +1,33 @@
-/** The user of a further program in a container: one of its image, or one that was added while it ran. */
+/**
+ * Resolves the user of an exec process. The user can come from the image or have been added while
+ * the container was running.
+ */
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { resolveImageUser } from "../containers/request.ts";
 import { type ContainerUser, findUser } from "./user.ts";
 
-/** Text of a file as the container has it now; null: there is none. */
+/** Returns the current contents of a file in a container, or null if it does not exist. */
 export type ReadContainerFile = (containerId: string, path: string) => Promise<string | null>;
 
-/** `wanted` empty: the container's own user. Throws invalid in docker's words. */
-export async function execUser(
+/**
+ * Resolves `requestedUser`, or the container's own user if that is empty. Throws "invalid" with
+ * Docker's wording.
+ */
+export async function resolveExecUser(
   images: ImageStore,
   readFile: ReadContainerFile,
   { id, imageId, spec, user }: Container,
-  wanted: string,
+  requestedUser: string,
 ): Promise<ContainerUser> {
   const image = images.find(imageId);
   if (image === null) throw failure("not-found", `No such image: ${imageId}`);
   try {
-    return await resolveImageUser(images, image, wanted || user, spec.groups);
+    return await resolveImageUser(images, image, requestedUser || user, spec.groups);
   } catch (error) {
     if (!(error instanceof ShoalError && error.message.startsWith("unable to find"))) throw error;
     const [passwd, group] = [await readFile(id, "/etc/passwd"), await readFile(id, "/etc/group")];
-    return findUser(wanted || user, spec.groups, { passwd, group });
+    return findUser(requestedUser || user, spec.groups, { passwd, group });
   }
 }

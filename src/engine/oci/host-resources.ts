@@ -1,48 +1,53 @@
-/** Parts of the host that a container takes, looked up before its configuration is made. */
+/** Looks up the host resources that a container uses, before its OCI configuration is generated. */
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { Mount } from "../../model/task.ts";
 import type { HostDevice, HostFacts } from "../containers/records.ts";
 import type { CdiEdits } from "./cdi.ts";
-import { requestedDevices } from "./device-requests.ts";
+import { resolveDeviceRequests } from "./device-requests.ts";
 import { checkPropagation } from "./mount-propagation.ts";
 
-export interface HostParts {
-  /** By the path that was asked for: one device, or those below a directory. */
+export interface ResolvedDevices {
+  /** The devices for each requested path: a single device, or all devices below a directory. */
   readonly devices: ReadonlyMap<string, readonly HostDevice[]>;
-  /** Parts of the devices that it asks for by what they are; null: it asks for none. */
+  /**
+   * The edits that result from the container's device requests. Null if it has no device requests.
+   */
   readonly requested: CdiEdits | null;
 }
 
-/** Where every device of the machine is. */
+/** The directory that contains all of the host's devices. */
 export const deviceDirectory = "/dev";
 
-/** Finds what the options name. Throws invalid in docker's words for what is not there. */
-export async function findHostParts(
+/**
+ * Looks up the devices that the host config refers to, and validates mount propagation. Throws
+ * "invalid" with Docker's wording on failure.
+ */
+export async function resolveHostDevices(
   host: HostConfig,
   mounts: readonly Mount[],
   facts: Pick<HostFacts, "devices" | "deviceFiles" | "mountInfo" | "realPath">,
-): Promise<HostParts> {
+): Promise<ResolvedDevices> {
   const devices = new Map<string, readonly HostDevice[]>();
-  const look = async (path: string, doing: string) => {
+  const lookUpDevice = async (path: string, errorPrefix: string) => {
     if (devices.has(path)) return;
     const found = await facts.devices(path).catch((error: unknown) => {
-      throw failure("invalid", `${doing}: ${reasonOf(error)}`, error);
+      throw failure("invalid", `${errorPrefix}: ${systemErrorText(error)}`, error);
     });
-    if (found.length === 0) throw failure("invalid", `${doing}: not a device node`);
+    if (found.length === 0) throw failure("invalid", `${errorPrefix}: not a device node`);
     devices.set(path, found);
   };
   if (host.privileged) devices.set(deviceDirectory, await facts.devices(deviceDirectory));
   for (const { pathOnHost } of host.devices) {
-    await look(
+    await lookUpDevice(
       pathOnHost,
       `error gathering device information while adding custom device ${JSON.stringify(pathOnHost)}`,
     );
   }
-  for (const path of limitedDevicesOf(host)) await look(path, `stat ${path}`);
-  const requested = await findRequested(host, facts);
+  for (const path of throttledDevicePaths(host)) await lookUpDevice(path, `stat ${path}`);
+  const requested = await findRequestedDevices(host, facts);
   for (const { path, hostPath } of requested?.nodes ?? []) {
-    await look(hostPath || path, "CDI device injection failed");
+    await lookUpDevice(hostPath || path, "CDI device injection failed");
   }
   for (const { source, propagation } of mounts) {
     if (source === null || !/shared|slave/.test(propagation ?? "")) continue;
@@ -51,16 +56,16 @@ export async function findHostParts(
   return { devices, requested };
 }
 
-async function findRequested(
+async function findRequestedDevices(
   { deviceRequests }: HostConfig,
   facts: Pick<HostFacts, "devices" | "deviceFiles">,
 ): Promise<CdiEdits | null> {
   if (deviceRequests.length === 0) return null;
-  const machine = await facts.devices(deviceDirectory);
-  return requestedDevices(deviceRequests, await facts.deviceFiles(), machine);
+  const hostDevices = await facts.devices(deviceDirectory);
+  return resolveDeviceRequests(deviceRequests, await facts.deviceFiles(), hostDevices);
 }
 
-function limitedDevicesOf({ resources }: HostConfig): readonly string[] {
+function throttledDevicePaths({ resources }: HostConfig): readonly string[] {
   return [
     resources.blockWeightDevices,
     resources.blockReadBytes,
@@ -70,8 +75,8 @@ function limitedDevicesOf({ resources }: HostConfig): readonly string[] {
   ].flatMap((limits) => limits.map(({ path }) => path));
 }
 
-/** The system's words for an error: `no such file or directory`. */
-function reasonOf(error: unknown): string {
+/** Extracts the description from a system error, such as `no such file or directory`. */
+function systemErrorText(error: unknown): string {
   const text = errorMessage(error);
   return /^[A-Z0-9]+: ([^,]+),/.exec(text)?.[1] ?? text;
 }

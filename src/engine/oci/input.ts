@@ -3,7 +3,7 @@ import type { HostConfig } from "../../model/host-config.ts";
 import type { ImageConfig } from "../../model/image.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
-import type { HostParts } from "./host-resources.ts";
+import type { ResolvedDevices } from "./host-resources.ts";
 import type { Joins } from "./namespaces.ts";
 import type { ContainerUser } from "./user.ts";
 
@@ -14,32 +14,40 @@ export interface OciInput {
   readonly limits: Limits | null;
   readonly user: ContainerUser;
   readonly hostname: string;
-  /** The most open files that this machine gives a process. */
+  /** The maximum number of open files for a process on this host. */
   readonly openFilesMax: number;
-  /** Absent or empty: none. */
+  /** The AppArmor profile to apply. If absent or empty, none is applied. */
   readonly appArmorProfile?: string | undefined;
-  /** Hidden, because programs could tell by them what others on this machine compute (GHSA-6fw5-f8r9-fgfm). */
-  readonly heatPaths: readonly string[];
-  /** A program of this machine that is process 1 where one is wanted: it takes care of orphans. */
+  /**
+   * The thermal throttling counters to mask, because they are a side channel that reveals the
+   * activity of other processes on the host (GHSA-6fw5-f8r9-fgfm).
+   */
+  readonly thermalThrottlePaths: readonly string[];
+  /**
+   * The host path of the init program, which runs as PID 1 and reaps orphans in containers that
+   * request it.
+   */
   readonly initPath: string;
-  /** True: no network namespace of its own. */
+  /** If true, the container uses the host's network namespace. */
   readonly hostNetwork: boolean;
-  /** `/NAME` under each cgroup hierarchy. */
+  /** The parent cgroup, as a path `/NAME` in each cgroup hierarchy. */
   readonly cgroupParent: string;
-  /** Where /etc/hosts, /etc/hostname and /etc/resolv.conf lie on the host. */
+  /** The host paths of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */
   readonly etc: {
     readonly hosts: string;
     readonly hostname: string;
     readonly resolvConf: string;
   };
-  /** Options of a container that a user made; absent: a task's. */
+  /** The host config of a standalone container. Absent for a task, unless it uses devices. */
   readonly host?: HostConfig;
-  /** Parts of this machine that its options name (`findHostParts`). */
-  readonly hostParts?: HostParts;
-  /** Where its /dev/shm lies on the host, if it shares one; absent: its own. */
+  /** The host devices that `host` refers to, from `resolveHostDevices`. */
+  readonly hostParts?: ResolvedDevices;
+  /** The host path of a shared /dev/shm. If absent, the container gets a private one. */
   readonly sharedMemory?: string;
-  /** Namespaces of other containers that it joins. Absent: none. */
+  /** The namespaces of other containers to join, if any. */
   readonly joins?: Joins;
-  /** Secrets and configs: where they are mounted, and where they lie on the host. */
+  /**
+   * The secrets and configs, each with its mount target in the container and its path on the host.
+   */
   readonly files: readonly { readonly target: string; readonly path: string }[];
 }

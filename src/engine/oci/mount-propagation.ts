@@ -1,16 +1,22 @@
-/** Mounts that host and container tell each other of: what the host's side must be, and what the container's root becomes. */
+/**
+ * Handles mount propagation between host and container: validates the host's mount and selects the
+ * propagation of the container's root.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { MountPoint } from "../../model/container.ts";
 import type { Mount } from "../../model/task.ts";
 
-/** Throws invalid, in docker's words, for a bind whose source, at `realPath`, is on a mount that is not shared as it would have to be. */
+/**
+ * Throws "invalid" with Docker's wording if the host mount that contains `realPath` does not
+ * support the requested propagation.
+ */
 export function checkPropagation(
   source: string,
   realPath: string,
   propagation: string | null,
   mountInfo: string,
 ): void {
-  const { point, tags } = mountAround(realPath, mountInfo);
+  const { point, tags } = findContainingMount(realPath, mountInfo);
   if (tags.some((tag) => tag.startsWith("shared:"))) return;
   if (!isShared(propagation) && tags.some((tag) => tag.startsWith("master:"))) return;
   throw failure(
@@ -19,13 +25,20 @@ export function checkPropagation(
   );
 }
 
-/** A private bind of the data root would keep the mounts in it busy, so such a bind follows the host by default, as in dockerd. */
+/**
+ * Defaults a bind mount of the data root to `rslave`, as dockerd does. A private bind mount would
+ * keep the mounts inside the data root busy.
+ */
 export function withDefaultPropagation(mount: MountPoint, dataRoot: string): MountPoint {
-  const follows = mount.propagation === null && overlaps(mount, [dataRoot, "/var/lib/docker"]);
-  return follows ? { ...mount, defaultPropagation: "rslave" } : mount;
+  const needsSlaveMode =
+    mount.propagation === null && overlaps(mount, [dataRoot, "/var/lib/docker"]);
+  return needsSlaveMode ? { ...mount, defaultPropagation: "rslave" } : mount;
 }
 
-/** Throws invalid, in dockerd's words, for a bind of the data root that would not follow the host. */
+/**
+ * Throws "invalid" with dockerd's wording if a bind mount of the data root requests a propagation
+ * other than `rslave` or `rshared`.
+ */
 export function refusePrivateDataRoot(mounts: readonly Mount[], dataRoot: string): void {
   for (const mount of mounts) {
     const { source, propagation } = mount;
@@ -37,24 +50,35 @@ export function refusePrivateDataRoot(mounts: readonly Mount[], dataRoot: string
   }
 }
 
-/** True for a bind of one of the directories, of a path in one, or of a parent of one. */
+/**
+ * Returns true if the source of a bind mount is one of the directories, is inside one, or contains
+ * one.
+ */
 function overlaps({ kind, source }: Mount, directories: readonly string[]): boolean {
   if (kind !== "bind" || source === null) return false;
   const path = `${source}/`.replaceAll(/\/+/g, "/");
-  return directories.some((one) => path.startsWith(`${one}/`) || `${one}/`.startsWith(path));
+  return directories.some(
+    (directory) => path.startsWith(`${directory}/`) || `${directory}/`.startsWith(path),
+  );
 }
 
-/** How the container's root has to be, so that its mounts can be as they are asked for; null: as always. */
-export function rootPropagationOf(mounts: readonly Mount[]): "shared" | "rslave" | null {
+/**
+ * Returns the propagation that the container's root needs for the requested mounts to work, or null
+ * for the default.
+ */
+export function selectRootPropagation(mounts: readonly Mount[]): "shared" | "rslave" | null {
   if (mounts.some(({ propagation }) => isShared(propagation))) return "shared";
   return mounts.some(({ propagation }) => isSlave(propagation)) ? "rslave" : null;
 }
 
-const isShared = (word: string | null) => word === "shared" || word === "rshared";
-const isSlave = (word: string | null) => word === "slave" || word === "rslave";
+const isShared = (mode: string | null) => mode === "shared" || mode === "rshared";
+const isSlave = (mode: string | null) => mode === "slave" || mode === "rslave";
 
-/** The mount that holds `path`: its place, and its optional fields (proc(5), /proc/PID/mountinfo). */
-function mountAround(
+/**
+ * Returns the mount point and optional fields of the mount that contains `path` (proc(5),
+ * /proc/PID/mountinfo).
+ */
+function findContainingMount(
   path: string,
   mountInfo: string,
 ): { readonly point: string; readonly tags: readonly string[] } {
@@ -64,9 +88,9 @@ function mountAround(
     const point = (fields[4] ?? "").replace(/\\(\d{3})/g, (_, octal: string) =>
       String.fromCharCode(Number.parseInt(octal, 8)),
     );
-    const holds = point === "/" || path === point || path.startsWith(`${point}/`);
-    // Of several at one place the last one is seen.
-    if (point === "" || !holds || point.length < found.point.length) continue;
+    const containsPath = point === "/" || path === point || path.startsWith(`${point}/`);
+    // If several mounts share a mount point, the last one is visible.
+    if (point === "" || !containsPath || point.length < found.point.length) continue;
     found = { point, tags: fields.slice(6, fields.indexOf("-")) };
   }
   return found;

@@ -3,7 +3,7 @@ import type { ResourceChange } from "../../backend/containers.ts";
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
 import { type Limits, memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
 import type { OciSpec, OciThrottle } from "../../wire/oci.ts";
-import type { HostParts } from "./host-resources.ts";
+import type { ResolvedDevices } from "./host-resources.ts";
 
 export type OciResources = OciSpec["linux"]["resources"];
 
@@ -15,7 +15,7 @@ const noMemoryLimits = { limit: null, reservation: null, swap: null };
 export function startResourcesOf(
   limits: Limits | null,
   host: HostResources | null,
-  parts: HostParts | null,
+  parts: ResolvedDevices | null,
 ): OciResources {
   const memoryBytes = orNull(limits?.memoryBytes);
   const swap = orNull(host?.memorySwapBytes);
@@ -79,7 +79,7 @@ function furtherCpu(host: HostResources): Partial<ResourceChange> {
 function withHostOnly(
   base: OciResources,
   host: HostResources,
-  parts: HostParts | null,
+  parts: ResolvedDevices | null,
 ): OciResources {
   const memory = {
     ...(host.memorySwappiness === null ? {} : { swappiness: host.memorySwappiness }),

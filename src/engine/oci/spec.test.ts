@@ -8,7 +8,7 @@ import { aHostConfig, someHostResources } from "../../model/testing/host-config.
 import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
 import type { OciSpec } from "../../wire/oci.ts";
 import type { HostDevice } from "../containers/records.ts";
-import { findHostParts } from "./host-resources.ts";
+import { resolveHostDevices } from "./host-resources.ts";
 import type { OciInput } from "./input.ts";
 import { ociSpec } from "./spec.ts";
 
@@ -85,14 +85,14 @@ async function made({ host = {}, spec = {}, limits = {}, more = {} }: Wanted): P
     user: { uid: 0, gid: 0, additionalGids: [0], home: "/root" },
     hostname: "h",
     openFilesMax: 4096,
-    heatPaths: ["/heat"],
+    thermalThrottlePaths: ["/heat"],
     initPath: "/core",
     hostNetwork: options.networkMode === "host",
     cgroupParent: "/shoal",
     etc: { hosts: "/d/hosts", hostname: "/d/hostname", resolvConf: "/d/resolv.conf" },
     files: [],
     host: options,
-    hostParts: await findHostParts(options, mounts, facts),
+    hostParts: await resolveHostDevices(options, mounts, facts),
     ...more,
   });
 }
@@ -115,7 +115,7 @@ test("without options it is what a task gets", async () => {
       user: { uid: 0, gid: 0, additionalGids: [0], home: "/root" },
       hostname: "h",
       openFilesMax: 4096,
-      heatPaths: ["/heat"],
+      thermalThrottlePaths: ["/heat"],
       initPath: "/core",
       hostNetwork: false,
       cgroupParent: "/shoal",

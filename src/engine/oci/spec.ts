@@ -6,9 +6,9 @@ import type { ContainerSpec } from "../../model/task.ts";
 import type { OciHook, OciSpec } from "../../wire/oci.ts";
 import { containerCapabilities } from "./capabilities.ts";
 import type { CdiHook } from "./cdi.ts";
-import { devicesOf } from "./devices.ts";
+import { buildContainerDevices } from "./devices.ts";
 import type { OciInput } from "./input.ts";
-import { rootPropagationOf } from "./mount-propagation.ts";
+import { selectRootPropagation } from "./mount-propagation.ts";
 import { initTarget, mountsOf } from "./mounts.ts";
 import { isHosts, namespacesOf, sysctlsOf } from "./namespaces.ts";
 import { mergedEnvironment, ociProcess } from "./process.ts";
@@ -51,10 +51,10 @@ export function ociSpec(input: OciInput): OciSpec {
     (spec.init ?? spec.defaultInit) === true &&
     !isHosts(input, "pid") &&
     input.joins?.pid === undefined;
-  const propagation = rootPropagationOf(spec.mounts);
+  const propagation = selectRootPropagation(spec.mounts);
   const requested = parts?.requested ?? null;
-  const hidden = resolveHiddenPaths(host, input.heatPaths);
-  const devices = host === undefined || parts === null ? null : devicesOf(host, parts);
+  const hidden = resolveHiddenPaths(host, input.thermalThrottlePaths);
+  const devices = host === undefined || parts === null ? null : buildContainerDevices(host, parts);
   return {
     ociVersion: "1.2.0",
     process: ociProcess({

@@ -74,12 +74,12 @@ export class Volumes {
           }
         : spec;
     validateVolume(driver, named);
-    return await this.#turns.take(named.name, () => this.#make(named, null));
+    return await this.#turns.run(named.name, () => this.#make(named, null));
   }
 
   async remove(name: string, force: boolean): Promise<void> {
     if (force && !this.#volumes.has(name)) return;
-    await this.#turns.take(name, async () => {
+    await this.#turns.run(name, async () => {
       const volume = this.get(name);
       const users = this.#users(name);
       if (users.length > 0) {
@@ -97,7 +97,7 @@ export class Volumes {
     const removed: string[] = [];
     let bytes = 0;
     for (const name of names) {
-      await this.#turns.take(name, async () => {
+      await this.#turns.run(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#users(name).length > 0) return;
         const size = await this.#options.store.bytes(volume);
@@ -120,7 +120,7 @@ export class Volumes {
 
   /** Creates the volume that a new container's mount names, and fills it from the image's `layers`. */
   async prepare(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<void> {
-    await this.#turns.take(mount.source ?? "", async () => {
+    await this.#turns.run(mount.source ?? "", async () => {
       const volume = await this.#makeFor(containerId, mount);
       if (mount.volume?.noCopy) return;
       const { store } = this.#options;
@@ -143,7 +143,7 @@ export class Volumes {
     layers: readonly string[],
   ): Promise<string> {
     const name = mount.source ?? "";
-    const path = await this.#turns.take(name, async () => {
+    const path = await this.#turns.run(name, async () => {
       const volume = await this.#makeFor(container.id, mount);
       this.#holdersOf(name).add(container.id);
       const when = container.host === undefined ? "empty" : "interrupted";
@@ -167,7 +167,7 @@ export class Volumes {
       if (volume === undefined) continue;
       this.#holdersOf(volume.name).add(holder);
       try {
-        await this.#turns.take(volume.name, () => this.#options.store.mount(volume));
+        await this.#turns.run(volume.name, () => this.#options.store.mount(volume));
       } catch (error) {
         await release();
         throw error;
@@ -251,7 +251,7 @@ export class Volumes {
     for (const { kind, source } of container.mounts) {
       if (kind !== "volume" || source === null) continue;
       await this.#turns
-        .take(source, async () => {
+        .run(source, async () => {
           const volume = this.#volumes.get(source);
           if (volume !== undefined) await act(volume);
         })

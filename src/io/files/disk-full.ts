@@ -1,5 +1,5 @@
 /** A disk without room, told as such. */
-import { isNative } from "../../engine/native-core.ts";
+import { isNativeError } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
 
 /** True when the error, or what caused it, is a disk without room. */
@@ -7,7 +7,10 @@ export function isDiskFull(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { code } = error as NodeJS.ErrnoException;
   return (
-    code === "ENOSPC" || code === "EDQUOT" || isNative(error, "full") || isDiskFull(error.cause)
+    code === "ENOSPC" ||
+    code === "EDQUOT" ||
+    isNativeError(error, "full") ||
+    isDiskFull(error.cause)
   );
 }
 

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { isNative } from "../../engine/native-core.ts";
+import { isNativeError } from "../../engine/native-core.ts";
 import { silentLog } from "../../lib/log.ts";
 import { connectNative, type NativeClient } from "./client.ts";
 
@@ -74,7 +74,7 @@ test("calls are answered in any order, failures carry the core's words, events c
   const list = client.call("list", {});
   const state = client.call("state", { containerId: "c" });
   const error = await state.catch((reason: unknown) => reason);
-  expect(isNative(error, "already-exists")).toBe(true);
+  expect(isNativeError(error, "already-exists")).toBe(true);
   expect(String(error)).toContain("asking the native core to state: making c: taken");
   expect(await list).toEqual({ containers: [] });
   expect(events).toEqual([{ event: "oom", containerId: "c" }]);

@@ -6,7 +6,7 @@
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { NativeCore } from "../../../engine/native-core.ts";
-import { isNative } from "../../../engine/native-core.ts";
+import { isNativeError } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
@@ -153,7 +153,7 @@ export async function extractIfArchive(
     });
   } catch (error) {
     // A compressed file does not necessarily contain a tar archive.
-    if (isNative(error, "invalid")) return source;
+    if (isNativeError(error, "invalid")) return source;
     throw error;
   }
   const location = { root: destination, path: "/", name: "", digests: null };
