@@ -13,7 +13,7 @@ export function servicePriority(labels: Labels): number {
 }
 
 /**
- * A service's affinity, anti-affinity and bin-packing settings. Service names are in lower case, as
+ * A service's placement rules. `near` lists the services that must run on the same node (affinity), and `apart` lists those that must not (anti-affinity). `isPacked` selects bin-packing instead of spreading. Service names are in lower case, as
  * in service lookups.
  */
 export interface AffinityRules {

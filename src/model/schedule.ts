@@ -24,7 +24,7 @@ export interface Schedule {
 interface Field {
   readonly values: ReadonlySet<number>;
   /** True if the field starts with `*`. */
-  readonly isWildcard: boolean;
+  readonly isOpen: boolean;
 }
 
 const minuteMs = 60_000;
@@ -89,8 +89,8 @@ export function nextDueTime(
 function isDue(schedule: Schedule, at: number): boolean {
   const offset = offsetMs(schedule, at);
   const isRepeatedHour = (): boolean => offsetMs(schedule, at - hourMs) - offset === hourMs;
-  if (matchesTime(schedule, at + offset)) return schedule.hours.isWildcard || !isRepeatedHour();
-  if (schedule.hours.isWildcard) return false;
+  if (matchesTime(schedule, at + offset)) return schedule.hours.isOpen || !isRepeatedHour();
+  if (schedule.hours.isOpen) return false;
   for (
     let skippedOffset = offsetMs(schedule, at - minuteMs);
     skippedOffset < offset;
@@ -136,7 +136,7 @@ function matchesDay({ days, months, weekdays }: Schedule, date: Date): boolean {
   if (!months.values.has(date.getUTCMonth() + 1)) return false;
   const matchesMonthDay = days.values.has(date.getUTCDate());
   const matchesWeekday = weekdays.values.has(date.getUTCDay());
-  return days.isWildcard || weekdays.isWildcard
+  return days.isOpen || weekdays.isOpen
     ? matchesMonthDay && matchesWeekday
     : matchesMonthDay || matchesWeekday;
 }
@@ -205,5 +205,5 @@ function readField(
     }
     for (let value = from; value <= to; value += increment) values.add(value);
   }
-  return { values, isWildcard: text.startsWith("*") };
+  return { values, isOpen: text.startsWith("*") };
 }

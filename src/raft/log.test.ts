@@ -168,7 +168,7 @@ test.each([
     name: "a gap",
     terms: entries([1, 1]).filter((entry) => entry.index !== 1),
     commit: 0,
-    why: "join on",
+    why: "there is no gap between",
   },
   {
     name: "a commit index beyond it",

@@ -20,7 +20,7 @@ export interface Candidate {
   readonly free: Resources;
   readonly freeGeneric: readonly GenericResource[];
   /** The generic resources assigned to the task that was most recently placed on this node. */
-  readonly given: readonly GenericResource[];
+  readonly assignedGeneric: readonly GenericResource[];
   /** Active tasks of the group's service. */
   readonly serviceTasks: number;
   readonly activeTasks: number;
@@ -37,18 +37,18 @@ export interface Candidate {
 export function createCandidate(
   view: NodeView,
   requirements: TaskRequirements,
-  serviceTasks: number = view.tasksOf.get(requirements.serviceId) ?? 0,
+  serviceTasks: number = view.tasksByService.get(requirements.serviceId) ?? 0,
 ): Candidate {
   return {
     node: view.node,
     free: view.free,
     freeGeneric: view.freeGeneric,
-    given: [],
+    assignedGeneric: [],
     serviceTasks,
     activeTasks: view.activeTasks,
     failures: Math.max(
-      view.failuresOf.get(requirements.groupKey) ?? 0,
-      requirements.failuresOn.get(view.node.id) ?? 0,
+      view.failuresByGroup.get(requirements.groupKey) ?? 0,
+      requirements.failuresByNode.get(view.node.id) ?? 0,
     ),
     hostPorts: view.hostPorts,
     services: view.services,
@@ -58,11 +58,12 @@ export function createCandidate(
 
 /** Returns the candidate after one more task of the group is placed on it. */
 export function withTask(candidate: Candidate, requirements: TaskRequirements): Candidate {
-  const given = claimResources(candidate.freeGeneric, requirements.genericReservations) ?? [];
+  const assignedGeneric =
+    claimResources(candidate.freeGeneric, requirements.genericReservations) ?? [];
   return {
     ...candidate,
-    given,
-    freeGeneric: subtractResources(candidate.freeGeneric, given),
+    assignedGeneric,
+    freeGeneric: subtractResources(candidate.freeGeneric, assignedGeneric),
     free: {
       nanoCpus: candidate.free.nanoCpus - requirements.reservations.nanoCpus,
       memoryBytes: candidate.free.memoryBytes - requirements.reservations.memoryBytes,
@@ -74,7 +75,7 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
         ? candidate.hostPorts
         : new Set([...candidate.hostPorts, ...requirements.hostPorts]),
     // A service can have anti-affinity with itself.
-    services: requirements.company.apart.includes(requirements.serviceName)
+    services: requirements.affinity.apart.includes(requirements.serviceName)
       ? new Set([...candidate.services, requirements.serviceName])
       : candidate.services,
   };
@@ -83,7 +84,7 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
 export type Order = (a: Candidate, b: Candidate) => boolean;
 
 /** Returns the order in which nodes are chosen for a group's tasks. */
-export function orderFor({ company }: TaskRequirements): Order {
+export function orderFor({ affinity: company }: TaskRequirements): Order {
   return company.isPacked ? packsBefore : ranksBefore;
 }
 

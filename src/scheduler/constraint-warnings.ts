@@ -1,7 +1,7 @@
 /** Warns about placement constraints that no node can meet because their key is unknown. Docker accepts them, so they are not errors. */
 import type { Constraint } from "../model/constraint.ts";
 
-const keys = ["id", "hostname", "ip", "role", "platform.os", "platform.arch"].map(
+const knownKeys = ["id", "hostname", "ip", "role", "platform.os", "platform.arch"].map(
   (key) => `node.${key}`,
 );
 const warningsMax = 20;
@@ -10,11 +10,12 @@ const keyLengthMax = 64;
 export function constraintWarnings(constraints: readonly Constraint[]): string[] {
   return constraints
     .filter(
-      ({ key }) => !keys.includes(key.toLowerCase()) && !/^(node|engine)\.labels\../i.test(key),
+      ({ key }) =>
+        !knownKeys.includes(key.toLowerCase()) && !/^(node|engine)\.labels\../i.test(key),
     )
     .slice(0, warningsMax)
     .map(
       ({ key }) =>
-        `the constraint key "${key.slice(0, keyLengthMax)}" is unknown, so no node matches it; use ${keys.join(", ")}, node.labels.NAME or engine.labels.NAME`,
+        `the constraint key "${key.slice(0, keyLengthMax)}" is unknown, so no node matches it; use ${knownKeys.join(", ")}, node.labels.NAME or engine.labels.NAME`,
     );
 }

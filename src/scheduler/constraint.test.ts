@@ -1,4 +1,4 @@
-/** The grammar and the meaning of constraints, one row each. */
+/** Tests the parsing and evaluation of placement constraints. */
 import { describe, expect, test } from "vitest";
 import { formatConstraint, parseConstraints } from "../model/constraint.ts";
 import { aDescription, aNode } from "../model/testing/rows.ts";
@@ -23,7 +23,7 @@ test.each<[string, string, string, string]>([
   ["node.ip==10.0.0.0/8", "node.ip", "==", "10.0.0.0/8"],
   ["_x==*", "_x", "==", "*"],
   ["node.id==a.*(b)?+[c]\\^$|/", "node.id", "==", "a.*(b)?+[c]\\^$|/"],
-])("%j is %s %s %s", (text, key, operator, value) => {
+])("%j is parsed as %s %s %s", (text, key, operator, value) => {
   expect(parseConstraints([text])).toEqual([{ key, operator, value }]);
 });
 
@@ -44,7 +44,7 @@ test.each<[string, string]>([
   ["node.id==a@b", "value 'a@b' is invalid"],
   ["node.id==ä", "value 'ä' is invalid"],
   ["node.id===x", "value '=x' is invalid"],
-])("%j is refused: %s", (text, message) => {
+])("%j is rejected: %s", (text, message) => {
   expect(() => parseConstraints(["node.id==x", text])).toThrow(message);
 });
 
@@ -66,7 +66,7 @@ test.each<[string, boolean]>([
   ["node.ip==2001:db8::2", false],
   ["node.ip!=2001:db8::2", true],
   ["node.ip!=2001:::2", false],
-  ["node.role==worker", true], // the observed role, not the wished one
+  ["node.role==worker", true], // The constraint uses the node's observed role, not its desired role.
   ["node.role==Manager", false],
   ["node.platform.os==LINUX", true],
   ["node.platform.arch==x86_64", true],
@@ -83,19 +83,19 @@ test.each<[string, boolean]>([
   ["node.labels.==x", false],
   ["something.else==x", false],
   ["something.else!=x", false],
-])("%s on the node is %s", (text, expected) => {
+])("%s evaluates to %s for the node", (text, expected) => {
   expect(nodeMatches(parseConstraints([text]), node)).toBe(expected);
 });
 
 describe("several constraints", () => {
-  test("must all hold; the first that does not is named", () => {
+  test("must all match, and the first unmet one is reported", () => {
     const all = parseConstraints(["node.id==node1", "node.role!=worker", "node.id==x"]);
     const unmet = firstUnmet(all, node);
     expect(unmet === null ? null : formatConstraint(unmet)).toBe("node.role!=worker");
     expect(nodeMatches([], node)).toBe(true);
   });
 
-  test("on a node that has said nothing of itself see empty values", () => {
+  test("compare against empty values on a node without a description", () => {
     const silent = aNode("node2", { description: null });
     expect(nodeMatches(parseConstraints(["node.hostname!=x"]), silent)).toBe(true);
     expect(nodeMatches(parseConstraints(["engine.labels.x==y"]), silent)).toBe(false);

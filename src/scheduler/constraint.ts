@@ -1,20 +1,23 @@
-/** Which nodes placement constraints admit (swarmkit manager/constraint/constraint.go). */
+/** Evaluates placement constraints against nodes (swarmkit manager/constraint/constraint.go). */
 
 import { contains, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import type { Constraint } from "../model/constraint.ts";
 import type { Node } from "../model/node.ts";
 
-/** True when the node meets every constraint. Keys and values are compared whatever their case, label names are not. */
+/**
+ * Returns whether the node meets every constraint. Keys and values are case-insensitive, but label
+ * names are case-sensitive.
+ */
 export function nodeMatches(constraints: readonly Constraint[], node: Node): boolean {
   return firstUnmet(constraints, node) === null;
 }
 
-/** The first constraint that the node does not meet; null when it meets all. */
+/** Returns the first constraint that the node does not meet, or null. */
 export function firstUnmet(constraints: readonly Constraint[], node: Node): Constraint | null {
   return constraints.find((constraint) => !meets(constraint, node)) ?? null;
 }
 
-/** The node's value for the constraint's key; null for an unknown key. */
+/** Returns the node's value for the constraint's key, or null if the key is unknown. */
 export function nodeValue(constraint: Constraint, node: Node): string | null {
   const key = constraint.key.toLowerCase();
   const description = node.description;
@@ -27,7 +30,10 @@ export function nodeValue(constraint: Constraint, node: Node): string | null {
   return labelValue(constraint.key, node);
 }
 
-/** The value of `node.labels.NAME` or `engine.labels.NAME`, empty when the node has no such label; null for any other key. */
+/**
+ * Returns the value of `node.labels.NAME` or `engine.labels.NAME`, or "" if the node lacks the
+ * label. Returns null for any other key.
+ */
 export function labelValue(key: string, node: Node): string | null {
   for (const [prefix, labels] of [
     ["node.labels.", node.spec.labels],
@@ -42,25 +48,28 @@ export function labelValue(key: string, node: Node): string | null {
 }
 
 function meets(constraint: Constraint, node: Node): boolean {
-  const has = nodeValue(constraint, node);
-  if (has === null) return false;
+  const actual = nodeValue(constraint, node);
+  if (actual === null) return false;
   const equal =
     constraint.key.toLowerCase() === "node.ip"
-      ? addressEquals(constraint.value, has)
-      : has.toLowerCase() === constraint.value.toLowerCase();
+      ? addressEquals(constraint.value, actual)
+      : actual.toLowerCase() === constraint.value.toLowerCase();
   // A malformed address is neither equal nor unequal.
   if (equal === null) return false;
   return equal === (constraint.operator === "==");
 }
 
-/** Whether the node's address is the wanted one or lies in the wanted block; null when that is neither. */
+/**
+ * Returns whether `address` equals `wanted` or is in that CIDR block. Returns null if `wanted` is
+ * malformed.
+ */
 function addressEquals(wanted: string, address: string): boolean | null {
-  const has = parseIpv4(address);
+  const actual = parseIpv4(address);
   const single = parseIpv4(wanted);
-  if (single !== null) return has === single;
+  if (single !== null) return actual === single;
   const range = parseCidr(wanted);
-  if (range !== null) return has !== null && contains(range.block, has);
-  // Nodes have IPv4 addresses: an IPv6 one is well formed and never theirs.
+  if (range !== null) return actual !== null && contains(range.block, actual);
+  // Nodes have IPv4 addresses, so a valid IPv6 address never matches.
   return isIpv6(wanted.split("/")[0] ?? "") ? false : null;
 }
 

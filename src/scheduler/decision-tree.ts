@@ -1,107 +1,136 @@
-/** Spreading over labels: a tree with one level a label, whose branches get equal shares for as long as they have room (swarmkit manager/scheduler/nodeset.go). */
+/**
+ * Spreads tasks over label values. The tree has one level per label, and its branches get equal
+ * shares of tasks while they have room (swarmkit manager/scheduler/nodeset.go).
+ */
 import { type Candidate, isFirstChoice, type Order, orderFor, withTask } from "./candidate.ts";
-import { refusingFilter } from "./filters.ts";
+import { findRejectingFilter } from "./filters.ts";
 import { Heap } from "./heap.ts";
-import { byLabel, type NodePool, type PoolTree } from "./node-pool.ts";
+import { groupByLabel, type NodePool, type PoolTree } from "./node-pool.ts";
 import type { NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
-/** A set of nodes that tasks of one group are given to, one at a time. */
+/** A set of nodes to which the tasks of one group are assigned, one at a time. */
 export interface DecisionTree {
-  /** Active tasks of the service in it, on nodes that take no more as well. */
+  /**
+   * The number of the service's active tasks in this subtree, including those on nodes that accept
+   * no more.
+   */
   readonly tasks: number;
-  /** The node that is next; null when it has no room left. */
+  /** Returns the node for the next task, or null if no node has room. */
   best(): Candidate | null;
-  /** Gives one task to the best node, and answers the node as it then is. Only while there is a best one. */
+  /**
+   * Assigns one task to the best node and returns the updated node, or null if no node has room.
+   */
   place(): Candidate | null;
-  /** Ends the group: its pools get their nodes back. */
+  /** Finishes the group and returns the borrowed nodes to their pools. */
   end(): void;
 }
 
-/** The nodes that a group may choose from. */
-export interface Choice {
+/** The nodes on which a group can be placed. */
+export interface CandidateSet {
   readonly requirements: TaskRequirements;
-  /** Nodes that have tasks or many failures of the group, or all nodes where there are no pools. */
+  /**
+   * The nodes that have tasks or repeated failures of the group. If there are no pools, it has all
+   * nodes.
+   */
   readonly known: readonly Candidate[];
-  /** All nodes in the order in which untried ones are chosen; null: `known` has them all. */
+  /**
+   * All nodes, in the order in which nodes without tasks of the group are chosen. Null if `known`
+   * has all nodes.
+   */
   readonly pools: PoolTree | null;
-  candidateOf(view: NodeView): Candidate;
+  toCandidate(view: NodeView): Candidate;
 }
 
-/** The tree of a group's nodes. A node without a label is in the branch of the empty value, which has a share of its own. */
-export function decisionTreeOf(choice: Choice): DecisionTree {
-  return buildTree(choice, choice.known, choice.pools, choice.requirements.spreadOver);
+/**
+ * Builds the tree for a group. Nodes that lack a label form a separate branch for the empty value.
+ */
+export function buildDecisionTree(candidates: CandidateSet): DecisionTree {
+  return buildTree(
+    candidates,
+    candidates.known,
+    candidates.pools,
+    candidates.requirements.spreadOver,
+  );
 }
 
 function buildTree(
-  choice: Choice,
+  candidates: CandidateSet,
   known: readonly Candidate[],
   pools: PoolTree | null,
   labels: readonly string[],
 ): DecisionTree {
-  const [label, ...inner] = labels;
-  if (label === undefined) return new TreeLeaf(choice, known, pools?.pool ?? null);
-  const knownByValue = byLabel(known, label);
+  const [label, ...remainingLabels] = labels;
+  if (label === undefined) return new TreeLeaf(candidates, known, pools?.pool ?? null);
+  const knownByValue = groupByLabel(known, label);
   const values = new Set([...knownByValue.keys(), ...(pools?.byValue.keys() ?? [])]);
   return new TreeBranch(
     [...values].map((value) =>
-      buildTree(choice, knownByValue.get(value) ?? [], pools?.byValue.get(value) ?? null, inner),
+      buildTree(
+        candidates,
+        knownByValue.get(value) ?? [],
+        pools?.byValue.get(value) ?? null,
+        remainingLabels,
+      ),
     ),
-    orderFor(choice.requirements),
+    orderFor(candidates.requirements),
   );
 }
 
-/** Nodes between which no preference decides. */
+/** A set of nodes that have the same values for all spread labels. */
 class TreeLeaf implements DecisionTree {
   tasks = 0;
-  readonly #choice: Choice;
-  /** Holds every known node with room, and the first untried one. */
-  readonly #open: Heap<Candidate>;
+  readonly #candidates: CandidateSet;
+  /** Every known node that has room, and the next node from the pool. */
+  readonly #available: Heap<Candidate>;
   readonly #pool: NodePool | null;
   readonly #known: ReadonlySet<string>;
   readonly #borrowed: string[] = [];
 
-  constructor(choice: Choice, known: readonly Candidate[], pool: NodePool | null) {
-    this.#choice = choice;
+  constructor(candidates: CandidateSet, known: readonly Candidate[], pool: NodePool | null) {
+    this.#candidates = candidates;
     for (const candidate of known) this.tasks += candidate.serviceTasks;
-    this.#open = new Heap(
-      known.filter((candidate) => refusingFilter(choice.requirements, candidate) === null),
-      orderFor(choice.requirements),
+    this.#available = new Heap(
+      known.filter((candidate) => findRejectingFilter(candidates.requirements, candidate) === null),
+      orderFor(candidates.requirements),
     );
     this.#pool = pool;
     this.#known = new Set(known.map(({ node }) => node.id));
   }
 
   best(): Candidate | null {
-    const first = this.#open.peek();
+    const first = this.#available.peek();
     if (this.#pool === null || (first !== null && isFirstChoice(first))) return first;
-    const untried = this.#nextUntried(this.#pool);
-    if (untried !== null) this.#open.push(untried);
-    return this.#open.peek();
+    const pooled = this.#nextFromPool(this.#pool);
+    if (pooled !== null) this.#available.push(pooled);
+    return this.#available.peek();
   }
 
   place(): Candidate | null {
     if (this.best() === null) return null;
-    const chosen = this.#open.pop();
+    const chosen = this.#available.pop();
     if (chosen === null) return null;
-    const loaded = withTask(chosen, this.#choice.requirements);
+    const updated = withTask(chosen, this.#candidates.requirements);
     this.tasks++;
-    if (refusingFilter(this.#choice.requirements, loaded) === null) this.#open.push(loaded);
-    return loaded;
+    if (findRejectingFilter(this.#candidates.requirements, updated) === null)
+      this.#available.push(updated);
+    return updated;
   }
 
   end(): void {
     for (const nodeId of this.#borrowed) this.#pool?.putBack(nodeId);
   }
 
-  #nextUntried(pool: NodePool): Candidate | null {
+  #nextFromPool(pool: NodePool): Candidate | null {
     for (;;) {
       const view = pool.take();
       if (view === null) return null;
       const isKnown = this.#known.has(view.node.id);
-      const candidate = this.#choice.candidateOf(view);
-      // A node that refuses a task of this kind refuses all that follow, since it only becomes fuller: the pool loses it.
-      if (!isKnown && refusingFilter(this.#choice.requirements, candidate) !== null) continue;
+      const candidate = this.#candidates.toCandidate(view);
+      // Drop a node from the pool if it rejects this kind of task. It only gets fuller, so it would
+      // reject later ones too.
+      if (!isKnown && findRejectingFilter(this.#candidates.requirements, candidate) !== null)
+        continue;
       this.#borrowed.push(view.node.id);
       if (!isKnown) return candidate;
     }
@@ -111,27 +140,27 @@ class TreeLeaf implements DecisionTree {
 class TreeBranch implements DecisionTree {
   tasks = 0;
   readonly #branches: readonly DecisionTree[];
-  readonly #open: Heap<DecisionTree>;
+  readonly #available: Heap<DecisionTree>;
 
   constructor(branches: readonly DecisionTree[], order: Order) {
     this.#branches = branches;
     for (const branch of branches) this.tasks += branch.tasks;
-    this.#open = new Heap(
+    this.#available = new Heap(
       branches.filter((branch) => branch.best() !== null),
       (a, b) => isEmptier(a, b, order),
     );
   }
 
   best(): Candidate | null {
-    return this.#open.peek()?.best() ?? null;
+    return this.#available.peek()?.best() ?? null;
   }
 
   place(): Candidate | null {
-    const branch = this.#open.pop();
+    const branch = this.#available.pop();
     const placed = branch?.place() ?? null;
     if (branch === null || placed === null) return null;
     this.tasks++;
-    if (branch.best() !== null) this.#open.push(branch);
+    if (branch.best() !== null) this.#available.push(branch);
     return placed;
   }
 
@@ -140,7 +169,10 @@ class TreeBranch implements DecisionTree {
   }
 }
 
-/** Fewer tasks of the service first; between equals the branch with the better node, so that lone tasks do not pile up in one. */
+/**
+ * Prefers the branch with fewer tasks of the service. Ties go to the branch with the better node,
+ * so that single-task services do not pile up in one branch.
+ */
 function isEmptier(a: DecisionTree, b: DecisionTree, order: Order): boolean {
   if (a.tasks !== b.tasks) return a.tasks < b.tasks;
   const bestOfA = a.best();

@@ -1,12 +1,13 @@
-// Goal: a task of an encrypted network is only where the kernel can encrypt, and one that waits says why. Method: nodes that can and that cannot.
+// Checks that a task on an encrypted network is placed only on nodes that support encryption, and
+// that a pending task reports the reason.
 import { expect, test } from "vitest";
 import type { Node } from "../model/node.ts";
 import { aDescription, aNode, aStatus, aTask, instant } from "../model/testing/rows.ts";
-import { verdictsOn } from "./explain.ts";
-import { type NodeView, nodeViewOf } from "./node-view.ts";
+import { explainNodes } from "./explain.ts";
+import { buildNodeView, type NodeView } from "./node-view.ts";
 import { schedule } from "./place.ts";
 
-const viewOf = (node: Node): NodeView => nodeViewOf(node, [], instant(1_000));
+const viewOf = (node: Node): NodeView => buildNodeView(node, [], instant(1_000));
 
 test("a task of an encrypted network waits for a node that can encrypt", () => {
   const attachments = [
@@ -30,7 +31,7 @@ test("a task of an encrypted network waits for a node that can encrypt", () => {
       reason: "no suitable node (encrypted networks not supported on 2 nodes)",
     },
   ]);
-  expect(verdictsOn(task, nodes).map(({ reason }) => reason)).toEqual([
+  expect(explainNodes(task, nodes).map(({ reason }) => reason)).toEqual([
     "it has an encrypted network, and it has no ESP",
     "it has an encrypted network, and the node is of an earlier release",
   ]);

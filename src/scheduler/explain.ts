@@ -1,21 +1,24 @@
-/** Why a task is not on a node: in one line for all nodes, and node by node. */
+/** Explains placement decisions, as a one-line summary and for each node. */
 import { type Candidate, createCandidate, orderFor, reservedShare } from "./candidate.ts";
-import { filters, refusingFilter } from "./filters.ts";
+import { filters, findRejectingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
-import { requirementsOf, type TaskRequirements } from "./task-requirements.ts";
+import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
 
-/** The verdict of one node on a task, for `shoal service explain`. */
+/** Whether one node can run a task, for `shoal service explain`. */
 export interface NodeVerdict {
   readonly nodeId: string;
   readonly nodeName: string;
   readonly fits: boolean;
-  /** The filter that refuses; null when it fits. */
+  /** The filter that rejects the node, or null if the task fits. */
   readonly filter: string | null;
-  /** Why it refuses, or its place among those that fit. */
+  /** The reason for the rejection, or the node's rank among the suitable nodes. */
   readonly reason: string;
 }
 
-/** "no suitable node (scheduling constraints not satisfied on 2 nodes; insufficient resources on 1 node)". */
+/**
+ * Returns a message such as "no suitable node (scheduling constraints not satisfied on 2 nodes;
+ * insufficient resources on 1 node)".
+ */
 export function noSuitableNode(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
@@ -24,14 +27,17 @@ export function noSuitableNode(
   return refusals === "" ? "no suitable node" : `no suitable node (${refusals})`;
 }
 
-/** Each filter that refuses first somewhere, and on how many nodes; the one that refuses most comes first. */
+/**
+ * Summarizes how many nodes each filter rejects, starting with the highest count. Each node counts
+ * only for its first failing filter.
+ */
 export function explainRefusals(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
 ): string {
   const counts = new Map<string, number>();
   for (const candidate of candidates) {
-    const refusing = refusingFilter(requirements, candidate);
+    const refusing = findRejectingFilter(requirements, candidate);
     if (refusing !== null) counts.set(refusing.name, (counts.get(refusing.name) ?? 0) + 1);
   }
   return filters
@@ -42,54 +48,57 @@ export function explainRefusals(
     .join("; ");
 }
 
-/** The verdicts of all nodes on the task. The best comes first, then those that refuse, by id. The views must leave out the task itself. */
-export function verdictsOn(
-  task: Parameters<typeof requirementsOf>[0],
+/**
+ * Returns a verdict for every node. Suitable nodes come first, by rank, followed by rejected nodes,
+ * by ID. The views must not include the task itself.
+ */
+export function explainNodes(
+  task: Parameters<typeof taskRequirements>[0],
   views: readonly NodeView[],
 ): readonly NodeVerdict[] {
-  const requirements = requirementsOf(task);
+  const requirements = taskRequirements(task);
   const order = orderFor(requirements);
   const candidates = views.map((view) => createCandidate(view, requirements));
   const fitting = candidates
-    .filter((candidate) => refusingFilter(requirements, candidate) === null)
+    .filter((candidate) => findRejectingFilter(requirements, candidate) === null)
     .sort((a, b) => (order(a, b) ? -1 : 1));
-  const refusing = candidates
-    .filter((candidate) => refusingFilter(requirements, candidate) !== null)
+  const rejected = candidates
+    .filter((candidate) => findRejectingFilter(requirements, candidate) !== null)
     .sort((a, b) => (a.node.id < b.node.id ? -1 : 1));
   return [
     ...fitting.map((candidate, position) =>
-      welcome(candidate, position, fitting.length, requirements.company.isPacked),
+      suitableVerdict(candidate, position, fitting.length, requirements.affinity.isPacked),
     ),
-    ...refusing.map((candidate) => refusal(requirements, candidate)),
+    ...rejected.map((candidate) => rejectedVerdict(requirements, candidate)),
   ];
 }
 
-function welcome(
+function suitableVerdict(
   candidate: Candidate,
   position: number,
-  of: number,
+  total: number,
   isPacked: boolean,
 ): NodeVerdict {
   const reserved = isPacked ? `${Math.round(100 * reservedShare(candidate))} % reserved, ` : "";
   const failures = candidate.failures === 0 ? "" : `, ${candidate.failures} recent failures`;
   return {
-    ...named(candidate),
+    ...nodeIdentity(candidate),
     fits: true,
     filter: null,
-    reason: `fits, rank ${position + 1} of ${of}: ${reserved}${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}`,
+    reason: `fits, rank ${position + 1} of ${total}: ${reserved}${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}`,
   };
 }
 
-function refusal(requirements: TaskRequirements, candidate: Candidate): NodeVerdict {
-  const filter = refusingFilter(requirements, candidate);
+function rejectedVerdict(requirements: TaskRequirements, candidate: Candidate): NodeVerdict {
+  const filter = findRejectingFilter(requirements, candidate);
   return {
-    ...named(candidate),
+    ...nodeIdentity(candidate),
     fits: false,
     filter: filter?.name ?? null,
     reason: filter?.refusal(requirements, candidate) ?? "",
   };
 }
 
-function named({ node }: Candidate): { readonly nodeId: string; readonly nodeName: string } {
+function nodeIdentity({ node }: Candidate): { readonly nodeId: string; readonly nodeName: string } {
   return { nodeId: node.id, nodeName: node.description?.hostname ?? node.id };
 }

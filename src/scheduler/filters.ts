@@ -1,4 +1,7 @@
-/** Filters that keep a task off a node, in their order, each with its reason for the user (swarmkit manager/scheduler/filter.go). */
+/**
+ * The filters that exclude nodes for a task, each with an explanation for the user (swarmkit
+ * manager/scheduler/filter.go).
+ */
 
 import { formatConstraint } from "../model/constraint.ts";
 import { canEncrypt } from "../model/encryption.ts";
@@ -16,17 +19,18 @@ import type { Platform, TaskRequirements } from "./task-requirements.ts";
 export interface NodeFilter {
   readonly name: string;
   admits(requirements: TaskRequirements, candidate: Candidate): boolean;
-  /** Said of all nodes that it refuses: "insufficient resources on 2 nodes". */
+  /** Summarizes all rejected nodes, for example "insufficient resources on 2 nodes". */
   explain(nodeCount: number): string;
-  /** Said of one node that it refuses: "needs 2 CPUs, 0.5 are free". */
+  /** Explains why one node is rejected, for example "it reserves 2 CPUs, 0.5 are free". */
   refusal(requirements: TaskRequirements, candidate: Candidate): string;
 }
 
 const ready: NodeFilter = {
   name: "ready",
-  admits: (_demand, { node }) => node.state === "ready" && node.spec.availability === "active",
-  explain: (nodeCount) => `${nodes(nodeCount)} not available for new tasks`,
-  refusal: (_demand, { node }) => {
+  admits: (_requirements, { node }) =>
+    node.state === "ready" && node.spec.availability === "active",
+  explain: (nodeCount) => `${formatNodeCount(nodeCount)} not available for new tasks`,
+  refusal: (_requirements, { node }) => {
     if (node.state === "ready") return `its availability is ${node.spec.availability}`;
     return `it is ${node.state}${node.stateMessage === "" ? "" : ` (${node.stateMessage})`}`;
   },
@@ -34,33 +38,34 @@ const ready: NodeFilter = {
 
 const resources: NodeFilter = {
   name: "resources",
-  // A task without reservations fits on any node, on an overcommitted one too.
+  // A task without reservations fits on any node, even an overcommitted one.
   admits: ({ reservations, genericReservations }, { free, freeGeneric }) =>
     fits(reservations.nanoCpus, free.nanoCpus) &&
     fits(reservations.memoryBytes, free.memoryBytes) &&
     (genericReservations.length === 0 || claimResources(freeGeneric, genericReservations) !== null),
-  explain: (nodeCount) => `insufficient resources on ${nodes(nodeCount)}`,
+  explain: (nodeCount) => `insufficient resources on ${formatNodeCount(nodeCount)}`,
   refusal: ({ reservations, genericReservations }, { free, freeGeneric }) => {
     const lacking: string[] = [];
     if (!fits(reservations.nanoCpus, free.nanoCpus)) {
       lacking.push(
-        `it reserves ${cpus(reservations.nanoCpus)} CPUs, ${cpus(free.nanoCpus)} are free`,
+        `it reserves ${formatCpus(reservations.nanoCpus)} CPUs, ${formatCpus(free.nanoCpus)} are free`,
       );
     }
     if (!fits(reservations.memoryBytes, free.memoryBytes)) {
       lacking.push(
-        `it reserves ${mebibytes(reservations.memoryBytes)} of memory, ${mebibytes(free.memoryBytes)} are free`,
+        `it reserves ${formatMebibytes(reservations.memoryBytes)} of memory, ${formatMebibytes(free.memoryBytes)} are free`,
       );
     }
     const named = namedReservations(genericReservations);
-    for (const one of named) {
-      if (!includesResources(freeGeneric, [one]))
-        lacking.push(`it reserves ${one.kind} ${one.name}, which is not free here`);
+    for (const resource of named) {
+      if (!includesResources(freeGeneric, [resource]))
+        lacking.push(`it reserves ${resource.kind} ${resource.name}, which is not free here`);
     }
     for (const { kind, value, name } of genericReservations) {
       if (name !== undefined) continue;
-      const left = Math.max(0, countResources(subtractResources(freeGeneric, named), kind));
-      if (!fits(value, left)) lacking.push(`it reserves ${value} ${kind}, ${left} are free`);
+      const available = Math.max(0, countResources(subtractResources(freeGeneric, named), kind));
+      if (!fits(value, available))
+        lacking.push(`it reserves ${value} ${kind}, ${available} are free`);
     }
     return lacking.join("; ");
   },
@@ -70,13 +75,13 @@ const constraints: NodeFilter = {
   name: "constraints",
   admits: (requirements, { node }) =>
     requirements.constraintError === null && firstUnmet(requirements.constraints, node) === null,
-  explain: (nodeCount) => `scheduling constraints not satisfied on ${nodes(nodeCount)}`,
+  explain: (nodeCount) => `scheduling constraints not satisfied on ${formatNodeCount(nodeCount)}`,
   refusal: (requirements, { node }) => {
     if (requirements.constraintError !== null) return requirements.constraintError;
     const unmet = firstUnmet(requirements.constraints, node);
     if (unmet === null) return "";
     const value = nodeValue(unmet, node);
-    if (value === null) return `${formatConstraint(unmet)} names no property of a node`;
+    if (value === null) return `${formatConstraint(unmet)} refers to an unknown node property`;
     return `${formatConstraint(unmet)} does not hold: ${unmet.key} is "${value}"`;
   },
 };
@@ -88,11 +93,11 @@ const platform: NodeFilter = {
     const { description } = node;
     return description !== null && platforms.some((wanted) => runsOn(wanted, description));
   },
-  explain: (nodeCount) => `unsupported platform on ${nodes(nodeCount)}`,
+  explain: (nodeCount) => `unsupported platform on ${formatNodeCount(nodeCount)}`,
   refusal: ({ platforms }, { node }) => {
     const wanted = platforms.map((p) => `${p.os || "any"}/${p.architecture || "any"}`).join(", ");
-    const has = node.description;
-    return `the image is for ${wanted}, the node is ${has === null ? "unknown" : `${has.os}/${has.architecture}`}`;
+    const actual = node.description;
+    return `the image is for ${wanted}, the node is ${actual === null ? "unknown" : `${actual.os}/${actual.architecture}`}`;
   },
 };
 
@@ -100,7 +105,7 @@ const hostPort: NodeFilter = {
   name: "host port",
   admits: (requirements, { hostPorts }) =>
     !requirements.hostPorts.some((port) => hostPorts.has(port)),
-  explain: (nodeCount) => `host-mode port already in use on ${nodes(nodeCount)}`,
+  explain: (nodeCount) => `host-mode port already in use on ${formatNodeCount(nodeCount)}`,
   refusal: (requirements, { hostPorts }) =>
     `another task on it has port ${requirements.hostPorts.filter((port) => hostPorts.has(port)).join(", ")}`,
 };
@@ -108,9 +113,9 @@ const hostPort: NodeFilter = {
 const encryption: NodeFilter = {
   name: "encryption",
   admits: ({ isEncrypted }, { node }) => !isEncrypted || canEncrypt(node),
-  explain: (nodeCount) => `encrypted networks not supported on ${nodes(nodeCount)}`,
-  refusal: (_demand, { node }) =>
-    `it has an encrypted network, and ${node.description?.encryptionProblem ?? "the node is of an earlier release"}`,
+  explain: (nodeCount) => `encrypted networks not supported on ${formatNodeCount(nodeCount)}`,
+  refusal: (_requirements, { node }) =>
+    `it has an encrypted network, and ${node.description?.encryptionProblem ?? "the node runs an earlier release"}`,
 };
 
 const maxReplicas: NodeFilter = {
@@ -122,23 +127,23 @@ const maxReplicas: NodeFilter = {
     `it has ${serviceTasks} tasks of the service, at most ${requirements.maxReplicas} are allowed`,
 };
 
-const company: NodeFilter = {
+const affinity: NodeFilter = {
   name: "affinity",
-  admits: ({ company: { near, apart }, serviceName }, { services, shunned }) =>
+  admits: ({ affinity: { near, apart }, serviceName }, { services, shunned }) =>
     near.every((name) => services.has(name)) &&
     !apart.some((name) => services.has(name)) &&
     !shunned.has(serviceName),
-  explain: (nodeCount) => `service affinity not satisfied on ${nodes(nodeCount)}`,
-  refusal: ({ company: { near, apart } }, { services }) => {
+  explain: (nodeCount) => `service affinity not satisfied on ${formatNodeCount(nodeCount)}`,
+  refusal: ({ affinity: { near, apart } }, { services }) => {
     const missing = near.find((name) => !services.has(name));
     if (missing !== undefined) return `it has no task of ${missing}`;
     const present = apart.find((name) => services.has(name));
     if (present !== undefined) return `it has a task of ${present}`;
-    return "a task on it is to be apart from this service";
+    return "a task on it has anti-affinity with this service";
   },
 };
 
-/** The first that refuses is the one that is told. */
+/** The filters in evaluation order. Only the first one that rejects a node is reported. */
 export const filters: readonly NodeFilter[] = [
   ready,
   resources,
@@ -147,11 +152,13 @@ export const filters: readonly NodeFilter[] = [
   encryption,
   hostPort,
   maxReplicas,
-  company,
+  affinity,
 ];
 
-/** The first filter that keeps the group off the node; null when it may go there. */
-export function refusingFilter(
+/**
+ * Returns the first filter that rejects the node for the group, or null if the node is suitable.
+ */
+export function findRejectingFilter(
   requirements: TaskRequirements,
   candidate: Candidate,
 ): NodeFilter | null {
@@ -161,20 +168,21 @@ export function refusingFilter(
   return null;
 }
 
-/** Names that Go and `uname -m` have for one architecture. */
+/** Maps `uname -m` architecture names to Go's names. */
 const architectureNames: ReadonlyMap<string, string> = new Map([
   ["x86_64", "amd64"],
   ["aarch64", "arm64"],
 ]);
 
-function runsOn(wanted: Platform, has: Platform): boolean {
-  const os = wanted.os === "" || wanted.os.toLowerCase() === has.os.toLowerCase();
+function runsOn(wanted: Platform, actual: Platform): boolean {
+  const os = wanted.os === "" || wanted.os.toLowerCase() === actual.os.toLowerCase();
   const architecture =
-    wanted.architecture === "" || goName(wanted.architecture) === goName(has.architecture);
+    wanted.architecture === "" ||
+    goArchitecture(wanted.architecture) === goArchitecture(actual.architecture);
   return os && architecture;
 }
 
-function goName(architecture: string): string {
+function goArchitecture(architecture: string): string {
   const lower = architecture.toLowerCase();
   return architectureNames.get(lower) ?? lower;
 }
@@ -183,14 +191,14 @@ function fits(reserved: number, free: number): boolean {
   return reserved === 0 || reserved <= free;
 }
 
-function nodes(count: number): string {
+function formatNodeCount(count: number): string {
   return count === 1 ? "1 node" : `${count} nodes`;
 }
 
-function cpus(nanoCpus: number): string {
+function formatCpus(nanoCpus: number): string {
   return String(Number((nanoCpus / 1e9).toFixed(3)));
 }
 
-function mebibytes(bytes: number): string {
+function formatMebibytes(bytes: number): string {
   return `${Number((bytes / 1024 ** 2).toFixed(1))} MiB`;
 }

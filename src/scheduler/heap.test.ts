@@ -1,9 +1,9 @@
-/** The heap against sorting. */
+/** Compares the heap's order with a sorted array. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Heap } from "./heap.ts";
 
-test("a heap gives its items in order, whether they were there at first or came later", () => {
+test("a heap returns initial and pushed items in order", () => {
   fc.assert(
     fc.property(fc.array(fc.integer()), fc.array(fc.integer()), (first, later) => {
       const heap = new Heap(first, (a, b) => a < b);

@@ -3,51 +3,55 @@ export class Heap<T> {
   readonly #items: T[];
   readonly #before: (a: T, b: T) => boolean;
 
-  /** `before` says whether `a` comes out earlier than `b`; an item's rank may change only while it is out of the heap. */
+  /**
+   * `before` returns whether `a` is popped before `b`. An item's priority must not change while it
+   * is in the heap.
+   */
   constructor(items: Iterable<T>, before: (a: T, b: T) => boolean) {
     this.#items = [...items];
     this.#before = before;
-    for (let at = (this.#items.length >>> 1) - 1; at >= 0; at--) this.#sink(at);
+    for (let position = (this.#items.length >>> 1) - 1; position >= 0; position--)
+      this.#siftDown(position);
   }
 
-  /** The first item, which stays; null when there is none. */
+  /** Returns the first item without removing it, or null if the heap is empty. */
   peek(): T | null {
     return this.#items[0] ?? null;
   }
 
-  /** Takes the first item out; null when there is none. */
+  /** Removes and returns the first item, or null if the heap is empty. */
   pop(): T | null {
     const first = this.#items[0];
     const last = this.#items.pop();
     if (first === undefined || last === undefined) return null;
     if (this.#items.length > 0) {
       this.#items[0] = last;
-      this.#sink(0);
+      this.#siftDown(0);
     }
     return first;
   }
 
   push(item: T): void {
     this.#items.push(item);
-    let at = this.#items.length - 1;
-    while (at > 0) {
-      const parent = (at - 1) >>> 1;
-      if (!this.#swapIfBefore(at, parent)) return;
-      at = parent;
+    let position = this.#items.length - 1;
+    while (position > 0) {
+      const parent = (position - 1) >>> 1;
+      if (!this.#swapIfBefore(position, parent)) return;
+      position = parent;
     }
   }
 
-  #sink(from: number): void {
-    let at = from;
+  #siftDown(from: number): void {
+    let position = from;
     for (;;) {
-      const left = 2 * at + 1;
+      const left = 2 * position + 1;
       const right = left + 1;
       let least = left;
       if (right < this.#items.length && this.#before(this.#at(right), this.#at(left))) {
         least = right;
       }
-      if (least >= this.#items.length || !this.#swapIfBefore(least, at)) return;
-      at = least;
+      if (least >= this.#items.length || !this.#swapIfBefore(least, position)) return;
+      position = least;
     }
   }
 

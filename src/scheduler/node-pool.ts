@@ -1,14 +1,17 @@
-/** Nodes for tasks of one kind, the emptiest first: the index that spares the scheduler a look at every node for every task. */
+/**
+ * A pool of nodes for one kind of task, ordered by task count. It saves the scheduler from scanning
+ * every node for every task.
+ */
 import { labelValue } from "./constraint.ts";
 import { Heap } from "./heap.ts";
 import type { NodeView } from "./node-view.ts";
 
-/** The nodes as they are in the plan so far, by id. */
+/** The current state of each node in the plan, by node ID. */
 export type PlannedNodes = ReadonlyMap<string, NodeView>;
 
 /**
- * Nodes in the order of their active tasks. While a plan is made, nodes only become fuller: a view that is out of date stands
- * too early, never too late, and is put right when it comes to the front.
+ * A heap of nodes ordered by their number of active tasks. Nodes only get fuller during planning,
+ * so a stale view can only rank too early. It is refreshed when it reaches the top.
  */
 export class NodePool {
   readonly #heap: Heap<NodeView>;
@@ -19,7 +22,7 @@ export class NodePool {
     this.#nodes = nodes;
   }
 
-  /** Takes out the node with the fewest tasks; null when none is left. */
+  /** Removes and returns the node with the fewest tasks, or null if the pool is empty. */
   take(): NodeView | null {
     for (;;) {
       const view = this.#heap.pop();
@@ -36,37 +39,37 @@ export class NodePool {
   }
 }
 
-/** The pools of all nodes: one, or one for each value of a label, level by level. */
+/** A tree of pools, with one level per spread label and one branch per label value. */
 export interface PoolTree {
   readonly pool: NodePool | null;
   readonly byValue: ReadonlyMap<string, PoolTree>;
 }
 
-export function poolTreeOf(
+export function buildPoolTree(
   views: readonly NodeView[],
   labels: readonly string[],
   nodes: PlannedNodes,
 ): PoolTree {
-  const [label, ...inner] = labels;
+  const [label, ...remainingLabels] = labels;
   const byValue = new Map<string, PoolTree>();
   if (label === undefined) return { pool: new NodePool(views, nodes), byValue };
-  for (const [value, same] of byLabel(views, label)) {
-    byValue.set(value, poolTreeOf(same, inner, nodes));
+  for (const [value, group] of groupByLabel(views, label)) {
+    byValue.set(value, buildPoolTree(group, remainingLabels, nodes));
   }
   return { pool: null, byValue };
 }
 
-/** Nodes by their value of a label; those without it have the empty value. */
-export function byLabel<T extends Pick<NodeView, "node">>(
+/** Groups nodes by their value for a label. Nodes without the label get the empty value. */
+export function groupByLabel<T extends Pick<NodeView, "node">>(
   nodes: readonly T[],
   label: string,
 ): ReadonlyMap<string, readonly T[]> {
   const byValue = new Map<string, T[]>();
-  for (const one of nodes) {
-    const value = labelValue(label, one.node) ?? "";
-    const same = byValue.get(value);
-    if (same === undefined) byValue.set(value, [one]);
-    else same.push(one);
+  for (const item of nodes) {
+    const value = labelValue(label, item.node) ?? "";
+    const group = byValue.get(value);
+    if (group === undefined) byValue.set(value, [item]);
+    else group.push(item);
   }
   return byValue;
 }

@@ -1,4 +1,4 @@
-/** A node as placement sees it: its free resources and its tasks. */
+/** The scheduler's view of a node, with its free resources and task counts. */
 import { after, type InstantMs } from "../lib/clock.ts";
 import { subtractResources } from "../model/generic-resources.ts";
 import type { Node } from "../model/node.ts";
@@ -8,52 +8,64 @@ import { type GenericResource, noResources, type Resources } from "../model/reso
 import { isSuspended, type Task } from "../model/task.ts";
 import { isBefore, stateRank } from "../model/task-state.ts";
 
-/** A failure on a node is held against it for so long (swarmkit scheduler/scheduler.go monitorFailures). */
+/**
+ * How long a task failure counts against its node (monitorFailures in swarmkit's
+ * scheduler/scheduler.go).
+ */
 export const failureMemoryMs: number = 5 * 60 * 1000;
 
 export interface NodeView {
   readonly node: Node;
-  /** Resources of its description, less the reservations of its active tasks; may be negative. */
+  /** The node's resources minus its tasks' reservations. The values can be negative. */
   readonly free: Resources;
-  /** The same of its generic resources. */
+  /** The generic resources that are not assigned to a task. */
   readonly freeGeneric: readonly GenericResource[];
-  /** Tasks on it that are meant to run and are not over. */
+  /** The number of tasks on the node that should be running and have not ended. */
   readonly activeTasks: number;
-  /** The same by service id. */
-  readonly tasksOf: ReadonlyMap<string, number>;
-  /** Names of the services that these tasks are of, lower-cased. */
+  /** The number of active tasks, by service ID. */
+  readonly tasksByService: ReadonlyMap<string, number>;
+  /** The lower-case names of the services that have active tasks on the node. */
   readonly services: ReadonlySet<string>;
-  /** Names of services that these tasks are to be apart from. */
+  /** The names of the services with which the active tasks have anti-affinity. */
   readonly shunned: ReadonlySet<string>;
-  /** Tasks that failed or were rejected there within `failureMemoryMs`, by `groupKey`. */
-  readonly failuresOf: ReadonlyMap<string, number>;
-  /** Ports that tasks have open on it for themselves, by portKey. */
+  /**
+   * The number of tasks that failed or were rejected on the node within `failureMemoryMs`, by
+   * `groupKey`.
+   */
+  readonly failuresByGroup: ReadonlyMap<string, number>;
+  /** The host-mode ports that tasks use on the node, as `portKey` strings. */
   readonly hostPorts: ReadonlySet<string>;
-  /** When the first of those failures is forgotten, and this view with it; null: never. */
-  readonly goodUntil: InstantMs | null;
+  /**
+   * The time at which the oldest failure expires and this view becomes stale. Null if there are no
+   * recent failures.
+   */
+  readonly validUntil: InstantMs | null;
 }
 
-/** Tasks with the same key are alike: they are planned together, and their failures count together. */
+/**
+ * Returns the key of a task's group. Tasks in a group have the same spec, are planned together and
+ * share failure counts.
+ */
 export function groupKey(task: Pick<Task, "serviceId" | "specVersion">): string {
   return `${task.serviceId}/${task.specVersion}`;
 }
 
-/** The tasks of a node that has none, made once: a large cluster has many such nodes. */
+/** Shared values for nodes without tasks, which are common in a large cluster. */
 const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric"> = {
   activeTasks: 0,
-  tasksOf: new Map(),
+  tasksByService: new Map(),
   services: new Set(),
   shunned: new Set(),
-  failuresOf: new Map(),
+  failuresByGroup: new Map(),
   hostPorts: new Set(),
-  goodUntil: null,
+  validUntil: null,
 };
 
 const firstOccupying = stateRank("assigned");
 const lastOccupying = stateRank("running");
 
-/** The view of a node with these tasks, which are all rows that name it. */
-export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
+/** Builds the view of a node. `tasks` must include all tasks that are assigned to it. */
+export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
   const total = node.description?.resources ?? noResources;
   const rows = [...tasks];
   if (rows.length === 0) {
@@ -62,31 +74,31 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
   let { nanoCpus, memoryBytes } = total;
   const taken: GenericResource[] = [];
   let activeTasks = 0;
-  const tasksOf = new Map<string, number>();
-  const failuresOf = new Map<string, number>();
+  const tasksByService = new Map<string, number>();
+  const failuresByGroup = new Map<string, number>();
   const hostPorts = new Set<string>();
   const services = new Set<string>();
   const shunned = new Set<string>();
-  let goodUntil: InstantMs | null = null;
+  let validUntil: InstantMs | null = null;
   for (const task of rows) {
     if (task.attached !== undefined) continue;
-    if (occupies(task)) {
+    if (occupiesNode(task)) {
       nanoCpus -= task.spec.reservations?.nanoCpus ?? 0;
       memoryBytes -= task.spec.reservations?.memoryBytes ?? 0;
       taken.push(...task.genericResources);
-      for (const port of hostPortsOf(task)) hostPorts.add(port);
-      // The suspended tasks of a node that has returned are about to continue.
+      for (const port of hostPortKeys(task)) hostPorts.add(port);
+      // The suspended tasks of a node that has returned are about to resume.
       if (isMeantToRun(task) || (node.state !== "down" && isSuspended(task))) {
         activeTasks++;
-        count(tasksOf, task.serviceId);
+        incrementCount(tasksByService, task.serviceId);
         services.add(task.serviceName.toLowerCase());
         for (const name of parseAffinityRules(task.serviceLabels).apart) shunned.add(name);
       }
     } else if (isFailure(task)) {
-      const forgottenAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
-      if (forgottenAt <= now) continue;
-      count(failuresOf, groupKey(task));
-      if (goodUntil === null || forgottenAt < goodUntil) goodUntil = forgottenAt;
+      const expiresAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
+      if (expiresAt <= now) continue;
+      incrementCount(failuresByGroup, groupKey(task));
+      if (validUntil === null || expiresAt < validUntil) validUntil = expiresAt;
     }
   }
   return {
@@ -94,30 +106,36 @@ export function nodeViewOf(node: Node, tasks: Iterable<Task>, now: InstantMs): N
     free: { nanoCpus, memoryBytes },
     freeGeneric: subtractResources(node.description?.genericResources ?? [], taken),
     activeTasks,
-    tasksOf,
+    tasksByService,
     services,
     shunned,
-    failuresOf,
+    failuresByGroup,
     hostPorts,
-    goodUntil,
+    validUntil,
   };
 }
 
-/** The numbered ports that a task opens on its node, by portKey. */
-export function hostPortsOf({ hostPorts }: Pick<Task, "hostPorts">): readonly string[] {
+/** Returns a task's host-mode ports that have a fixed number, as `portKey` strings. */
+export function hostPortKeys({ hostPorts }: Pick<Task, "hostPorts">): readonly string[] {
   return hostPorts.filter(({ published }) => published > 0).map(portKey);
 }
 
-/** True while the task holds its reservations on its node: assigned, and not over. */
-export function occupies(task: Task): boolean {
+/**
+ * Returns whether the task holds its reservations on a node, which it does from assignment until it
+ * ends.
+ */
+export function occupiesNode(task: Task): boolean {
   if (task.nodeId === null) return false;
   const rank = stateRank(task.status.state);
   return rank >= firstOccupying && rank <= lastOccupying;
 }
 
-/** True for a task that occupies its node and is meant to go on doing so: it counts when tasks are spread. */
+/**
+ * Returns whether the task occupies a node and should keep running. Only such tasks count for
+ * spreading.
+ */
 export function isActive(task: Task): boolean {
-  return occupies(task) && isMeantToRun(task);
+  return occupiesNode(task) && isMeantToRun(task);
 }
 
 function isMeantToRun(task: Task): boolean {
@@ -128,6 +146,6 @@ export function isFailure(task: Task): boolean {
   return task.status.state === "failed" || task.status.state === "rejected";
 }
 
-export function count(counts: Map<string, number>, key: string): void {
+export function incrementCount(counts: Map<string, number>, key: string): void {
   counts.set(key, (counts.get(key) ?? 0) + 1);
 }

@@ -1,12 +1,14 @@
-/** Placing: filters and their words by tables, levelling and limits by properties. */
+/**
+ * Tests filters and their messages with tables, and even spreading and limits with property tests.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Node } from "../model/node.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { aDescription, aNode, aStatus, aTask, aTaskSpec, instant } from "../model/testing/rows.ts";
-import { verdictsOn } from "./explain.ts";
-import { failureMemoryMs, type NodeView, nodeViewOf } from "./node-view.ts";
+import { explainNodes } from "./explain.ts";
+import { buildNodeView, failureMemoryMs, type NodeView } from "./node-view.ts";
 import { schedule } from "./place.ts";
 
 const now = instant(10_000_000);
@@ -23,7 +25,7 @@ function placed(placement: Partial<NonNullable<Task["spec"]["placement"]>>): Tas
   return aTaskSpec({ placement: { ...empty, ...placement } });
 }
 function view(node: Node, tasks: readonly Task[] = []): NodeView {
-  return nodeViewOf(node, tasks, now);
+  return buildNodeView(node, tasks, now);
 }
 function labelled(id: string, labels: Record<string, string>): Node {
   return aNode(id, { spec: { ...aNode(id).spec, labels } });
@@ -34,13 +36,13 @@ function many(count: number, over: Partial<Task> = {}): Task[] {
 function gpus(...names: string[]): GenericResource[] {
   return names.map((name) => ({ kind: "gpu", value: null, name }));
 }
-/** How many tasks each node was given, in the order of the nodes. */
+/** Returns the number of tasks placed on each node, in node order. */
 function counts(tasks: readonly Task[], nodes: readonly NodeView[]): number[] {
   const { placements } = schedule(tasks, nodes);
   return nodes.map(({ node }) => placements.filter((p) => p.nodeId === node.id).length);
 }
 
-describe("a node that is refused", () => {
+describe("a rejected node", () => {
   const cases: readonly (readonly [string, Node, readonly Task[], Task["spec"], string, string])[] =
     [
       [
@@ -140,7 +142,7 @@ describe("a node that is refused", () => {
         "it has 1 tasks of the service, at most 1 are allowed",
       ],
     ];
-  test.each(cases)("because it is %s says so", (_name, node, tasks, spec, all, one) => {
+  test.each(cases)("reports the reason when it is %s", (_name, node, tasks, spec, all, one) => {
     const task = pending("t", { spec });
     const nodes = [view(node, tasks)];
     expect(schedule([task], nodes)).toMatchObject({
@@ -149,7 +151,7 @@ describe("a node that is refused", () => {
     });
     const preassigned = schedule([{ ...task, nodeId: "n" }], nodes);
     expect(preassigned.unplaced).toEqual([{ taskId: "t", reason: all }]);
-    expect(verdictsOn(task, nodes)).toMatchObject([{ nodeId: "n", fits: false, reason: one }]);
+    expect(explainNodes(task, nodes)).toMatchObject([{ nodeId: "n", fits: false, reason: one }]);
   });
 });
 
@@ -181,8 +183,8 @@ test.each<[string, Task["spec"]]>([
   expect(placements).toEqual([{ taskId: "t", nodeId: "n", genericResources: [] }]);
 });
 
-describe("the reason for a task that stays", () => {
-  test("counts each node at the filter that refuses first, the commonest first", () => {
+describe("the reason for an unplaced task", () => {
+  test("counts each node under its first failing filter, most frequent first", () => {
     const big = aTaskSpec({
       reservations: { nanoCpus: 8e9, memoryBytes: 0 },
       placement: {
@@ -205,7 +207,7 @@ describe("the reason for a task that stays", () => {
     );
   });
 
-  test("without any node is short, and names a node that is gone", () => {
+  test("is short if there are no nodes, and names a node that was removed", () => {
     const { unplaced } = schedule([pending("a"), pending("b", { nodeId: "gone" })], []);
     expect(unplaced).toEqual([
       { taskId: "b", reason: "node gone is no longer in the cluster" },
@@ -213,7 +215,7 @@ describe("the reason for a task that stays", () => {
     ]);
   });
 
-  test("tells the state behind the group's own placements", () => {
+  test("reflects the group's own earlier placements", () => {
     const spec = placed({ maxReplicas: 1 });
     const { placements, unplaced } = schedule(many(3, { spec }), [
       view(aNode("a")),
@@ -226,7 +228,7 @@ describe("the reason for a task that stays", () => {
   });
 });
 
-test("a port in host mode is open once on a node, also within one group, and free when its task is over", () => {
+test("a host-mode port is used only once per node, even within a group, and is released when its task ends", () => {
   const port = { name: "", protocol: "tcp", target: 80, published: 8080, mode: "host" } as const;
   const hostPorts = [port];
   const other = { serviceId: "other", hostPorts };
@@ -243,7 +245,7 @@ test("a port in host mode is open once on a node, also within one group, and fre
 });
 
 describe("ranking", () => {
-  test("prefers few tasks of the service, then few tasks, then the lower id", () => {
+  test("prefers fewer tasks of the service, then fewer tasks in total, then the lower ID", () => {
     const other = { serviceId: "other" };
     const nodes = [
       view(aNode("a"), [running("1")]),
@@ -255,7 +257,7 @@ describe("ranking", () => {
     expect(placements.map((p) => p.nodeId)).toEqual(["c", "d", "b", "a", "c"]);
   });
 
-  test("does not count tasks that are over or meant to stop, and their reservations only until they are over", () => {
+  test("ignores tasks that have ended or are stopping, but keeps their reservations until they end", () => {
     const spec = aTaskSpec({ reservations: { nanoCpus: 1e9, memoryBytes: 0 } });
     const at = (state: Task["status"]["state"], desired: Task["desired"]): Task =>
       running("x", { spec, status: aStatus({ state }), desired });
@@ -271,7 +273,7 @@ describe("ranking", () => {
       [at("orphaned", "running"), 0, 4e9],
     ];
     for (const [task, active, free] of cases) {
-      const { activeTasks, tasksOf, free: left } = view(aNode("n"), [task]);
+      const { activeTasks, tasksByService: tasksOf, free: left } = view(aNode("n"), [task]);
       expect([activeTasks, tasksOf.get("service") ?? 0, left.nanoCpus]).toEqual([
         active,
         active,
@@ -285,7 +287,7 @@ describe("ranking", () => {
     ["five send tasks elsewhere", 5, 1000, 1, "b"],
     ["five of another spec say nothing", 5, 1000, 2, "a"],
     ["five that are five minutes old are forgotten", 5, failureMemoryMs, 1, "a"],
-  ])("of failures on a node: %s", (_name, failures, ageMs, specVersion, expected) => {
+  ])("with failures on a node: %s", (_name, failures, ageMs, specVersion, expected) => {
     const appliedAt = instant(now - ageMs);
     const failed = Array.from({ length: failures }, (_, i) => {
       const status = aStatus({ state: i % 2 === 0 ? "failed" : "rejected", appliedAt });
@@ -295,13 +297,13 @@ describe("ranking", () => {
     expect(schedule([pending("t")], nodes).placements[0]?.nodeId).toBe(expected);
   });
 
-  test("is told node by node, the task itself left out", () => {
+  test("is explained for each node, excluding the task itself", () => {
     const nodes = [
       view(aNode("a"), [running("1")]),
       view(aNode("b")),
       view(aNode("c", { state: "down" })),
     ];
-    expect(verdictsOn(pending("t"), nodes).map((v) => [v.nodeId, v.filter, v.reason])).toEqual([
+    expect(explainNodes(pending("t"), nodes).map((v) => [v.nodeId, v.filter, v.reason])).toEqual([
       ["b", null, "fits, rank 1 of 2: 0 other tasks of this service, 0 other tasks in all"],
       ["a", null, "fits, rank 2 of 2: 1 other tasks of this service, 1 other tasks in all"],
       ["c", "ready", "it is down"],
@@ -324,7 +326,7 @@ describe("preferences", () => {
     );
   });
 
-  test("count what runs already, on nodes that are closed too", () => {
+  test("count existing tasks, including those on unavailable nodes", () => {
     const closed = labelled("n0", { zone: "a" });
     const nodes = [
       view({ ...closed, state: "down" }, [running("1"), running("2")]),
@@ -334,12 +336,12 @@ describe("preferences", () => {
     expect(counts(many(4, { spec: spread("node.labels.zone") }), nodes)).toEqual([0, 1, 3]);
   });
 
-  test("let a full zone drop out and level the rest", () => {
+  test("skip a full zone and balance the others", () => {
     const spec = placed({ spreadOver: ["node.labels.zone"], maxReplicas: 2 });
     expect(counts(many(8, { spec }), zones("abbbb"))).toEqual([2, 2, 2, 1, 1]);
   });
 
-  test("nest, the first one outermost; unknown ones are passed over", () => {
+  test("nest in order, and unknown ones are ignored", () => {
     const node = (id: string, dc: string, rack: string): NodeView =>
       view(labelled(id, { dc, rack }));
     const nodes = [
@@ -359,7 +361,7 @@ describe("preferences", () => {
     expect(counts(many(4, { spec: spread("Engine.Labels.disk") }), nodes)).toEqual([1, 1, 2]);
   });
 
-  test("do not send every lone task to one zone", () => {
+  test("do not send every single-task service to the same zone", () => {
     const spec = spread("node.labels.zone");
     const services = ["s0", "s1", "s2", "s3"].map((serviceId, i) =>
       pending(`t${i}`, { serviceId, spec }),
@@ -368,7 +370,7 @@ describe("preferences", () => {
   });
 });
 
-describe("any tasks on any nodes", () => {
+describe("arbitrary tasks and nodes", () => {
   const nodeArb = fc.record({
     ready: fc.boolean(),
     cpus: fc.integer({ min: 0, max: 6 }),
@@ -383,7 +385,7 @@ describe("any tasks on any nodes", () => {
     spread: fc.boolean(),
   });
 
-  test("are placed only where every filter admits them, all that fit, and the same however often", () => {
+  test("every task that fits is placed deterministically on a node that passes all filters", () => {
     fc.assert(
       fc.property(
         fc.array(nodeArb, { maxLength: 8 }),
@@ -431,7 +433,7 @@ describe("any tasks on any nodes", () => {
             if (used > 0) expect(used).toBeLessThanOrEqual(node.free.nanoCpus);
             for (const task of here) {
               const same = here.filter((t) => t.serviceId === task.serviceId).length;
-              const before = node.tasksOf.get(task.serviceId) ?? 0;
+              const before = node.tasksByService.get(task.serviceId) ?? 0;
               const max = task.spec.placement?.maxReplicas ?? 0;
               if (max > 0) expect(same + before).toBeLessThanOrEqual(max);
               const zone = node.node.spec.labels["zone"] ?? "";
@@ -440,7 +442,7 @@ describe("any tasks on any nodes", () => {
               if (constraint === "node.labels.zone!=b") expect(zone).not.toBe("b");
             }
           }
-          // The tasks left over fit nowhere even now: a second round on top of the first places nothing more.
+          // The remaining tasks fit nowhere, so a second round must not place any more.
           const after = nodes.map((n) => {
             const given = placements.flatMap((p) => {
               const task = p.nodeId === n.node.id ? byId.get(p.taskId) : undefined;
@@ -460,7 +462,7 @@ describe("any tasks on any nodes", () => {
     );
   });
 
-  test("are level on equal nodes: the fullest has at most one more than the emptiest", () => {
+  test("task counts on identical nodes differ by at most one", () => {
     const shape = fc.tuple(
       fc.integer({ min: 1, max: 12 }),
       fc.nat(60),
@@ -491,7 +493,7 @@ describe("any tasks on any nodes", () => {
   });
 });
 
-test("20,000 tasks of 20 services go to 1,000 nodes, level", () => {
+test("20,000 tasks of 20 services are spread evenly over 1,000 nodes", () => {
   const nodes = Array.from({ length: 1000 }, (_, i) => view(aNode(`n${i}`)));
   const tasks = Array.from({ length: 20_000 }, (_, i) =>
     pending(`t${i}`, { serviceId: `s${i % 20}` }),
@@ -509,7 +511,7 @@ describe("generic resources", () => {
     return schedule(many(3, { spec: one }), [view(node, tasks)]);
   };
 
-  test("are given by name, each to one task", () => {
+  test("each named resource is assigned to one task", () => {
     const { placements, unplaced } = given(gpus("a", "b", "c"), [
       running("x", { genericResources: gpus("b") }),
       running("over", { genericResources: gpus("c"), status: aStatus({ state: "failed" }) }),
@@ -521,7 +523,7 @@ describe("generic resources", () => {
     expect(unplaced[0]?.reason).toBe("no suitable node (insufficient resources on 1 node)");
   });
 
-  test("are given by number where the node counts them", () => {
+  test("counted resources are assigned by amount", () => {
     const counted = (value: number) => [{ kind: "gpu", value, name: null }] as const;
     const { placements, unplaced } = given(counted(4), [
       running("x", { genericResources: counted(2) }),
@@ -534,7 +536,7 @@ describe("generic resources", () => {
   });
 });
 
-describe("services beside others", () => {
+describe("services with affinity rules", () => {
   const of = (name: string, labels: Record<string, string> = {}): Partial<Task> => ({
     serviceId: name,
     serviceName: name,
@@ -561,7 +563,7 @@ describe("services beside others", () => {
     expect(counts(many(3, over), nodes)).toEqual(wanted);
   });
 
-  test("come behind those that they are to be near to", () => {
+  test("are placed after the services that they have affinity with", () => {
     const waiting = [
       pending("1", of("web", { "shoal.affinity": "api" })),
       pending("2", of("api", { "shoal.affinity": "cache" })),
@@ -571,16 +573,16 @@ describe("services beside others", () => {
     expect(placements.map(({ nodeId }) => nodeId)).toEqual(["c", "c", "c"]);
   });
 
-  test("say what is missing", () => {
+  test("report which rule is not met", () => {
     const task = pending("t", of("api", { "shoal.affinity": "cache" }));
     expect(schedule([task], nodes).unplaced[0]?.reason).toBe(
       "no suitable node (service affinity not satisfied on 3 nodes)",
     );
-    expect(verdictsOn(task, nodes)[0]?.reason).toBe("it has no task of cache");
+    expect(explainNodes(task, nodes)[0]?.reason).toBe("it has no task of cache");
   });
 });
 
-test("a packed service fills the fullest node that has room, then the next", () => {
+test("a bin-packed service fills the fullest node that has room, then the next", () => {
   const cpus = (count: number) =>
     aTaskSpec({ reservations: { nanoCpus: count * 1e9, memoryBytes: 0 } });
   const nodes = [

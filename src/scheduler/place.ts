@@ -1,4 +1,4 @@
-/** Chooses a node for each waiting task, or says why there is none. A pure function. */
+/** Chooses a node for each pending task, or explains why there is none. It has no side effects. */
 
 import { present } from "../lib/assert.ts";
 import { eachInSteps, filterInSteps, finish, type Steps } from "../lib/steps.ts";
@@ -6,18 +6,18 @@ import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { type Candidate, createCandidate, isFirstChoice, withTask } from "./candidate.ts";
-import { decisionTreeOf } from "./decision-tree.ts";
+import { buildDecisionTree } from "./decision-tree.ts";
 import { explainRefusals, noSuitableNode } from "./explain.ts";
-import { refusingFilter } from "./filters.ts";
-import { type PoolTree, poolTreeOf } from "./node-pool.ts";
+import { findRejectingFilter } from "./filters.ts";
+import { buildPoolTree, type PoolTree } from "./node-pool.ts";
 import { groupKey, type NodeView } from "./node-view.ts";
 import { ServiceTasks } from "./service-tasks.ts";
-import { kindOf, requirementsOf, type TaskRequirements } from "./task-requirements.ts";
+import { requirementsKey, type TaskRequirements, taskRequirements } from "./task-requirements.ts";
 
 export interface Placement {
   readonly taskId: string;
   readonly nodeId: string;
-  /** The node's generic resources that the task is given. */
+  /** The node's generic resources that are assigned to the task. */
   readonly genericResources: readonly GenericResource[];
 }
 export interface ScheduleResult {
@@ -26,10 +26,11 @@ export interface ScheduleResult {
 }
 
 /**
- * Places the tasks. Those that name a node already (global services) are held against that node, before all others.
- * Then tasks return to the node that has their data, if it admits them.
- * The rest is planned group by group (service and spec version), in the order in which each group's first task comes;
- * what one group takes, the next one finds taken.
+ * Places tasks in three phases:
+ * 1. Tasks that already have a node (global services) are checked against that node.
+ * 2. Tasks return to the node that has their data, if it passes the filters.
+ * 3. The rest are placed by group (service and spec version), in order of first appearance. Each
+ *    group sees the resources that earlier groups took.
  */
 export function schedule(tasks: readonly Task[], nodes: readonly NodeView[]): ScheduleResult {
   return finish(scheduleInSteps(tasks, nodes));
@@ -39,7 +40,7 @@ export function* scheduleInSteps(
   tasks: readonly Task[],
   nodes: readonly NodeView[],
 ): Steps<ScheduleResult> {
-  // The plan needs only what the tasks of a group have in common.
+  // One task per group is enough, because the plan needs only their common fields.
   const examples = new Map<string, Task>();
   yield* eachInSteps(tasks, (task) => examples.set(groupKey(task), task));
   const plan = new Plan([...examples.values()], nodes);
@@ -50,14 +51,14 @@ export function* scheduleInSteps(
     tasks,
     (task) => task.nodeId === null && !plan.placeWithData(task),
   );
-  for (const group of companyLast(yield* groupsOf(rest))) {
+  for (const group of orderByAffinity(yield* groupTasks(rest))) {
     yield* plan.spread(group);
     yield;
   }
   return plan;
 }
 
-function* groupsOf(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]> {
+function* groupTasks(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]> {
   const groups = new Map<string, Task[]>();
   yield* eachInSteps(tasks, (task) => {
     const key = groupKey(task);
@@ -68,30 +69,37 @@ function* groupsOf(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]> 
   return [...groups.values()];
 }
 
-/** Groups that are to be near another service come behind it. */
-function companyLast(groups: readonly (readonly Task[])[]): readonly (readonly Task[])[] {
-  const near = new Map<string, readonly string[]>();
+/** Orders groups so that each one comes after the services that it has affinity with. */
+function orderByAffinity(groups: readonly (readonly Task[])[]): readonly (readonly Task[])[] {
+  const affinityByService = new Map<string, readonly string[]>();
   for (const [task] of groups) {
     const names = task === undefined ? [] : parseAffinityRules(task.serviceLabels).near;
-    if (task !== undefined && names.length > 0) near.set(task.serviceName.toLowerCase(), names);
+    if (task !== undefined && names.length > 0)
+      affinityByService.set(task.serviceName.toLowerCase(), names);
   }
-  if (near.size === 0) return groups;
-  const depthOf = (name: string, seen: readonly string[]): number => {
-    const others = (near.get(name) ?? []).filter((other) => !seen.includes(other));
+  if (affinityByService.size === 0) return groups;
+  const affinityDepth = (name: string, seen: readonly string[]): number => {
+    const others = (affinityByService.get(name) ?? []).filter((other) => !seen.includes(other));
     return others.reduce(
-      (depth, other) => Math.max(depth, 1 + depthOf(other, [...seen, other])),
+      (depth, other) => Math.max(depth, 1 + affinityDepth(other, [...seen, other])),
       0,
     );
   };
   const depth = ([task]: readonly Task[]): number => {
     const name = task?.serviceName.toLowerCase() ?? "";
-    return depthOf(name, [name]);
+    return affinityDepth(name, [name]);
   };
   return groups.toSorted((a, b) => depth(a) - depth(b));
 }
 
-/** Names of services that a waiting task is to be near to or apart from, or a task on a node apart from. */
-function namedBy(tasks: readonly Task[], nodes: readonly NodeView[]): ReadonlySet<string> {
+/**
+ * Returns the service names in the affinity rules of pending tasks and in the anti-affinity rules
+ * of placed tasks.
+ */
+function servicesInAffinityRules(
+  tasks: readonly Task[],
+  nodes: readonly NodeView[],
+): ReadonlySet<string> {
   const names = new Set<string>();
   for (const { shunned } of nodes) for (const name of shunned) names.add(name);
   for (const { serviceLabels } of tasks) {
@@ -105,18 +113,20 @@ function namedBy(tasks: readonly Task[], nodes: readonly NodeView[]): ReadonlySe
 class Plan implements ScheduleResult {
   readonly placements: Placement[] = [];
   readonly unplaced: { readonly taskId: string; readonly reason: string }[] = [];
-  /** The nodes with what this plan has put on them so far; their `tasksOf` stays as it was. */
+  /**
+   * The nodes, including the placements made so far. Their `tasksByService` maps are not updated.
+   */
   readonly #nodes: Map<string, NodeView>;
   readonly #services: ServiceTasks;
-  /** One for each kind of task, made when the first comes. */
+  /** One pool tree for each kind of task, created on first use. */
   readonly #pools = new Map<string, PoolTree>();
-  /** Services whose tasks on a node decide on others. */
-  readonly #named: ReadonlySet<string>;
+  /** The services that appear in an affinity or anti-affinity rule. */
+  readonly #servicesInRules: ReadonlySet<string>;
 
   constructor(tasks: readonly Task[], nodes: readonly NodeView[]) {
     this.#nodes = new Map(nodes.map((view) => [view.node.id, view]));
     this.#services = new ServiceTasks(tasks, nodes);
-    this.#named = namedBy(tasks, nodes);
+    this.#servicesInRules = servicesInAffinityRules(tasks, nodes);
   }
 
   confirm(task: Task, nodeId: string): void {
@@ -125,48 +135,52 @@ class Plan implements ScheduleResult {
       this.unplaced.push({ taskId: task.id, reason: `node ${nodeId} is no longer in the cluster` });
       return;
     }
-    const requirements = requirementsOf(task);
-    const candidate = this.#candidateOf(view, requirements);
-    if (refusingFilter(requirements, candidate) === null) {
+    const requirements = taskRequirements(task);
+    const candidate = this.#toCandidate(view, requirements);
+    if (findRejectingFilter(requirements, candidate) === null) {
       this.#assign(task, withTask(candidate, requirements), requirements);
     } else {
       this.unplaced.push({ taskId: task.id, reason: explainRefusals(requirements, [candidate]) });
     }
   }
 
-  /** Places a task on the node that has its data. Returns false if there is none, or if a filter refuses it. */
+  /**
+   * Places a task on the node that has its data. Returns false if there is no such node or a filter
+   * rejects it.
+   */
   placeWithData(task: Task): boolean {
     const view = task.data === undefined ? undefined : this.#nodes.get(task.data.nodeId);
     if (view === undefined) return false;
-    const requirements = requirementsOf(task);
-    const candidate = this.#candidateOf(view, requirements);
-    if (refusingFilter(requirements, candidate) !== null) return false;
+    const requirements = taskRequirements(task);
+    const candidate = this.#toCandidate(view, requirements);
+    if (findRejectingFilter(requirements, candidate) !== null) return false;
     this.#assign(task, withTask(candidate, requirements), requirements);
     return true;
   }
 
-  /** Tasks of one group. */
+  /** Places the tasks of one group. */
   *spread(group: readonly Task[]): Steps {
     const failures = ({ pastFailures }: Task): number => pastFailures?.length ?? 0;
-    // These tasks differ only in their slots' past failures: the one with the most stands for all.
+    // The tasks differ only in their slots' past failures. The task with the most failures
+    // represents the group.
     let [first] = group;
     yield* eachInSteps(group, (task) => {
       if (first === undefined || failures(task) > failures(first)) first = task;
     });
     if (first === undefined) return;
-    const requirements = requirementsOf(first);
-    const isIndexed = this.#isIndexed(requirements);
-    const tree = decisionTreeOf({
+    const requirements = taskRequirements(first);
+    const usesPools = this.#canUsePools(requirements);
+    const tree = buildDecisionTree({
       requirements,
-      known: isIndexed ? this.#knownTo(requirements) : this.#candidates(requirements),
-      pools: isIndexed ? this.#poolsFor(requirements) : null,
-      candidateOf: (view) => this.#candidateOf(view, requirements),
+      known: usesPools ? this.#nodesUsedByGroup(requirements) : this.#candidates(requirements),
+      pools: usesPools ? this.#poolsFor(requirements) : null,
+      toCandidate: (view) => this.#toCandidate(view, requirements),
     });
     let reason: string | null = null;
     yield* eachInSteps(group, (task) => {
       const chosen = tree.place();
       if (chosen === null) {
-        // The same for all that are left: nothing is placed any more.
+        // No further task of the group can be placed, so the reason is the same for all of them.
         reason ??= noSuitableNode(requirements, this.#candidates(requirements));
         this.unplaced.push({ taskId: task.id, reason });
       } else {
@@ -176,64 +190,78 @@ class Plan implements ScheduleResult {
     tree.end();
   }
 
-  /** Pools are in the order of spreading, and know nothing of other services. */
-  #isIndexed({ company: { isPacked, near, apart }, serviceName }: TaskRequirements): boolean {
-    return !isPacked && near.length + apart.length === 0 && !this.#named.has(serviceName);
+  /**
+   * Returns whether the group can use the pools, which support neither bin-packing nor affinity
+   * rules.
+   */
+  #canUsePools({ affinity: { isPacked, near, apart }, serviceName }: TaskRequirements): boolean {
+    return !isPacked && near.length + apart.length === 0 && !this.#servicesInRules.has(serviceName);
   }
 
-  /** Nodes that rank behind those that the group has not tried. */
-  #knownTo(requirements: TaskRequirements): readonly Candidate[] {
-    const active = this.#services.activeOf(requirements);
-    const failures = this.#services.failuresOf(requirements);
-    if (active.size + failures.size + requirements.failuresOn.size === 0) return [];
-    const ids = new Set([...active.keys(), ...failures.keys(), ...requirements.failuresOn.keys()]);
+  /**
+   * Returns the nodes that have tasks or repeated failures of the group. They rank after all other
+   * nodes.
+   */
+  #nodesUsedByGroup(requirements: TaskRequirements): readonly Candidate[] {
+    const active = this.#services.activeByNode(requirements);
+    const failures = this.#services.failuresByNode(requirements);
+    if (active.size + failures.size + requirements.failuresByNode.size === 0) return [];
+    const ids = new Set([
+      ...active.keys(),
+      ...failures.keys(),
+      ...requirements.failuresByNode.keys(),
+    ]);
     return [...ids]
       .flatMap((id) => this.#nodes.get(id) ?? [])
-      .map((view) => this.#candidateOf(view, requirements))
+      .map((view) => this.#toCandidate(view, requirements))
       .filter((candidate) => !isFirstChoice(candidate));
   }
 
   #poolsFor(requirements: TaskRequirements): PoolTree {
-    const kind = kindOf(requirements);
-    const known = this.#pools.get(kind);
-    if (known !== undefined) return known;
-    const pools = poolTreeOf([...this.#nodes.values()], requirements.spreadOver, this.#nodes);
+    const kind = requirementsKey(requirements);
+    const cached = this.#pools.get(kind);
+    if (cached !== undefined) return cached;
+    const pools = buildPoolTree([...this.#nodes.values()], requirements.spreadOver, this.#nodes);
     this.#pools.set(kind, pools);
     return pools;
   }
 
   #candidates(requirements: TaskRequirements): readonly Candidate[] {
-    return [...this.#nodes.values()].map((view) => this.#candidateOf(view, requirements));
+    return [...this.#nodes.values()].map((view) => this.#toCandidate(view, requirements));
   }
 
-  #candidateOf(view: NodeView, requirements: TaskRequirements): Candidate {
-    const active = this.#services.activeOf(requirements).get(view.node.id);
+  #toCandidate(view: NodeView, requirements: TaskRequirements): Candidate {
+    const active = this.#services.activeByNode(requirements).get(view.node.id);
     return createCandidate(view, requirements, active ?? 0);
   }
 
-  /** `loaded` is the node with the task on it. */
-  #assign(task: Task, loaded: Candidate, requirements: TaskRequirements): void {
-    const nodeId = loaded.node.id;
+  /** Records a placement. `updated` is the candidate with the task already added. */
+  #assign(task: Task, updated: Candidate, requirements: TaskRequirements): void {
+    const nodeId = updated.node.id;
     const view = present(this.#nodes.get(nodeId), `the view of node ${nodeId}`);
-    this.placements.push({ taskId: task.id, nodeId, genericResources: loaded.given });
-    this.#services.setActive(requirements, nodeId, loaded.serviceTasks);
+    this.placements.push({ taskId: task.id, nodeId, genericResources: updated.assignedGeneric });
+    this.#services.setActive(requirements, nodeId, updated.serviceTasks);
     this.#nodes.set(nodeId, {
       ...view,
-      free: loaded.free,
-      freeGeneric: loaded.freeGeneric,
-      activeTasks: loaded.activeTasks,
-      hostPorts: loaded.hostPorts,
-      ...this.#companyOn(view, requirements),
+      free: updated.free,
+      freeGeneric: updated.freeGeneric,
+      activeTasks: updated.activeTasks,
+      hostPorts: updated.hostPorts,
+      ...this.#updatedAffinity(view, requirements),
     });
   }
 
-  /** Kept up only where a waiting task asks for it. */
-  #companyOn(
+  /**
+   * Returns the node's updated affinity data. It tracks only the services that appear in a rule.
+   */
+  #updatedAffinity(
     { services, shunned }: NodeView,
-    { serviceName, company: { apart } }: TaskRequirements,
+    { serviceName, affinity: { apart } }: TaskRequirements,
   ): Pick<NodeView, "services" | "shunned"> {
     return {
-      services: this.#named.has(serviceName) ? new Set([...services, serviceName]) : services,
+      services: this.#servicesInRules.has(serviceName)
+        ? new Set([...services, serviceName])
+        : services,
       shunned: apart.length > 0 ? new Set([...shunned, ...apart]) : shunned,
     };
   }

@@ -1,20 +1,23 @@
-/** Goal: the index changes no decision. How: from seeds, the scheduler beside a plain scan, which looks at every node for every task. */
+/**
+ * Checks that the node pools do not change any decision, by comparing the scheduler with a full
+ * scan on seeded random input.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Task } from "../model/task.ts";
 import { aDescription, aNode, aStatus, aTask, aTaskSpec, instant } from "../model/testing/rows.ts";
 import { type Candidate, createCandidate, ranksBefore, withTask } from "./candidate.ts";
-import { refusingFilter } from "./filters.ts";
-import { byLabel } from "./node-pool.ts";
-import { groupKey, type NodeView, nodeViewOf } from "./node-view.ts";
+import { findRejectingFilter } from "./filters.ts";
+import { groupByLabel } from "./node-pool.ts";
+import { buildNodeView, groupKey, type NodeView } from "./node-view.ts";
 import { schedule } from "./place.ts";
-import { requirementsOf, type TaskRequirements } from "./task-requirements.ts";
+import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
 
 const now = instant(1_000);
 const web = { name: "", protocol: "tcp", published: 80, target: 80, mode: "host" } as const;
 type Shape<A> = A extends fc.Arbitrary<infer T> ? T : never;
 
-/** Where each task goes, by the rules alone. */
+/** Places each task by scanning all nodes. */
 function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<string, string | null> {
   const nodes = new Map(views.map((view) => [view.node.id, view]));
   const placed = new Map<string, string | null>();
@@ -23,7 +26,7 @@ function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<stri
     const [first] = group.toSorted(
       (a, b) => (b.pastFailures?.length ?? 0) - (a.pastFailures?.length ?? 0),
     );
-    const requirements = requirementsOf(first ?? expect.fail("a group has tasks"));
+    const requirements = taskRequirements(first ?? expect.fail("a group has tasks"));
     for (const task of group) {
       const all = [...nodes.values()].map((view) => createCandidate(view, requirements));
       const best = bestOf(requirements, all, requirements.spreadOver);
@@ -31,8 +34,8 @@ function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<stri
       if (best === null) continue;
       const { serviceTasks, ...loaded } = withTask(best, requirements);
       const view = nodes.get(best.node.id) ?? expect.fail("the node is there");
-      const tasksOf = new Map(view.tasksOf).set(task.serviceId, serviceTasks);
-      nodes.set(best.node.id, { ...view, ...loaded, tasksOf });
+      const tasksOf = new Map(view.tasksByService).set(task.serviceId, serviceTasks);
+      nodes.set(best.node.id, { ...view, ...loaded, tasksByService: tasksOf });
     }
   }
   return placed;
@@ -44,10 +47,10 @@ function bestOf(
   [label, ...inner]: readonly string[],
 ): Candidate | null {
   if (label === undefined) {
-    const fitting = nodes.filter((node) => refusingFilter(requirements, node) === null);
+    const fitting = nodes.filter((node) => findRejectingFilter(requirements, node) === null);
     return fitting.sort((a, b) => (ranksBefore(a, b) ? -1 : 1))[0] ?? null;
   }
-  const branches = [...byLabel(nodes, label).values()].flatMap((branch) => {
+  const branches = [...groupByLabel(nodes, label).values()].flatMap((branch) => {
     const best = bestOf(requirements, branch, inner);
     return best === null ? [] : [{ best, tasks: branch.reduce((n, c) => n + c.serviceTasks, 0) }];
   });
@@ -91,7 +94,7 @@ function nodesOf(shapes: readonly Shape<typeof nodeArb>[]) {
     const failures = Array.from({ length: failed.count }, (_, i) =>
       there("failed", failed.service, i),
     );
-    return nodeViewOf(row, [...running.map((s, i) => there("running", s, i)), ...failures], now);
+    return buildNodeView(row, [...running.map((s, i) => there("running", s, i)), ...failures], now);
   });
 }
 
@@ -100,7 +103,8 @@ function tasksOf(shapes: readonly Shape<typeof groupArb>[]) {
     Array.from({ length: count }, (_, i) =>
       aTask(`${g}-${i}`, {
         serviceId: `s${service}`,
-        // Tasks of one spec version are alike, so each group has a version of its own beside those that nodes have failures of.
+        // Tasks with the same spec version form one group, so give each group its own version,
+        // separate from those that have failures.
         specVersion: g === 0 ? specVersion : g + 2,
         status: aStatus({ state: "pending" }),
         hostPorts: port ? [web] : [],
@@ -114,7 +118,7 @@ function tasksOf(shapes: readonly Shape<typeof groupArb>[]) {
   );
 }
 
-test("every task goes where a scan of all nodes sends it", () => {
+test("every task is placed on the same node as with a full scan", () => {
   fc.assert(
     fc.property(
       fc.array(nodeArb, { maxLength: 8 }),

@@ -1,4 +1,7 @@
-/** Placement by priority: higher ones first, and where no node has room for them, tasks of lower ones make some. A pure function. */
+/**
+ * Places tasks in order of priority. If no node has room for a task, tasks of lower priority are
+ * evicted. It has no side effects.
+ */
 
 import type { InstantMs } from "../lib/clock.ts";
 import { eachInSteps, type Steps } from "../lib/steps.ts";
@@ -6,15 +9,18 @@ import type { Node } from "../model/node.ts";
 import { compareCreation } from "../model/stored.ts";
 import type { Task } from "../model/task.ts";
 import { createCandidate } from "./candidate.ts";
-import { refusingFilter } from "./filters.ts";
-import { groupKey, isActive, type NodeView, nodeViewOf, occupies } from "./node-view.ts";
+import { findRejectingFilter } from "./filters.ts";
+import { buildNodeView, groupKey, isActive, type NodeView, occupiesNode } from "./node-view.ts";
 import { type Placement, type ScheduleResult, schedule, scheduleInSteps } from "./place.ts";
-import { requirementsOf } from "./task-requirements.ts";
+import { taskRequirements } from "./task-requirements.ts";
 
-/** Tasks that others stop for in one decision; the rest is looked at when those have stopped. */
+/**
+ * The maximum number of evictions in one scheduling pass. The remaining tasks are considered after
+ * the victims have stopped.
+ */
 export const evictionsPerDecisionMax = 10;
 
-/** Tasks that are to stop so that `task` has room on their node. */
+/** The tasks that must stop to make room for `task` on their node. */
 export interface Eviction {
   readonly task: Task;
   readonly victims: readonly Task[];
@@ -26,25 +32,31 @@ export interface PrioritySchedule extends ScheduleResult {
 }
 export interface PriorityInput {
   readonly waiting: readonly Task[];
-  /** Tasks that will wait in a moment: room is held for them, and nobody stops for them yet. */
-  readonly coming: readonly Task[];
-  /** Nodes, each with all tasks that name it. */
+  /**
+   * Tasks that will be pending soon. Room is reserved for them, but they do not cause evictions
+   * yet.
+   */
+  readonly upcoming: readonly Task[];
+  /** The nodes, each with all tasks that are assigned to it. */
   readonly nodes: readonly { readonly view: NodeView; readonly tasks: readonly Task[] }[];
   readonly now: InstantMs;
-  priorityOf(task: Task): number;
-  /** Whether the task's slot gets another task when this one makes room. */
-  mayYield(task: Task): boolean;
+  getPriority(task: Task): number;
+  /**
+   * Returns whether the task may be evicted, which requires that its slot gets a replacement task.
+   */
+  isEvictable(task: Task): boolean;
 }
 
 /**
- * A task that waits for others to stop has its place on their node already: what stops leaves room for it alone, and
- * nothing more is stopped for it.
+ * Schedules tasks from the highest priority to the lowest. A task that waits for its victims to
+ * stop keeps a reservation on their node, so no other task takes the room and no more tasks are
+ * evicted for it.
  */
 export function* scheduleByPriority(input: PriorityInput): Steps<PrioritySchedule> {
   const plan = new PriorityPlan(input);
   const levels = new Map<number, Task[]>();
-  yield* eachInSteps([...input.waiting, ...input.coming], (task) => {
-    const priority = input.priorityOf(task);
+  yield* eachInSteps([...input.waiting, ...input.upcoming], (task) => {
+    const priority = input.getPriority(task);
     const level = levels.get(priority);
     if (level === undefined) levels.set(priority, [task]);
     else level.push(task);
@@ -55,12 +67,12 @@ export function* scheduleByPriority(input: PriorityInput): Steps<PrioritySchedul
   return plan;
 }
 
-/** A node with its tasks and those that are to come to it. */
-interface Site {
+/** A node with its current and planned tasks. */
+interface PlannedNode {
   readonly node: Node;
   readonly tasks: readonly Task[];
   readonly now: NodeView;
-  /** The node when all that is to stop has stopped. */
+  /** The view of the node after all stopping tasks have stopped. */
   readonly later: NodeView;
 }
 
@@ -69,18 +81,21 @@ class PriorityPlan implements PrioritySchedule {
   readonly unplaced: { readonly taskId: string; readonly reason: string }[] = [];
   readonly evictions: Eviction[] = [];
   readonly #input: PriorityInput;
-  readonly #coming: ReadonlySet<string>;
-  readonly #sites = new Map<string, Site>();
-  /** Tasks that this plan has given a place: nobody asks them for it. */
+  readonly #upcomingIds: ReadonlySet<string>;
+  readonly #plannedNodes = new Map<string, PlannedNode>();
+  /** The tasks that this plan has placed. They are never evicted by it. */
   readonly #placed = new Set<string>();
 
   constructor(input: PriorityInput) {
     this.#input = input;
-    this.#coming = new Set(input.coming.map(({ id }) => id));
-    for (const { view, tasks } of input.nodes) this.#put(view.node, tasks, view);
+    this.#upcomingIds = new Set(input.upcoming.map(({ id }) => id));
+    for (const { view, tasks } of input.nodes) this.#setNode(view.node, tasks, view);
   }
 
-  /** Places the tasks of one priority. False when the rest has to wait for another decision. */
+  /**
+   * Places the tasks of one priority. Returns false if the remaining tasks must wait for the next
+   * pass.
+   */
   *place(tasks: readonly Task[], priority: number): Steps<boolean> {
     const byId = new Map<string, Task>();
     yield* eachInSteps(tasks, (task) => byId.set(task.id, task));
@@ -89,127 +104,146 @@ class PriorityPlan implements PrioritySchedule {
       yield;
       const task = byId.get(placement.taskId);
       if (task === undefined) continue;
-      this.#hold(task, placement);
-      if (!this.#coming.has(task.id)) this.placements.push(placement);
+      this.#reserve(task, placement);
+      if (!this.#upcomingIds.has(task.id)) this.placements.push(placement);
     }
-    // Like tasks fare alike.
-    const hopeless = new Set<string>();
+    // If one task of a group cannot be placed, the others cannot either.
+    const unplaceableGroups = new Set<string>();
     for (const { taskId, reason } of result.unplaced) {
       yield;
       const task = byId.get(taskId);
       if (task === undefined) continue;
       const key = `${groupKey(task)}/${task.nodeId ?? ""}`;
-      const isHeld = !hopeless.has(key) && this.#holdLater(task);
-      if (this.#coming.has(taskId)) continue;
-      if (isHeld) {
+      const isReserved = !unplaceableGroups.has(key) && this.#reserveAfterStops(task);
+      if (this.#upcomingIds.has(taskId)) continue;
+      if (isReserved) {
         this.unplaced.push({ taskId, reason: task.status.error ?? reason });
         continue;
       }
-      // A task that another one serves for is no emergency.
+      // A replacement for a task that is still running is not urgent enough to evict others.
       const victims =
-        hopeless.has(key) || task.replaces !== undefined ? null : this.#victimsFor(task, priority);
+        unplaceableGroups.has(key) || task.replaces !== undefined
+          ? null
+          : this.#victimsFor(task, priority);
       if (victims === null) {
-        hopeless.add(key);
+        unplaceableGroups.add(key);
         this.unplaced.push({ taskId, reason });
         continue;
       }
       this.evictions.push({ task, victims, reason });
       this.#stop(victims);
-      this.#holdLater(task);
+      this.#reserveAfterStops(task);
       if (this.evictions.length === evictionsPerDecisionMax) return false;
     }
     return true;
   }
 
   #views(when: "now" | "later"): readonly NodeView[] {
-    return [...this.#sites.values()].map((site) => site[when]);
+    return [...this.#plannedNodes.values()].map((planned) => planned[when]);
   }
 
-  #put(
+  #setNode(
     node: Node,
     tasks: readonly Task[],
-    view: NodeView = nodeViewOf(node, tasks, this.#input.now),
+    view: NodeView = buildNodeView(node, tasks, this.#input.now),
   ): void {
     const { now } = this.#input;
-    const isStopping = (task: Task): boolean => occupies(task) && !isActive(task);
+    const isStopping = (task: Task): boolean => occupiesNode(task) && !isActive(task);
     const staying = tasks.some(isStopping) ? tasks.filter((task) => !isStopping(task)) : tasks;
-    const later = staying === tasks ? view : nodeViewOf(node, staying, now);
-    this.#sites.set(node.id, { node, tasks, now: view, later });
+    const later = staying === tasks ? view : buildNodeView(node, staying, now);
+    this.#plannedNodes.set(node.id, { node, tasks, now: view, later });
   }
 
-  #hold(task: Task, { nodeId, genericResources }: Placement): void {
-    const site = this.#sites.get(nodeId);
-    if (site === undefined) return;
+  #reserve(task: Task, { nodeId, genericResources }: Placement): void {
+    const planned = this.#plannedNodes.get(nodeId);
+    if (planned === undefined) return;
     const status = { ...task.status, state: "assigned" } as const;
     this.#placed.add(task.id);
-    this.#put(site.node, [...site.tasks, { ...task, nodeId, genericResources, status }]);
+    this.#setNode(planned.node, [...planned.tasks, { ...task, nodeId, genericResources, status }]);
   }
 
-  /** Keeps the place that the task has when all that is to stop has stopped; false when there is none. */
-  #holdLater(task: Task): boolean {
+  /**
+   * Reserves room that becomes free once the stopping tasks have stopped. Returns false if there is
+   * none.
+   */
+  #reserveAfterStops(task: Task): boolean {
     const [placement] = schedule([task], this.#views("later")).placements;
     if (placement === undefined) return false;
-    this.#hold(task, placement);
+    this.#reserve(task, placement);
     return true;
   }
 
   #stop(victims: readonly Task[]): void {
     const ids = new Set(victims.map(({ id }) => id));
-    const site = this.#sites.get(victims[0]?.nodeId ?? "");
-    if (site === undefined) return;
-    const tasks = site.tasks.map((task) =>
+    const planned = this.#plannedNodes.get(victims[0]?.nodeId ?? "");
+    if (planned === undefined) return;
+    const tasks = planned.tasks.map((task) =>
       ids.has(task.id) ? ({ ...task, desired: "shutdown" } as const) : task,
     );
-    this.#put(site.node, tasks);
+    this.#setNode(planned.node, tasks);
   }
 
-  /** The fewest tasks of the lowest priority that make room for `task` on one node; null: no node would have room. */
+  /**
+   * Returns the fewest, lowest-priority tasks whose eviction makes room for `task` on one node.
+   * Returns null if no eviction would help.
+   */
   #victimsFor(task: Task, priority: number): readonly Task[] | null {
     let best: readonly Task[] | null = null;
-    for (const site of this.#sites.values()) {
-      if (task.nodeId !== null && task.nodeId !== site.node.id) continue;
-      const victims = this.#victimsOn(site, task, priority);
-      if (victims !== null && (best === null || this.#isLess(victims, best))) best = victims;
+    for (const planned of this.#plannedNodes.values()) {
+      if (task.nodeId !== null && task.nodeId !== planned.node.id) continue;
+      const victims = this.#victimsOn(planned, task, priority);
+      if (victims !== null && (best === null || this.#isCheaperEviction(victims, best)))
+        best = victims;
     }
     return best;
   }
 
-  #victimsOn({ node, tasks }: Site, task: Task, priority: number): readonly Task[] | null {
-    const { now, priorityOf, mayYield } = this.#input;
-    const yielding = tasks
-      .filter((one) => isActive(one) && !this.#placed.has(one.id) && mayYield(one))
-      .filter((one) => priorityOf(one) < priority)
-      .sort((a, b) => priorityOf(a) - priorityOf(b) || sizeOf(b) - sizeOf(a) || isYounger(a, b));
-    if (yielding.length === 0) return null;
-    const requirements = requirementsOf(task);
-    const staying = tasks.filter((one) => isActive(one) || !occupies(one));
-    const isRoomWithout = (some: readonly Task[]): boolean => {
-      const rest = staying.filter((one) => !some.includes(one));
-      const candidate = createCandidate(nodeViewOf(node, rest, now), requirements);
-      return refusingFilter(requirements, candidate) === null;
+  #victimsOn({ node, tasks }: PlannedNode, task: Task, priority: number): readonly Task[] | null {
+    const { now, getPriority: priorityOf, isEvictable: mayYield } = this.#input;
+    const evictable = tasks
+      .filter(
+        (existing) => isActive(existing) && !this.#placed.has(existing.id) && mayYield(existing),
+      )
+      .filter((existing) => priorityOf(existing) < priority)
+      .sort(
+        (a, b) =>
+          priorityOf(a) - priorityOf(b) ||
+          reservationWeight(b) - reservationWeight(a) ||
+          compareNewestFirst(a, b),
+      );
+    if (evictable.length === 0) return null;
+    const requirements = taskRequirements(task);
+    const staying = tasks.filter((existing) => isActive(existing) || !occupiesNode(existing));
+    const fitsWithout = (evicted: readonly Task[]): boolean => {
+      const rest = staying.filter((existing) => !evicted.includes(existing));
+      const candidate = createCandidate(buildNodeView(node, rest, now), requirements);
+      return findRejectingFilter(requirements, candidate) === null;
     };
-    if (!isRoomWithout(yielding)) return null;
-    let victims: readonly Task[] = yielding;
-    for (const one of yielding.toReversed()) {
-      const fewer = victims.filter((other) => other !== one);
-      if (isRoomWithout(fewer)) victims = fewer;
+    if (!fitsWithout(evictable)) return null;
+    let victims: readonly Task[] = evictable;
+    for (const existing of evictable.toReversed()) {
+      const fewer = victims.filter((other) => other !== existing);
+      if (fitsWithout(fewer)) victims = fewer;
     }
     return victims;
   }
 
-  /** The highest priority that stops is compared first, then how many stop. */
-  #isLess(a: readonly Task[], b: readonly Task[]): boolean {
+  /** Compares two sets of victims by their highest priority, and then by their size. */
+  #isCheaperEviction(a: readonly Task[], b: readonly Task[]): boolean {
     const highest = (tasks: readonly Task[]): number =>
-      Math.max(...tasks.map(this.#input.priorityOf));
+      Math.max(...tasks.map(this.#input.getPriority));
     return (highest(a) - highest(b) || a.length - b.length) < 0;
   }
 }
 
-/** Reservations of a task as one number, to compare it with others: a processor weighs as much as a gigabyte. */
-function sizeOf({ spec: { reservations } }: Task): number {
+/**
+ * Returns a task's reservations as a single number for comparisons. One CPU counts as much as one
+ * gigabyte.
+ */
+function reservationWeight({ spec: { reservations } }: Task): number {
   return (reservations?.memoryBytes ?? 0) + (reservations?.nanoCpus ?? 0);
 }
 
-function isYounger(a: Task, b: Task): number {
+function compareNewestFirst(a: Task, b: Task): number {
   return compareCreation(b, a) || (a.id < b.id ? -1 : 1);
 }

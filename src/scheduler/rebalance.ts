@@ -1,28 +1,31 @@
-/** Which running tasks would be better off on another node, where tasks came to lie uneven after nodes joined or returned. */
+/**
+ * Plans moves of running tasks to even out their distribution after nodes have joined or returned.
+ */
 import type { Task } from "../model/task.ts";
 import { type Candidate, createCandidate, withTask } from "./candidate.ts";
 import { labelValue } from "./constraint.ts";
-import { refusingFilter } from "./filters.ts";
+import { findRejectingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
-import { requirementsOf, type TaskRequirements } from "./task-requirements.ts";
+import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
 
 export interface PlannedMove {
   readonly task: Task;
   readonly from: string;
   readonly to: string;
-  /** "worker-1 has 4 tasks of the service, worker-2 has 0". */
+  /** For example, "worker-1 has 4 tasks of the service, worker-2 has 0". */
   readonly reason: string;
 }
 
-/** Tasks of one service and spec that may move, and how many of them at a time. */
+/** The movable tasks of one service and spec, and how many of them may move at a time. */
 export interface Movable {
   readonly tasks: readonly Task[];
   readonly max: number;
 }
 
 /**
- * Moves that level the tasks, `max` at most: first over the values of the labels that a service spreads over, then over the nodes for each
- * service, then over the nodes in all. Each one lessens the first of these differences that is 2 or more, so the moves come to an end.
+ * Plans up to `max` moves. It balances a service's tasks across its spread label values, then
+ * across nodes, and then balances the nodes' total task counts. Each move reduces the first of
+ * these differences that is at least 2, so rebalancing terminates.
  */
 export function planMoves(
   services: readonly Movable[],
@@ -31,63 +34,66 @@ export function planMoves(
 ): readonly PlannedMove[] {
   const views = new Map(nodes.map((view) => [view.node.id, view]));
   const moves: PlannedMove[] = [];
-  for (const { tasks, max: ofService } of services) {
-    const left = new Set(tasks);
-    while (moves.length < max && tasks.length - left.size < ofService) {
-      const move = bestMove([...left], views);
+  for (const { tasks, max: serviceMax } of services) {
+    const remaining = new Set(tasks);
+    while (moves.length < max && tasks.length - remaining.size < serviceMax) {
+      const move = bestMove([...remaining], views);
       if (move === null) break;
       moves.push(move.planned);
-      left.delete(move.planned.task);
+      remaining.delete(move.planned.task);
       for (const { node, ...changed } of [move.from, move.to]) {
         const view = views.get(node.id);
         if (view === undefined) continue;
-        const tasksOf = new Map(view.tasksOf).set(
+        const tasksOf = new Map(view.tasksByService).set(
           move.planned.task.serviceId,
           changed.serviceTasks,
         );
-        views.set(node.id, { ...view, ...changed, tasksOf });
+        views.set(node.id, { ...view, ...changed, tasksByService: tasksOf });
       }
     }
   }
   return moves;
 }
 
-/** A node with what is compared: the tasks of the service under each of its label values, those on it, and all tasks on it. */
-interface Rated {
+/**
+ * A node with the counts that are compared: the service's tasks under each of its label values, the
+ * service's tasks on the node, and all tasks on the node.
+ */
+interface RatedNode {
   readonly candidate: Candidate;
-  /** Label values from the outermost on, each with those around it. */
+  /** For each spread level, the JSON-encoded label values from the top level down to that level. */
   readonly places: readonly string[];
   readonly counts: readonly number[];
 }
-interface Found {
+interface MoveResult {
   readonly planned: PlannedMove;
-  /** Both nodes as they are after the move. */
+  /** The source and target nodes after the move. */
   readonly from: Candidate;
   readonly to: Candidate;
 }
 
-function bestMove(tasks: readonly Task[], views: ReadonlyMap<string, NodeView>): Found | null {
+function bestMove(tasks: readonly Task[], views: ReadonlyMap<string, NodeView>): MoveResult | null {
   const [first] = tasks;
   if (first === undefined) return null;
-  const requirements = requirementsOf(first);
-  const rated = rate(requirements, [...views.values()]);
-  const targets = targetsAmong(requirements, rated);
+  const requirements = taskRequirements(first);
+  const rated = rateNodes(requirements, [...views.values()]);
+  const targets = findTargets(requirements, rated);
   const byNode = new Map(tasks.toReversed().map((task) => [task.nodeId, task]));
   const sources = rated
     .filter(({ candidate }) => byNode.has(candidate.node.id))
     .sort((a, b) => compare(b.counts, a.counts));
   for (const from of sources) {
     const task = byNode.get(from.candidate.node.id);
-    const to = targets.find((target) => gainOf(from, target) !== null);
+    const to = targets.find((target) => moveReason(from, target) !== null);
     if (task === undefined || to === undefined) continue;
     return {
       planned: {
         task,
         from: from.candidate.node.id,
         to: to.candidate.node.id,
-        reason: gainOf(from, to) ?? "",
+        reason: moveReason(from, to) ?? "",
       },
-      // Resources of the task are free there only when the other one runs.
+      // The task's resources on the source node are released only after its replacement is running.
       from: {
         ...from.candidate,
         serviceTasks: from.candidate.serviceTasks - 1,
@@ -99,67 +105,80 @@ function bestMove(tasks: readonly Task[], views: ReadonlyMap<string, NodeView>):
   return null;
 }
 
-function rate(requirements: TaskRequirements, views: readonly NodeView[]): readonly Rated[] {
+function rateNodes(
+  requirements: TaskRequirements,
+  views: readonly NodeView[],
+): readonly RatedNode[] {
   const totals = new Map<string, number>();
   const placed = views.map((view) => {
     const candidate = createCandidate(view, requirements);
     const values = requirements.spreadOver.map((label) => labelValue(label, view.node) ?? "");
-    const places = values.map((_, depth) => JSON.stringify(values.slice(0, depth + 1)));
-    for (const place of places) {
-      totals.set(place, (totals.get(place) ?? 0) + candidate.serviceTasks);
+    const labelPaths = values.map((_, depth) => JSON.stringify(values.slice(0, depth + 1)));
+    for (const labelPath of labelPaths) {
+      totals.set(labelPath, (totals.get(labelPath) ?? 0) + candidate.serviceTasks);
     }
-    return { candidate, places };
+    return { candidate, places: labelPaths };
   });
-  return placed.map(({ candidate, places }) => ({
+  return placed.map(({ candidate, places: labelPaths }) => ({
     candidate,
-    places,
+    places: labelPaths,
     counts: [
-      ...places.map((place) => totals.get(place) ?? 0),
+      ...labelPaths.map((labelPath) => totals.get(labelPath) ?? 0),
       candidate.serviceTasks,
       candidate.activeTasks,
     ],
   }));
 }
 
-/** The emptiest node of each innermost label value, emptiest first: no other node there gains more. A node where the service failed of late is none. */
-function targetsAmong(requirements: TaskRequirements, rated: readonly Rated[]): readonly Rated[] {
-  const best = new Map<string, Rated>();
-  for (const one of rated) {
-    const { candidate } = one;
-    if (candidate.failures > 0 || refusingFilter(requirements, candidate) !== null) continue;
-    const place = one.places.at(-1) ?? "";
-    const rival = best.get(place);
-    if (rival === undefined || compare(one.counts, rival.counts) < 0) best.set(place, one);
+/**
+ * Returns the best target for each combination of label values, emptiest first. Nodes on which the
+ * service recently failed are excluded.
+ */
+function findTargets(
+  requirements: TaskRequirements,
+  rated: readonly RatedNode[],
+): readonly RatedNode[] {
+  const best = new Map<string, RatedNode>();
+  for (const entry of rated) {
+    const { candidate } = entry;
+    if (candidate.failures > 0 || findRejectingFilter(requirements, candidate) !== null) continue;
+    const labelPath = entry.places.at(-1) ?? "";
+    const current = best.get(labelPath);
+    if (current === undefined || compare(entry.counts, current.counts) < 0)
+      best.set(labelPath, entry);
   }
   return [...best.values()].sort((a, b) => compare(a.counts, b.counts));
 }
 
-/** The gain when a task goes from one node to the other, in words; null: none. */
-function gainOf(from: Rated, to: Rated): string | null {
+/**
+ * Describes the imbalance that a move between the nodes would reduce. Returns null if the move
+ * would not help.
+ */
+function moveReason(from: RatedNode, to: RatedNode): string | null {
   if (from.candidate.node.id === to.candidate.node.id) return null;
-  for (const [at, count] of from.counts.entries()) {
-    const place = from.places[at];
-    if (place !== undefined && place === to.places[at]) continue;
-    const there = to.counts[at] ?? 0;
-    if (count - there < 1) return null;
-    if (count - there >= 2) return wordsOf(from, to, at);
+  for (const [level, count] of from.counts.entries()) {
+    const labelPath = from.places[level];
+    if (labelPath !== undefined && labelPath === to.places[level]) continue;
+    const targetCount = to.counts[level] ?? 0;
+    if (count - targetCount < 1) return null;
+    if (count - targetCount >= 2) return describeImbalance(from, to, level);
   }
   return null;
 }
 
-function wordsOf(from: Rated, to: Rated, at: number): string {
-  const nameOf = (rated: Rated): string => {
-    const values = rated.places[at];
+function describeImbalance(from: RatedNode, to: RatedNode, level: number): string {
+  const displayName = (rated: RatedNode): string => {
+    const values = rated.places[level];
     if (values !== undefined) return `"${(JSON.parse(values) as string[]).join("/")}"`;
     return rated.candidate.node.description?.hostname ?? rated.candidate.node.id;
   };
-  const what = at === from.counts.length - 1 ? "tasks in all" : "tasks of the service";
-  return `${nameOf(from)} has ${from.counts[at]} ${what}, ${nameOf(to)} has ${to.counts[at]}`;
+  const unit = level === from.counts.length - 1 ? "tasks in all" : "tasks of the service";
+  return `${displayName(from)} has ${from.counts[level]} ${unit}, ${displayName(to)} has ${to.counts[level]}`;
 }
 
 function compare(a: readonly number[], b: readonly number[]): number {
-  for (const [at, count] of a.entries()) {
-    const difference = count - (b[at] ?? 0);
+  for (const [level, count] of a.entries()) {
+    const difference = count - (b[level] ?? 0);
     if (difference !== 0) return difference;
   }
   return 0;

@@ -1,9 +1,11 @@
-/** Where the services of the waiting tasks have tasks already, and where they failed: an index over the nodes. */
+/**
+ * An index of the nodes on which the pending tasks' services have active tasks or recent failures.
+ */
 import type { Task } from "../model/task.ts";
 import { groupKey, type NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
-type Owner = Pick<TaskRequirements, "serviceId" | "groupKey">;
+type GroupIdentity = Pick<TaskRequirements, "serviceId" | "groupKey">;
 const none: ReadonlyMap<string, number> = new Map();
 
 export class ServiceTasks {
@@ -15,47 +17,47 @@ export class ServiceTasks {
   constructor(tasks: readonly Task[], nodes: readonly NodeView[]) {
     const services = new Set(tasks.map(({ serviceId }) => serviceId));
     const groups = new Set(tasks.map(groupKey));
-    for (const { node, tasksOf, failuresOf } of nodes) {
-      copyOf(services, tasksOf, node.id, this.#active);
-      copyOf(groups, failuresOf, node.id, this.#failures);
+    for (const { node, tasksByService: tasksOf, failuresByGroup: failuresOf } of nodes) {
+      copyCounts(services, tasksOf, node.id, this.#active);
+      copyCounts(groups, failuresOf, node.id, this.#failures);
     }
   }
 
-  activeOf({ serviceId }: Owner): ReadonlyMap<string, number> {
+  activeByNode({ serviceId }: GroupIdentity): ReadonlyMap<string, number> {
     return this.#active.get(serviceId) ?? none;
   }
 
-  failuresOf({ groupKey }: Owner): ReadonlyMap<string, number> {
+  failuresByNode({ groupKey }: GroupIdentity): ReadonlyMap<string, number> {
     return this.#failures.get(groupKey) ?? none;
   }
 
-  setActive({ serviceId }: Owner, nodeId: string, count: number): void {
-    put(this.#active, serviceId, nodeId, count);
+  setActive({ serviceId }: GroupIdentity, nodeId: string, count: number): void {
+    setCount(this.#active, serviceId, nodeId, count);
   }
 }
 
-/** Copies the counts of one node, of those keys that are wanted. */
-function copyOf(
+/** Copies one node's counts for the wanted keys into the index. */
+function copyCounts(
   wanted: ReadonlySet<string>,
   counts: ReadonlyMap<string, number>,
   nodeId: string,
-  into: Map<string, Map<string, number>>,
+  index: Map<string, Map<string, number>>,
 ): void {
   if (counts.size === 0) return;
-  // A key that both have is among those of the smaller one.
+  // Iterate over the smaller collection, because only keys in both matter.
   for (const key of wanted.size < counts.size ? wanted : counts.keys()) {
     const count = counts.get(key);
-    if (count !== undefined && wanted.has(key)) put(into, key, nodeId, count);
+    if (count !== undefined && wanted.has(key)) setCount(index, key, nodeId, count);
   }
 }
 
-function put(
-  into: Map<string, Map<string, number>>,
+function setCount(
+  index: Map<string, Map<string, number>>,
   key: string,
   nodeId: string,
   count: number,
 ): void {
-  const byNode = into.get(key);
-  if (byNode === undefined) into.set(key, new Map([[nodeId, count]]));
+  const byNode = index.get(key);
+  if (byNode === undefined) index.set(key, new Map([[nodeId, count]]));
   else byNode.set(nodeId, count);
 }

@@ -1,40 +1,45 @@
-/** The requirements of a group of like tasks, read once for the group. */
+/** The placement requirements of a group of identical tasks. They are computed once per group. */
 import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
-import { count, groupKey, hostPortsOf } from "./node-view.ts";
+import { groupKey, hostPortKeys, incrementCount } from "./node-view.ts";
 
 export interface TaskRequirements {
   readonly serviceId: string;
   readonly groupKey: string;
-  /** Lower-cased. */
+  /** The service name in lower case. */
   readonly serviceName: string;
-  readonly company: AffinityRules;
+  readonly affinity: AffinityRules;
   readonly reservations: Resources;
   readonly genericReservations: readonly GenericReservation[];
   readonly constraints: readonly Constraint[];
-  /** Why the constraints cannot be read; then no node meets them. */
+  /** The error from parsing the constraints. If it is set, no node matches. */
   readonly constraintError: string | null;
   readonly platforms: readonly Platform[];
-  /** 0: no limit. */
+  /** The maximum number of replicas per node. 0 means no limit. */
   readonly maxReplicas: number;
-  /** `node.labels.X` and `engine.labels.X` to spread over, outermost first; other preferences are passed over. */
+  /**
+   * The `node.labels.X` and `engine.labels.X` keys to spread over, starting with the top level.
+   * Other preferences are ignored.
+   */
   readonly spreadOver: readonly string[];
-  /** Ports that the task itself opens on its node, by portKey; one whose number the node chooses is not among them. */
+  /**
+   * The task's host-mode ports, as `portKey` strings. Ports that the node chooses are not included.
+   */
   readonly hostPorts: readonly string[];
-  /** It has a network that is encrypted between nodes. */
+  /** True if the task is attached to an encrypted network. */
   readonly isEncrypted: boolean;
-  /** Recent failures of its slot by node. */
-  readonly failuresOn: ReadonlyMap<string, number>;
+  /** The number of recent failures of the task's slot, by node ID. */
+  readonly failuresByNode: ReadonlyMap<string, number>;
 }
 export interface Platform {
   readonly os: string;
   readonly architecture: string;
 }
 
-export function requirementsOf(
+export function taskRequirements(
   task: Pick<
     Task,
     | "serviceId"
@@ -48,32 +53,35 @@ export function requirementsOf(
   >,
 ): TaskRequirements {
   const placement = task.spec.placement;
-  const failuresOn = new Map<string, number>();
-  for (const { nodeId } of task.pastFailures ?? []) count(failuresOn, nodeId);
+  const failuresByNode = new Map<string, number>();
+  for (const { nodeId } of task.pastFailures ?? []) incrementCount(failuresByNode, nodeId);
   return {
     serviceId: task.serviceId,
     groupKey: groupKey(task),
     serviceName: task.serviceName.toLowerCase(),
-    company: parseAffinityRules(task.serviceLabels),
+    affinity: parseAffinityRules(task.serviceLabels),
     reservations: task.spec.reservations ?? noResources,
     genericReservations: task.spec.genericReservations,
-    ...constraintsOf(placement?.constraints ?? []),
+    ...tryParseConstraints(placement?.constraints ?? []),
     platforms: placement?.platforms ?? [],
     maxReplicas: placement?.maxReplicas ?? 0,
     spreadOver: (placement?.spreadOver ?? []).filter(isLabel),
-    hostPorts: hostPortsOf(task),
+    hostPorts: hostPortKeys(task),
     isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
-    failuresOn,
+    failuresByNode,
   };
 }
 
-/** Tasks of one kind are refused by the same nodes, but for what depends on their service. */
-export function kindOf(requirements: TaskRequirements): string {
+/**
+ * Returns a key for the kind of task. The same nodes reject all tasks of one kind, apart from
+ * service-specific rules.
+ */
+export function requirementsKey(requirements: TaskRequirements): string {
   const { reservations, constraintError } = requirements;
   const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
   const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${requirements.isEncrypted ? " encrypted" : ""}`;
   const lists = [genericReservations, constraints, platforms, spreadOver, hostPorts];
-  // Most services ask for nothing else, and each of them comes here.
+  // This is the fast path for most services, which have no other requirements.
   if (constraintError === null && lists.every((list) => list.length === 0)) return size;
   return `${size} ${JSON.stringify([constraintError, ...lists])}`;
 }
@@ -82,8 +90,11 @@ function isLabel(descriptor: string): boolean {
   return /^(node|engine)\.labels\../i.test(descriptor);
 }
 
-/** Specs are checked before they are stored; one that slipped through must wait with a reason, not stop the leader. */
-function constraintsOf(
+/**
+ * Specs are validated before they are stored. If an invalid one gets through, its tasks must stay
+ * pending with a reason instead of crashing the leader.
+ */
+function tryParseConstraints(
   expressions: readonly string[],
 ): Pick<TaskRequirements, "constraints" | "constraintError"> {
   try {

@@ -1,4 +1,7 @@
-/** Actions on rows. All but insertRow() reject their group when the row is no longer as it was read. */
+/**
+ * Builds actions on rows. Except for insertRow(), each action fails its group if the row has
+ * changed since it was read.
+ */
 import type { Action, TableName, Tables } from "./types.ts";
 
 /** Writes a row that must not exist yet. */
@@ -24,7 +27,10 @@ export function removeRow<T extends TableName>(table: T, { id, meta }: Tables[T]
   return { table, kind: "remove", id, expect: meta.version } as unknown as Action;
 }
 
-/** Changes nothing: what the group writes was decided from this row. */
+/**
+ * Writes nothing, but fails the group if this row has changed. Use it for rows that a decision was
+ * based on.
+ */
 export function checkRow<T extends TableName>(table: T, { id, meta }: Tables[T]): Action {
   return { table, kind: "check", id, expect: meta.version } as unknown as Action;
 }

@@ -1,4 +1,7 @@
-/** Applies one log entry to the tables: each group wholly or not at all, alike on every manager. */
+/**
+ * Applies one log entry to the tables. Each group of actions is atomic, and the result is the same
+ * on every manager.
+ */
 import { assert } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { specVersionOfThisWrite } from "../model/service.ts";
@@ -9,27 +12,30 @@ import type { Action, ActionGroup, Change, EntryBody, GroupResult, TableName } f
 
 export interface Applied {
   readonly results: readonly GroupResult[];
-  /** One for each row that differs from before the entry, in the order of first touch. */
+  /**
+   * One change for each row that the entry modified, in the order in which the rows were first
+   * written.
+   */
   readonly changes: readonly Change[];
 }
 
 /**
- * Applies the groups in order. A group sees what the groups before it did, and an action what the actions before it did:
- * a row that this entry wrote has the version `index`.
+ * Applies the groups in order. Each action sees the effects of all earlier actions. Rows that this
+ * entry writes get the version `index`.
  */
 export function applyEntry(tables: TableSet, index: number, body: EntryBody): Applied {
   const results: GroupResult[] = [];
   const steps: Step[] = [];
   for (const group of body.groups) {
-    const done = steps.length;
+    const stepsBefore = steps.length;
     const result = applyGroup(tables, group, index, body.at, steps);
-    if (!result.ok) undo(tables, steps, done);
+    if (!result.ok) undo(tables, steps, stepsBefore);
     results.push(result);
   }
-  return { results, changes: changesOf(steps) };
+  return { results, changes: mergeSteps(steps) };
 }
 
-/** One row change that has been made. */
+/** One row change that has been applied. */
 interface Step {
   readonly table: TableName;
   readonly before: Stored | undefined;
@@ -54,36 +60,41 @@ function applyGroup(
       table: action.table,
       id,
     });
-    const clash = versionClash(before, action.expect);
-    if (clash !== null) return refused(clash);
+    const conflict = versionConflict(before, action.expect);
+    if (conflict !== null) return refused(conflict);
     if (action.kind === "check") continue;
     if (action.kind === "remove" && isUsed(tables, action.table, id)) return refused("stale");
     const after =
       action.kind === "put"
-        ? withSharedSpec(tables, action.table, stamped(action, before, index, at))
+        ? withSharedSpec(tables, action.table, withMeta(action, before, index, at))
         : undefined;
-    const taken = after === undefined ? null : table.clashOf(after);
-    if (taken !== null) return refused(taken);
+    const indexConflict = after === undefined ? null : table.clashOf(after);
+    if (indexConflict !== null) return refused(indexConflict);
     table.replace(before, after);
     steps.push({ table: action.table, before, after });
   }
   return { ok: true };
 }
 
-/** A service came to use this secret or config after its removal was decided. */
+/**
+ * Returns whether a service uses the secret or config. It may have started to after the removal was
+ * proposed.
+ */
 function isUsed(tables: TableSet, table: TableName, id: string): boolean {
   if (table === "secrets") return tables.services.idsBy("secret", id).length > 0;
   return table === "configs" && tables.services.idsBy("config", id).length > 0;
 }
 
-function versionClash(before: Stored | undefined, expect: number | null): Refusal | null {
+function versionConflict(before: Stored | undefined, expect: number | null): Refusal | null {
   if (expect === null) return before === undefined ? null : "exists";
   if (before === undefined) return "missing";
   return before.meta.version === expect ? null : "stale";
 }
 
-/** The row as it is stored: with its version and times, and a service with its spec version. */
-function stamped(
+/**
+ * Returns the row to store, with its version and timestamps. A service also gets its spec version.
+ */
+function withMeta(
   action: Extract<Action, { readonly kind: "put" }>,
   before: Stored | undefined,
   index: number,
@@ -95,7 +106,7 @@ function stamped(
     const service = { ...row, specVersion: index, meta };
     return service;
   }
-  // A spread that adds a field would give every row a hidden class of its own in V8.
+  // With object spread, V8 would create a separate hidden class for every row.
   return Object.assign({}, row, { meta });
 }
 
@@ -107,17 +118,19 @@ function nextMeta(before: Meta | undefined, version: number, updatedAt: InstantM
   return { version, createdVersion, createdAt, updatedAt };
 }
 
-/** Takes back all steps from `keep` on, last first. */
+/** Rolls back all steps from index `keep` onward, in reverse order. */
 function undo(tables: TableSet, steps: Step[], keep: number): void {
   while (steps.length > keep) {
     const step = steps.pop();
-    assert(step !== undefined, "a step to undo is there");
+    assert(step !== undefined, "there is a step to undo");
     tableOf(tables, step.table).replace(step.after, step.before);
   }
 }
 
-/** One change a row: from what it was before the entry to what it is behind it. */
-function changesOf(steps: readonly Step[]): readonly Change[] {
+/**
+ * Merges the steps into one change per row, from its state before the entry to its state after it.
+ */
+function mergeSteps(steps: readonly Step[]): readonly Change[] {
   const merged = new Map<
     string,
     { table: TableName; before: Stored | null; after: Stored | null }
@@ -139,6 +152,6 @@ function changesOf(steps: readonly Step[]): readonly Change[] {
   const changes = [...merged.values()].filter(
     (change) => change.before !== null || change.after !== null,
   );
-  // Each pair came out of the table that it names.
+  // The cast is safe because each pair of rows comes from the table that it names.
   return changes as unknown as readonly Change[];
 }

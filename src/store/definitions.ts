@@ -10,11 +10,11 @@ import { type TableIndexes, tableIndexes } from "./indexes.ts";
 import type { TableName, Tables } from "./types.ts";
 
 interface TableDefinition<T extends TableName> {
-  /** The word for one row in messages. */
+  /** The noun for one row in messages. */
   readonly noun: string;
-  /** The level that all managers need before the table is written. */
+  /** The feature level that all managers need before the table can be written. */
   readonly level: FeatureLevel;
-  /** The feature that the table stores, for the refusal that asks for an upgrade. */
+  /** The name of the feature that uses the table, for the error that asks for an upgrade. */
   readonly feature: string;
   readonly indexes: TableIndexes[T];
   /** Returns the name by which users refer to a row. */

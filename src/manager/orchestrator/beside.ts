@@ -5,9 +5,9 @@ import { portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { createCandidate } from "../../scheduler/candidate.ts";
-import { refusingFilter } from "../../scheduler/filters.ts";
-import { nodeViewOf } from "../../scheduler/node-view.ts";
-import { requirementsOf } from "../../scheduler/task-requirements.ts";
+import { findRejectingFilter } from "../../scheduler/filters.ts";
+import { buildNodeView } from "../../scheduler/node-view.ts";
+import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
@@ -60,7 +60,7 @@ function fitsOn(
   view: View,
   now: InstantMs,
 ): boolean {
-  const requirements = requirementsOf({
+  const requirements = taskRequirements({
     serviceId: id,
     serviceName: spec.name,
     serviceLabels: spec.labels,
@@ -71,6 +71,6 @@ function fitsOn(
   });
   // If the node is not ready, the new task waits for it, and the old task keeps serving meanwhile.
   const ready = { ...node, state: "ready" } as const;
-  const nodeView = nodeViewOf(ready, view.table("tasks").by("node", node.id), now);
-  return refusingFilter(requirements, createCandidate(nodeView, requirements)) === null;
+  const nodeView = buildNodeView(ready, view.table("tasks").by("node", node.id), now);
+  return findRejectingFilter(requirements, createCandidate(nodeView, requirements)) === null;
 }

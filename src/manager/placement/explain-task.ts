@@ -4,7 +4,7 @@ import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { type NodeVerdict, verdictsOn } from "../../scheduler/explain.ts";
+import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWait } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
@@ -23,7 +23,7 @@ export interface TaskReasons {
 export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons {
   const nodes = isTerminal(task.status.state)
     ? []
-    : verdictsOn(task, nodeViewsWithout(view, now, task.id));
+    : explainNodes(task, nodeViewsWithout(view, now, task.id));
   const reason = [reasonOf(view, task, now), taskNotice(task) ?? [], whyNotReplaced(view, task)]
     .flat()
     .join("; ");

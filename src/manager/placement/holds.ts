@@ -7,8 +7,8 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
 import { firstUnmet } from "../../scheduler/constraint.ts";
-import { occupies } from "../../scheduler/node-view.ts";
-import { requirementsOf } from "../../scheduler/task-requirements.ts";
+import { occupiesNode } from "../../scheduler/node-view.ts";
+import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
@@ -27,7 +27,7 @@ export function holdOf(task: Task, view: View): Hold | null {
   // A task that scaling created has no predecessor that matters. Most pending tasks end here.
   if (task.startNotBefore === null && task.data === undefined && mount === null) return null;
   const predecessors = [...view.table("tasks").by("slot", `${task.serviceId}/${task.slot}`)].filter(
-    (other) => occupies(other) && !isLive(other),
+    (other) => occupiesNode(other) && !isLive(other),
   );
   const dataHold = holdForData(task, spec, predecessors, view);
   if (dataHold !== null) return dataHold;
@@ -85,7 +85,7 @@ function isEligible(task: Task, node: Node, mayContinue: boolean): boolean {
   // A paused node takes no new task, but it may return with the old one.
   const isAway = node.state === "down" || isShuttingDown(node);
   if (availability === "pause" && !isAway && !mayContinue) return false;
-  return firstUnmet(requirementsOf(task).constraints, node) === null;
+  return firstUnmet(taskRequirements(task).constraints, node) === null;
 }
 
 function wait(reason: string): Hold {

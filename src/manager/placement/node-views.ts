@@ -4,7 +4,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { finish, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
-import { type NodeView, nodeViewOf } from "../../scheduler/node-view.ts";
+import { buildNodeView, type NodeView } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
 
 const nodesPerStep = 16;
@@ -28,7 +28,7 @@ export function nodeViewsWithout(view: View, now: InstantMs, taskId: string): re
   const nodeId = tasks.get(taskId)?.nodeId;
   return [...view.table("nodes").all()].map((node) =>
     node.id === nodeId
-      ? nodeViewOf(node, without(tasks.by("node", node.id), taskId), now)
+      ? buildNodeView(node, without(tasks.by("node", node.id), taskId), now)
       : remembered(view, node, now),
   );
 }
@@ -50,13 +50,13 @@ function remembered(view: View, node: Node, now: InstantMs): NodeView {
   const stamp = tasks.stamp("node", node.id);
   const found = known.get(node);
   if (found !== undefined && found.stamp === stamp && isGood(found, now)) return found.nodeView;
-  const nodeView = nodeViewOf(node, tasks.by("node", node.id), now);
+  const nodeView = buildNodeView(node, tasks.by("node", node.id), now);
   known.set(node, { stamp, madeAt: now, nodeView });
   return nodeView;
 }
 
 /** From when it was made until the first of its failures is forgotten. */
-function isGood({ madeAt, nodeView: { goodUntil } }: Known, now: InstantMs): boolean {
+function isGood({ madeAt, nodeView: { validUntil: goodUntil } }: Known, now: InstantMs): boolean {
   return now >= madeAt && (goodUntil === null || now < goodUntil);
 }
 

@@ -169,7 +169,7 @@ test("what is remembered of a node gives way when its tasks change or a failure 
   });
   commit(store, [putNode(aNode("a")), putNode(aNode("b")), ...failed]);
   const at = (ms: number): readonly number[] =>
-    nodeViews(store.view(), instant(ms)).map((view) => view.failuresOf.get("service/1") ?? 0);
+    nodeViews(store.view(), instant(ms)).map((view) => view.failuresByGroup.get("service/1") ?? 0);
   const first = nodeViews(store.view(), instant(1));
   expect(at(1)).toEqual([5, 0]);
   expect(nodeViews(store.view(), instant(2))[0]).toBe(first[0]);

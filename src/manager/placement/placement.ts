@@ -6,7 +6,7 @@ import type { Node } from "../../model/node.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
-import { isActive, occupies } from "../../scheduler/node-view.ts";
+import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
@@ -64,7 +64,7 @@ function isOnlyTold(before: Task | null, after: Task): boolean {
 }
 
 function freesSomething(before: Task, after: Task | null): boolean {
-  if (occupies(before) && (after === null || !occupies(after))) return true;
+  if (occupiesNode(before) && (after === null || !occupiesNode(after))) return true;
   if (isSuspended(before) && (after === null || !isSuspended(after))) return true;
   // Room is also kept for a task that waits or will be replaced (priorities.ts), until it is no longer meant to run.
   if (isLive(before) && (after === null || !isLive(after))) return true;

@@ -40,9 +40,9 @@ export function* scheduleRanked(
     waiting,
     now,
     nodes,
-    coming: [...comingIn(view)],
-    priorityOf: (task) => rankOfTask(view, task),
-    mayYield: ({ serviceId }) => {
+    upcoming: [...comingIn(view)],
+    getPriority: (task) => rankOfTask(view, task),
+    isEvictable: ({ serviceId }) => {
       const kind = view.table("services").get(serviceId)?.spec.mode.kind;
       return kind === "replicated" || kind === "global";
     },
