@@ -109,7 +109,13 @@ export async function open(root: string): Promise<EngineNode> {
     mountDirectory: join(root, "exec", "roots"),
     holdVolumes: (container) => engine.volumes.hold(container),
   });
-  const commit = createCommit({ native, images, files, engine, directoryOf: records.directoryOf });
+  const commit = createCommit({
+    native,
+    images,
+    files,
+    engine,
+    containerDirectory: records.containerDirectory,
+  });
   return { root, supervisor, native, images, engine, files, commit };
 }
 

@@ -137,7 +137,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     // An anonymous volume that was restored without its container stays.
     const store = createVolumeStore(join(root, "data"));
     const left = { name: "left", labels: {}, options: {}, createdAt: 0 as InstantMs };
-    await store.save({ ...left, mountpoint: store.mountpointOf("left"), containerId: "gone" });
+    await store.save({ ...left, mountpoint: store.getMountpoint("left"), containerId: "gone" });
     leave(node);
     node = await open(root);
     expect(names()).toEqual(["left"]);
@@ -219,7 +219,7 @@ describe.skipIf(process.getuid?.() !== 0)("filling a volume (needs: root)", () =
           labels: {},
           options: {},
           createdAt: 0 as InstantMs,
-          mountpoint: store.mountpointOf(name),
+          mountpoint: store.getMountpoint(name),
           containerId: null,
         };
         await store.save(volume);

@@ -260,7 +260,7 @@ function builderParts({ patient, images, engine, records }: NodeEngine, architec
     control: engine.control,
     container: (id: string) => engine.get(id),
     containers: () => engine.list(),
-    directoryOf: records.directoryOf,
+    containerDirectory: records.containerDirectory,
     platform: normalizePlatform({ os: "linux", architecture, variant: "" }),
   };
 }

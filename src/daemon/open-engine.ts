@@ -8,7 +8,7 @@ import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import type { NativeCore } from "../engine/native-core.ts";
-import { patientCore } from "../engine/retrying-core.ts";
+import { retryingCore } from "../engine/retrying-core.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
 import { openImageStore } from "../image/store/store.ts";
@@ -87,7 +87,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const { coreBinary: binary, cgroupParent } = config;
   const supervisor = await spawnCore({ binary, execRoot, socketPath, cgroupParent, log });
   const native = connectNative({ socketPath, log });
-  const patient = patientCore(native, clock);
+  const patient = retryingCore(native, clock);
   const repositories = new Repositories(dataRoot);
   await repositories.open();
   const images = await openImages(options, native, repositories);
@@ -170,7 +170,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     images,
     files,
     engine,
-    directoryOf: records.directoryOf,
+    containerDirectory: records.containerDirectory,
   });
   return {
     supervisor,

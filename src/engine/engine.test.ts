@@ -14,9 +14,9 @@ import {
 import { mergeHealthcheck, nativeHealthcheck } from "./containers/health.ts";
 import { parsePs } from "./containers/top.ts";
 import { defaultCapabilities, resolveCapabilities } from "./oci/capabilities.ts";
-import { argumentsOf, environmentOf, ociSpec } from "./oci/spec.ts";
+import { buildEnvironment, ociSpec, resolveCommand } from "./oci/spec.ts";
 import { findUser } from "./oci/user.ts";
-import { instantNs } from "./rfc3339.ts";
+import { parseTimestampNs } from "./rfc3339.ts";
 
 const spec = (over: Partial<ContainerSpec> = {}) => ({ ...aTaskSpec().container, ...over });
 const image = (over: Partial<ImageConfig> = {}) => ({
@@ -54,16 +54,16 @@ describe("the container's command", () => {
     [["e"], ["c"], ["x"], ["a"], ["x"], ["a"]],
     [[], ["c"], [], [], [], ["c"]],
   ])("image %j %j, spec %j %j", (entrypoint, command, own, args, wantEntry, wantArgs) => {
-    const result = argumentsOf(image({ entrypoint, command }), { command: own, args });
+    const result = resolveCommand(image({ entrypoint, command }), { command: own, args });
     expect(result).toEqual({ entrypoint: wantEntry, args: wantArgs });
   });
 
   test("an empty command is rejected", () => {
-    expect(() => argumentsOf(emptyImageConfig, spec())).toThrow("no command specified");
+    expect(() => resolveCommand(emptyImageConfig, spec())).toThrow("no command specified");
   });
 
   test("environment: the image overrides the defaults, the spec overrides the image, and a bare name unsets a variable", () => {
-    const env = environmentOf(
+    const env = buildEnvironment(
       image({ env: ["PATH=/i", "A=1", "B=1"] }),
       { env: ["B=2", "A"], tty: false },
       "h",
@@ -230,9 +230,9 @@ describe("files under /etc", () => {
 });
 
 test("timestamps keep their nanoseconds", () => {
-  expect(instantNs("1970-01-01T00:00:01.000000002Z")).toBe(1_000_000_002n);
-  expect(instantNs("1970-01-01T01:00:00+01:00")).toBe(0n);
-  expect(instantNs("yesterday")).toBeNull();
+  expect(parseTimestampNs("1970-01-01T00:00:01.000000002Z")).toBe(1_000_000_002n);
+  expect(parseTimestampNs("1970-01-01T01:00:00+01:00")).toBe(0n);
+  expect(parseTimestampNs("yesterday")).toBeNull();
 });
 
 test("top returns only the container's processes", () => {

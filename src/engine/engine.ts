@@ -32,7 +32,7 @@ import { createEventLog, type EventLog } from "./event-log.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
 import { isNativeError, type NativeCore } from "./native-core.ts";
 import { type ReadContainerFile, resolveExecUser } from "./oci/exec-user.ts";
-import { patientCore } from "./retrying-core.ts";
+import { retryingCore } from "./retrying-core.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
 import type { VolumeStore } from "./volumes/volume-store.ts";
 import { Volumes } from "./volumes/volumes.ts";
@@ -188,7 +188,7 @@ class NativeEngine implements Engine {
       log: options.log,
     });
     const { images, host } = options;
-    const native = patientCore(options.native, options.clock);
+    const native = retryingCore(options.native, options.clock);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
     const shared = {
       ...options,
@@ -198,7 +198,7 @@ class NativeEngine implements Engine {
       context: { ...options, volumes: this.volumes },
       attachments: new PendingAttachments(),
       containerLocks: new KeyedQueue(),
-      onEnd: (id: string) => this.execs.markAllKilled(id),
+      onExit: (id: string) => this.execs.markAllKilled(id),
     };
     this.#tasks = new TaskContainers({
       ...shared,
@@ -232,8 +232,8 @@ class NativeEngine implements Engine {
   async open(): Promise<void> {
     const { records, volumes } = this.#options;
     for (const stored of await records.load()) {
-      const directory = records.directoryOf(stored.id);
-      this.#table.add(withCurrentPaths(stored, directory, volumes.mountpointOf));
+      const directory = records.containerDirectory(stored.id);
+      this.#table.add(withCurrentPaths(stored, directory, volumes.getMountpoint));
     }
     await this.volumes.open();
     this.#options.images.setUses((imageId) =>

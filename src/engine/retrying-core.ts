@@ -1,20 +1,26 @@
-/** A native core whose death users do not notice: another one is there within moments, and has the same containers. */
+/**
+ * Hides crashes of the native core from callers. A crashed core is restarted within moments and has
+ * the same containers.
+ */
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { NativeCall } from "../wire/native.ts";
 import type { NativeCore } from "./native-core.ts";
 
-/** How long a call waits for a core that is away, in milliseconds. */
+/** How long a call waits for a disconnected core. */
 const coreWaitMs = 5_000;
-/** How often something is done again because the core died under it. */
-const deathsMax = 5;
-/** Calls that come to the same when they are done twice. */
-const repeatable: ReadonlySet<NativeCall> = new Set<NativeCall>([
+/** The maximum number of retries after the core crashes during an operation. */
+const crashRetriesMax = 5;
+/** The calls that are safe to repeat. */
+const idempotentCalls: ReadonlySet<NativeCall> = new Set<NativeCall>([
   ...(["delete", "execs", "kill", "list", "pids", "resize", "state", "stats", "update"] as const),
 ]);
 
-/** The core whose calls wait while it is away, and are done again when it died before it answered, where that does no harm. */
-export function patientCore(native: NativeCore, clock: Clock): NativeCore {
+/**
+ * Wraps the core so that calls wait while it is disconnected, and idempotent calls are retried if
+ * it crashes before responding.
+ */
+export function retryingCore(native: NativeCore, clock: Clock): NativeCore {
   return {
     get connected() {
       return native.connected;
@@ -25,8 +31,8 @@ export function patientCore(native: NativeCore, clock: Clock): NativeCore {
     onEvent: (listener) => native.onEvent(listener),
     onConnected: (listener) => native.onConnected(listener),
     async call(call, fields) {
-      if (repeatable.has(call)) {
-        return await despiteDeaths(native, clock, () => native.call(call, fields));
+      if (idempotentCalls.has(call)) {
+        return await retryOnCoreCrash(native, clock, () => native.call(call, fields));
       }
       await untilConnected(native, clock);
       return await native.call(call, fields);
@@ -38,43 +44,43 @@ export function patientCore(native: NativeCore, clock: Clock): NativeCore {
   };
 }
 
-/** Does a step, and does it again when the core has died meanwhile: it has to be one that may be done twice. */
-export async function despiteDeaths<T>(
+/** Runs `step`, and retries it if the core crashed in the meantime. The step must be idempotent. */
+export async function retryOnCoreCrash<T>(
   native: NativeCore,
   clock: Clock,
   step: () => Promise<T>,
 ): Promise<T> {
-  for (let deaths = 0; ; deaths++) {
+  for (let crashes = 0; ; crashes++) {
     await untilConnected(native, clock);
     const { connections } = native;
     try {
       return await step();
     } catch (error) {
-      const hasDied = !native.connected || native.connections !== connections;
-      if (!hasDied || deaths === deathsMax) throw error;
+      const hasCrashed = !native.connected || native.connections !== connections;
+      if (!hasCrashed || crashes === crashRetriesMax) throw error;
     }
   }
 }
 
-/** Rejects when the core does not answer for `coreWaitMs`. */
+/** Waits until the core is connected. Rejects after `coreWaitMs`. */
 async function untilConnected(native: NativeCore, clock: Clock): Promise<void> {
   if (native.connected) return;
   await new Promise<void>((resolve, reject) => {
-    const forget = native.onConnected(() => {
-      end();
+    const unsubscribe = native.onConnected(() => {
+      cleanUp();
       resolve();
     });
     const cancel = clock.wakeAt(after(clock.now(), coreWaitMs), () => {
-      end();
+      cleanUp();
       reject(
         failure(
           "unavailable",
-          `the native core has not answered for ${coreWaitMs} ms; it is started again by itself, and the daemon's log says what keeps it`,
+          `the native core has not responded for ${coreWaitMs} ms; it is being restarted automatically, see the daemon's log for the cause`,
         ),
       );
     });
-    const end = () => {
-      forget();
+    const cleanUp = () => {
+      unsubscribe();
       cancel();
     };
   });

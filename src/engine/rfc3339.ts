@@ -1,9 +1,9 @@
-/** RFC 3339 times with nanoseconds, which a Date cannot hold. */
+/** Parses RFC 3339 timestamps with nanosecond precision, which a Date cannot represent. */
 
 const pattern = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)$/;
 
-/** Unix nanoseconds of `text`; null when it is no such time. */
-export function instantNs(text: string): bigint | null {
+/** Returns the timestamp as nanoseconds since the Unix epoch, or null if it is not valid. */
+export function parseTimestampNs(text: string): bigint | null {
   const match = pattern.exec(text);
   if (match === null) return null;
   const ms = Date.parse(`${match[1]}${match[3]}`);

@@ -1,6 +1,6 @@
 /** Goal: a service's log has every line of every task, once. How: a real store, and a node that answers as taskLogLines does: nothing for a container that is not there. */
 import { expect, test } from "vitest";
-import { instantNs } from "../../engine/rfc3339.ts";
+import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { failure } from "../../lib/errors.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { aNode, aStatus, aTask, instant } from "../../model/testing/rows.ts";
@@ -35,7 +35,7 @@ function cluster() {
     const since = BigInt(search.get("since") ?? 0);
     for (const [second, text] of containers.get(search.get("task") ?? "") ?? []) {
       const time = `2026-12-19T00:00:0${second}Z`;
-      if ((instantNs(time) ?? 0n) < since) continue;
+      if ((parseTimestampNs(time) ?? 0n) < since) continue;
       const line = Buffer.from(text).toString("base64");
       yield JSON.stringify({ stream: "stdout", time, line });
     }

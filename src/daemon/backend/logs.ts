@@ -1,6 +1,6 @@
 /** Service and task logs: asked of every node that runs a task, and merged as they come. */
 import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
-import { instantNs } from "../../engine/rfc3339.ts";
+import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -214,7 +214,7 @@ interface LogRecord {
 
 /** The request to a task's node; with `heardUntil` for the lines from that time on. */
 function searchFor(taskId: string, query: LogsQuery, heardUntil: string | null): URLSearchParams {
-  const since = heardUntil === null ? query.sinceNs : instantNs(heardUntil);
+  const since = heardUntil === null ? query.sinceNs : parseTimestampNs(heardUntil);
   return new URLSearchParams({
     task: taskId,
     follow: String(query.follow),

@@ -17,7 +17,7 @@ import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
 import { checkRuntime } from "../oci/nvidia-runtime.ts";
-import { withInherited } from "../volumes/inherited-mounts.ts";
+import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
 import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
@@ -147,7 +147,7 @@ export class ContainerCreator {
     const containers = table.containers();
     const owner = containers.find(({ id }) => id === joinedContainerId(joined.networkMode));
     const domainname = owner?.host?.domainname ?? joined.domainname;
-    const { own, inherited } = withInherited(host.volumesFrom, spec.mounts, containers);
+    const { own, inherited } = resolveVolumesFrom(host.volumesFrom, spec.mounts, containers);
     return {
       host: resolveLinks({ ...joined, endpoints, domainname }, containers),
       spec: { ...spec, mounts: own, hostname: owner?.hostname ?? spec.hostname },

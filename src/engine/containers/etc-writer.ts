@@ -34,7 +34,7 @@ export async function writeEtcFiles(
   const { records } = context;
   const owner = joinedContainerId(container.host?.networkMode ?? "");
   if (owner !== null) {
-    const ownerFilePath = (name: string) => `${records.directoryOf(owner)}/${name}`;
+    const ownerFilePath = (name: string) => `${records.containerDirectory(owner)}/${name}`;
     return {
       hosts: ownerFilePath("hosts"),
       hostname: ownerFilePath("hostname"),

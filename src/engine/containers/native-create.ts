@@ -16,8 +16,8 @@ import { logDetails } from "../../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
 import { resolveHostDevices } from "../oci/host-resources.ts";
 import type { OciInput } from "../oci/input.ts";
-import { shmBytes } from "../oci/mounts.ts";
-import type { Joins } from "../oci/namespaces.ts";
+import { defaultShmSizeBytes } from "../oci/mounts.ts";
+import type { JoinedNamespaces } from "../oci/namespaces.ts";
 import { nvidiaDeviceRequest } from "../oci/nvidia-runtime.ts";
 import { ociSpec } from "../oci/spec.ts";
 import type { ContainerUser } from "../oci/user.ts";
@@ -51,7 +51,7 @@ export interface CreateParts {
   /** The container's secrets and configs. */
   readonly files: readonly ContainerFile[];
   /** The namespaces of other containers that this container joins. */
-  readonly joins: Joins;
+  readonly joins: JoinedNamespaces;
 }
 
 /**
@@ -103,7 +103,7 @@ export async function prepareCreate(
     }),
     rootfs: {
       layers: [records.baseLayer, ...layers],
-      directory: `${records.directoryOf(id)}/rootfs`,
+      directory: `${records.containerDirectory(id)}/rootfs`,
       ...(options !== undefined && { keep: true }),
     },
     log,
@@ -215,5 +215,5 @@ async function prepareSharedMemory(
   const owner = joinedContainerId(host?.ipcMode ?? "");
   if (owner !== null) return { sharedMemory: await records.sharedMemory(owner, null) };
   if (host?.ipcMode !== "shareable") return {};
-  return { sharedMemory: await records.sharedMemory(id, host.shmBytes || shmBytes) };
+  return { sharedMemory: await records.sharedMemory(id, host.shmBytes || defaultShmSizeBytes) };
 }

@@ -59,7 +59,7 @@ export interface ContainerRecords {
    * Returns the container's directory, which holds its log and the core's `upper` and `work`
    * directories.
    */
-  directoryOf(containerId: string): string;
+  containerDirectory(containerId: string): string;
   /**
    * The layer below all image layers, with the files that programs expect in every container. It
    * exists after `load`.

@@ -16,9 +16,9 @@ import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
 import { withDefaultPropagation } from "../oci/mount-propagation.ts";
-import { argumentsOf } from "../oci/spec.ts";
+import { resolveCommand } from "../oci/spec.ts";
 import { type ContainerUser, findUser } from "../oci/user.ts";
-import { mountPointsOf } from "../volumes/mount-points.ts";
+import { buildMountPoints } from "../volumes/mount-points.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
@@ -91,7 +91,7 @@ export async function checkRequest(
   image: Image,
 ): Promise<void> {
   const { spec } = request;
-  argumentsOf(image.config, spec);
+  resolveCommand(image.config, spec);
   parseLogOptions(request.logDriver);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
@@ -168,7 +168,7 @@ export function buildContainerRecord(
     spec: { ...(defaults === undefined ? spec : withDefaults(spec, defaults)), registryAuth: null },
     labels: { ...image.config.labels, ...spec.labels, ...request.labels },
     createdAt: clock.now(),
-    ...argumentsOf(image.config, spec),
+    ...resolveCommand(image.config, spec),
     env: mergeEnv(spec.env, image.config.env),
     workingDir: spec.dir ? posix.resolve("/", spec.dir) : image.config.workingDir,
     user: spec.user ?? image.config.user,
@@ -178,11 +178,11 @@ export function buildContainerRecord(
       spec.stopGraceNs === null ? defaultStopTimeoutSeconds : spec.stopGraceNs / 1e9,
     healthcheck: mergeHealthcheck(spec.health, image.config.health),
     health: null,
-    mounts: mountPointsOf(
+    mounts: buildMountPoints(
       request.id,
       [...spec.mounts, ...inherited],
       image.config.volumes,
-      volumes.mountpointOf,
+      volumes.getMountpoint,
     ).map((mount) => withDefaultPropagation(mount, records.dataRoot)),
     limits: request.limits ?? { nanoCpus: 0, memoryBytes: 0, pids: 0 },
     readOnly: spec.readOnly,
@@ -196,9 +196,9 @@ export function buildContainerRecord(
     exitCode: 0,
     oomKilled: false,
     error: "",
-    directory: records.directoryOf(request.id),
+    directory: records.containerDirectory(request.id),
     declared: { exposedPorts: image.config.exposedPorts, volumes: image.config.volumes },
-    logPath: keepsLog ? `${records.directoryOf(request.id)}/${request.id}-json.log` : "",
+    logPath: keepsLog ? `${records.containerDirectory(request.id)}/${request.id}-json.log` : "",
     logDriver: {
       name: request.logDriver?.name || "json-file",
       options: request.logDriver?.options ?? {},

@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostResources } from "../../model/host-config.ts";
 import { memorySwapLimit } from "../../model/resources.ts";
-import { type OciResources, resourcesOf } from "../oci/resources.ts";
+import { type OciResources, toOciResources } from "../oci/resources.ts";
 
 export interface ResourceUpdate {
   readonly container: Pick<Container, "limits" | "host" | "hasUpdatedPids">;
@@ -60,7 +60,10 @@ export function computeResourceUpdate(
     },
     // cgroup v2 limits swap separately from memory, so the core needs the combined limit again
     // whenever the memory limit changes.
-    resources: resourcesOf({ ...change, memorySwapBytes: changesMemory ? memorySwapBytes : null }),
+    resources: toOciResources({
+      ...change,
+      memorySwapBytes: changesMemory ? memorySwapBytes : null,
+    }),
   };
 }
 

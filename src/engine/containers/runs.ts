@@ -8,7 +8,7 @@ import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
 import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
-import { despiteDeaths } from "../retrying-core.ts";
+import { retryOnCoreCrash } from "../retrying-core.ts";
 import { withLinks } from "./links.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import type { ContainerNetworks } from "./networks.ts";
@@ -118,7 +118,7 @@ export class ContainerRuns {
   }
 
   #retryOnCoreCrash<T>(step: () => Promise<T>): Promise<T> {
-    return despiteDeaths(this.#options.native, this.#options.clock, step);
+    return retryOnCoreCrash(this.#options.native, this.#options.clock, step);
   }
 
   /** Connects the clients that attached before the process existed. */
@@ -147,7 +147,7 @@ export class ContainerRuns {
       );
     if (!staysInCore) await this.delete(entry).catch(logFailure);
     await networksReleased;
-    await context.volumes.rest(entry.container);
+    await context.volumes.releaseAfterExit(entry.container);
     if (entry.container.host?.ipcMode === "shareable") {
       await context.records.closeSharedMemory(id).catch(logFailure);
     }

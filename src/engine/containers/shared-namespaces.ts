@@ -5,7 +5,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
-import type { Joins } from "../oci/namespaces.ts";
+import type { JoinedNamespaces } from "../oci/namespaces.ts";
 import { findByReference } from "./lookup.ts";
 
 const prefix = "container:";
@@ -39,8 +39,8 @@ export function withJoinedIds(host: HostConfig, containers: readonly Container[]
 export function resolveJoinedNamespaces(
   { id, host }: Container,
   containers: readonly Container[],
-): Joins {
-  const joins: { -readonly [K in keyof Joins]: Joins[K] } = {};
+): JoinedNamespaces {
+  const joins: { -readonly [K in keyof JoinedNamespaces]: JoinedNamespaces[K] } = {};
   const network = joinedContainerId(host?.networkMode ?? "");
   if (network === id) throw failure("invalid", "cannot join own network");
   if (network !== null) {

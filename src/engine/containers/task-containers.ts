@@ -42,7 +42,7 @@ export interface TaskContainersOptions {
   /** The default log driver for containers that do not specify one. Null means json-file. */
   readonly logDriver: TaskSpec["logDriver"];
   /** Called when a container exits, before the exit is published. */
-  readonly onEnd: (containerId: string) => void;
+  readonly onExit: (containerId: string) => void;
 }
 
 export class TaskContainers {
@@ -200,7 +200,7 @@ export class TaskContainers {
    */
   async exited(entry: Entry, exit: NativeExit): Promise<void> {
     if (entry.exit !== null) return;
-    const { records, table, log, onEnd } = this.#options;
+    const { records, table, log, onExit } = this.#options;
     const { id } = entry.container;
     entry.exit = toContainerExit(exit, entry.container.error);
     entry.container = { ...entry.container, ...toExitedFields(exit) };
@@ -211,7 +211,7 @@ export class TaskContainers {
       // is removed.
       log.error({ id, error: errorMessage(error) }, "recording an exit failed");
     }
-    onEnd(id);
+    onExit(id);
     table.publish(id, "die", dieAttributes(entry.container));
     table.notify(entry);
   }

@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import { someHostResources } from "../../model/testing/host-config.ts";
-import { startResourcesOf } from "../oci/resources.ts";
+import { buildInitialResources } from "../oci/resources.ts";
 import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
 
 const limits = { memoryBytes: 64_000_000, nanoCpus: 500_000_000, pids: 20 };
@@ -15,7 +15,7 @@ const resources = someHostResources({
   cpuShares: 512,
   cpusetCpus: "0",
 });
-const full = startResourcesOf(limits, resources, null);
+const full = buildInitialResources(limits, resources, null);
 
 test.each([
   [{}, {}, []],
@@ -27,14 +27,14 @@ test.each([
   [{ cpuset: false }, { cpu: { ...full.cpu, cpus: null } }, ["cpuset"]],
 ])("a container on a host with %j", (missing, changed, warnings: string[]) => {
   const kept = supportedLimits(limits, resources, { ...fullCgroupSupport, ...missing });
-  expect(startResourcesOf(kept.limits, kept.resources, null)).toEqual({ ...full, ...changed });
+  expect(buildInitialResources(kept.limits, kept.resources, null)).toEqual({ ...full, ...changed });
   expect(kept.warnings).toEqual(warnings.map((text) => expect.stringContaining(`support ${text}`)));
 });
 
 test("a task loses its swap limit and swappiness together with its memory limit", () => {
   const support = { ...fullCgroupSupport, memory: false, swap: false };
   const kept = supportedLimits({ ...limits, swapBytes: 1_000, swappiness: 0 }, null, support);
-  expect(startResourcesOf(kept.limits, null, null)).toMatchObject({
+  expect(buildInitialResources(kept.limits, null, null)).toMatchObject({
     memory: null,
     pids: { limit: 20 },
   });

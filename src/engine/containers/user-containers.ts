@@ -41,7 +41,7 @@ export interface UserContainersOptions {
   readonly clock: Clock;
   readonly log: Log;
   /** Called when a container exits, before the exit is published. */
-  readonly onEnd: (containerId: string) => void;
+  readonly onExit: (containerId: string) => void;
 }
 
 /** Per-container state that is kept only in memory. */
@@ -277,7 +277,7 @@ export class UserContainers {
       log.error({ id, error: errorMessage(error) }, "recording an exit failed");
       runState.isExitUnsaved = true;
     }
-    this.#options.onEnd(id);
+    this.#options.onExit(id);
     await runs.release(entry, runState.isExitUnsaved);
     entry.exit = toContainerExit(exit, exitedContainer.error);
     entry.container = { ...entry.container, ...changes };

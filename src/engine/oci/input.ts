@@ -4,7 +4,7 @@ import type { ImageConfig } from "../../model/image.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import type { ResolvedDevices } from "./host-resources.ts";
-import type { Joins } from "./namespaces.ts";
+import type { JoinedNamespaces } from "./namespaces.ts";
 import type { ContainerUser } from "./user.ts";
 
 export interface OciInput {
@@ -45,7 +45,7 @@ export interface OciInput {
   /** The host path of a shared /dev/shm. If absent, the container gets a private one. */
   readonly sharedMemory?: string;
   /** The namespaces of other containers to join, if any. */
-  readonly joins?: Joins;
+  readonly joins?: JoinedNamespaces;
   /**
    * The secrets and configs, each with its mount target in the container and its path on the host.
    */

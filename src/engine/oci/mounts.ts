@@ -1,28 +1,31 @@
-/** Mounts of a container: docker's own file systems, the files below /etc, then those that its user asks for. */
+/**
+ * Builds a container's mounts: Docker's default file systems, the files under /etc, and the mounts
+ * that the user requested.
+ */
 import type { Mount } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
 import type { OciMount } from "../../wire/oci.ts";
 import type { OciInput } from "./input.ts";
-import { isHosts } from "./namespaces.ts";
+import { usesHostNamespace } from "./namespaces.ts";
 
-/** Size of /dev/shm, in bytes. */
-export const shmBytes: number = 64 * 1024 * 1024;
-const shm = "/dev/shm";
-const safe = ["nosuid", "noexec", "nodev"];
+/** The default size of /dev/shm. */
+export const defaultShmSizeBytes: number = 64 * 1024 * 1024;
+const shmPath = "/dev/shm";
+const restrictiveOptions = ["nosuid", "noexec", "nodev"];
 
-/** Where docker, too, puts its init. */
+/** The path of the init program in the container, the same as in Docker. */
 export const initTarget = "/sbin/docker-init";
 
-export function mountsOf(input: OciInput, hasInit: boolean): readonly OciMount[] {
-  const taken = new Set(input.spec.mounts.map((item) => item.target));
+export function buildMounts(input: OciInput, hasInit: boolean): readonly OciMount[] {
+  const userTargets = new Set(input.spec.mounts.map((item) => item.target));
   return [
     ...defaultMounts(input)
-      // A mount of the user takes the place of docker's own.
-      .filter(({ destination }) => !taken.has(destination))
-      .filter(({ destination }) => !(taken.has("/dev") && destination.startsWith("/dev/"))),
-    ...byDepth([
-      ...etcMounts(input, taken),
-      ...input.spec.mounts.map(mountOf),
+      // A user's mount replaces the default mount at the same path.
+      .filter(({ destination }) => !userTargets.has(destination))
+      .filter(({ destination }) => !(userTargets.has("/dev") && destination.startsWith("/dev/"))),
+    ...sortByDepth([
+      ...etcMounts(input, userTargets),
+      ...input.spec.mounts.map(toOciMount),
       ...(hasInit ? [mount(initTarget, "bind", input.initPath, ["bind", "rprivate", "ro"])] : []),
       ...(input.hostParts?.requested?.mounts ?? []).map(({ hostPath, containerPath, options }) =>
         mount(containerPath, "bind", hostPath, options.length === 0 ? ["rbind", "ro"] : options),
@@ -37,11 +40,11 @@ export function mountsOf(input: OciInput, hasInit: boolean): readonly OciMount[]
 function defaultMounts(input: OciInput): readonly OciMount[] {
   const { host } = input;
   const privileged = host?.privileged ?? false;
-  const writableGroups =
+  const hasWritableCgroups =
     privileged ||
     (host?.securityOptions ?? []).some((text) => /^writable-cgroups(=true)?$/.test(text));
   return [
-    mount("/proc", "proc", "proc", safe),
+    mount("/proc", "proc", "proc", restrictiveOptions),
     mount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
     mount("/dev/pts", "devpts", "devpts", [
       "nosuid",
@@ -51,44 +54,50 @@ function defaultMounts(input: OciInput): readonly OciMount[] {
       "mode=0620",
       "gid=5",
     ]),
-    mount("/sys", "sysfs", "sysfs", [...safe, ...(privileged ? [] : ["ro"])]),
-    mount("/sys/fs/cgroup", "cgroup", "cgroup", [...(writableGroups ? [] : ["ro"]), ...safe]),
-    mount("/dev/mqueue", "mqueue", "mqueue", safe),
-    ...sharedMemory(input),
+    mount("/sys", "sysfs", "sysfs", [...restrictiveOptions, ...(privileged ? [] : ["ro"])]),
+    mount("/sys/fs/cgroup", "cgroup", "cgroup", [
+      ...(hasWritableCgroups ? [] : ["ro"]),
+      ...restrictiveOptions,
+    ]),
+    mount("/dev/mqueue", "mqueue", "mqueue", restrictiveOptions),
+    ...sharedMemoryMounts(input),
   ];
 }
 
-/** /dev/shm belongs to the ipc namespace: whoever shares one shares the other. */
-function sharedMemory(input: OciInput): readonly OciMount[] {
+/** Returns the /dev/shm mount. Containers that share an IPC namespace also share /dev/shm. */
+function sharedMemoryMounts(input: OciInput): readonly OciMount[] {
   const { host } = input;
   if (host?.ipcMode === "none") return [];
-  if (isHosts(input, "ipc")) return [mount(shm, "bind", shm, ["rbind", "rprivate"])];
+  if (usesHostNamespace(input, "ipc"))
+    return [mount(shmPath, "bind", shmPath, ["rbind", "rprivate"])];
   if (input.sharedMemory !== undefined) {
-    return [mount(shm, "bind", input.sharedMemory, ["bind", "rprivate", ...safe])];
+    return [
+      mount(shmPath, "bind", input.sharedMemory, ["bind", "rprivate", ...restrictiveOptions]),
+    ];
   }
-  const size = host?.shmBytes || input.spec.defaultShmBytes || shmBytes;
-  return [mount(shm, "tmpfs", "shm", [...safe, "mode=1777", `size=${size}`])];
+  const size = host?.shmBytes || input.spec.defaultShmBytes || defaultShmSizeBytes;
+  return [mount(shmPath, "tmpfs", "shm", [...restrictiveOptions, "mode=1777", `size=${size}`])];
 }
 
-function etcMounts(input: OciInput, taken: ReadonlySet<string>): readonly OciMount[] {
+function etcMounts(input: OciInput, userTargets: ReadonlySet<string>): readonly OciMount[] {
   const files = [
     ["/etc/resolv.conf", input.etc.resolvConf],
     ["/etc/hostname", input.etc.hostname],
     ["/etc/hosts", input.etc.hosts],
   ] as const;
   return files
-    .filter(([target]) => !taken.has(target))
+    .filter(([target]) => !userTargets.has(target))
     .map(([target, source]) =>
       mount(target, "bind", source, ["rbind", "rprivate", ...(input.spec.readOnly ? ["ro"] : [])]),
     );
 }
 
-function mountOf(item: Mount): OciMount {
+function toOciMount(item: Mount): OciMount {
   if (item.kind !== "tmpfs") {
     return mount(item.target, "bind", item.source ?? "", [
       item.nonRecursive ? "bind" : "rbind",
       item.propagation ?? "rprivate",
-      // Docker's read-only holds for what is mounted below the source too.
+      // In Docker, read-only also applies to the mounts below the source.
       ...(item.readOnly ? [item.nonRecursive || item.writableBelow === true ? "ro" : "rro"] : []),
     ]);
   }
@@ -101,17 +110,20 @@ function mountOf(item: Mount): OciMount {
     ...(item.sizeBytes === null || item.sizeBytes === 0 ? [] : [`size=${item.sizeBytes}`]),
     ...(item.mode === null ? [] : [`mode=${item.mode.toString(8)}`]),
   ];
-  const asked = item.tmpfsOptions ?? [];
+  const requested = item.tmpfsOptions ?? [];
   return mount(
     item.target,
     "tmpfs",
     "tmpfs",
-    asked.length === 0 ? options : mergeTmpfsOptions([...options, ...asked]),
+    requested.length === 0 ? options : mergeTmpfsOptions([...options, ...requested]),
   );
 }
 
-/** A mount must not hide one below it: shorter paths first, otherwise as given. */
-function byDepth(mounts: readonly OciMount[]): readonly OciMount[] {
+/**
+ * Sorts mounts by path depth, so that no mount hides one below it. Mounts of equal depth keep their
+ * order.
+ */
+function sortByDepth(mounts: readonly OciMount[]): readonly OciMount[] {
   const depth = (item: OciMount) =>
     item.destination.split("/").filter((part) => part !== "").length;
   return mounts.toSorted((a, b) => depth(a) - depth(b));

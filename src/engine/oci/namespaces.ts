@@ -1,21 +1,24 @@
-/** Namespaces of a container: its own, the host's or another container's, and the kernel settings that belong to its own. */
+/**
+ * Selects whether each namespace of a container is private, the host's or another container's, and
+ * validates its sysctls.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { OciSpec } from "../../wire/oci.ts";
 
-/** The namespaces of other containers that one joins: `/proc/PID/ns/net`. */
-export type Joins = Readonly<Partial<Record<"network" | "pid" | "ipc", string>>>;
+/** The paths of the namespaces that a container joins, such as `/proc/PID/ns/net`. */
+export type JoinedNamespaces = Readonly<Partial<Record<"network" | "pid" | "ipc", string>>>;
 
 export interface NamespaceInput {
   readonly hostNetwork: boolean;
   readonly host?: HostConfig;
-  readonly joins?: Joins;
+  readonly joins?: JoinedNamespaces;
 }
 type Kind = "mount" | "network" | "uts" | "pid" | "ipc" | "cgroup";
 const kinds: readonly Kind[] = ["mount", "network", "uts", "pid", "ipc", "cgroup"];
 
-/** Whether the container is in the host's namespace of this kind. */
-export function isHosts({ host, hostNetwork }: NamespaceInput, kind: Kind): boolean {
+/** Returns true if the container uses the host's namespace of this kind. */
+export function usesHostNamespace({ host, hostNetwork }: NamespaceInput, kind: Kind): boolean {
   switch (kind) {
     case "mount":
       return false;
@@ -34,20 +37,26 @@ export function isHosts({ host, hostNetwork }: NamespaceInput, kind: Kind): bool
   }
 }
 
-export function namespacesOf(input: NamespaceInput): OciSpec["linux"]["namespaces"] {
+export function buildNamespaces(input: NamespaceInput): OciSpec["linux"]["namespaces"] {
   const joins: Partial<Record<Kind, string>> = input.joins ?? {};
   return kinds
-    .filter((kind) => !isHosts(input, kind))
+    .filter((kind) => !usesHostNamespace(input, kind))
     .map((kind) => ({ type: kind, path: joins[kind] ?? null }));
 }
 
-/** In a network namespace of their own, programs that are not root may serve any port and ping (moby daemon/oci_linux.go). */
+/**
+ * In a private network namespace, non-root processes may bind any port and use ping (moby
+ * daemon/oci_linux.go).
+ */
 const networkSysctls: OciSpec["linux"]["sysctl"] = {
   "net.ipv4.ip_unprivileged_port_start": "0",
   "net.ipv4.ping_group_range": "0 2147483647",
 };
 
-/** Settings of an ipc namespace, beside fs.mqueue.* (runc libcontainer/configs/validate). */
+/**
+ * The sysctls that belong to an IPC namespace, in addition to fs.mqueue.* (runc
+ * libcontainer/configs/validate).
+ */
 const ipcSysctls = new Set([
   "kernel.msgmax",
   "kernel.msgmnb",
@@ -59,27 +68,31 @@ const ipcSysctls = new Set([
   "kernel.shm_rmid_forced",
 ]);
 
-/** Docker's settings and, over them, those that are asked for. Throws invalid, in runc's words, for one that would be the host's. */
-export function sysctlsOf(
+/**
+ * Merges the requested sysctls over Docker's defaults. Throws "invalid" with runc's wording for a
+ * sysctl that would affect the host.
+ */
+export function buildSysctls(
   input: NamespaceInput,
-  asked: OciSpec["linux"]["sysctl"],
+  requested: OciSpec["linux"]["sysctl"],
 ): OciSpec["linux"]["sysctl"] {
-  for (const name of Object.keys(asked)) {
+  for (const name of Object.keys(requested)) {
     const problem = sysctlProblem(input, name);
     if (problem !== null) throw failure("invalid", `sysctl ${JSON.stringify(name)} ${problem}`);
   }
-  const ownNetwork = !isHosts(input, "network") && input.joins?.network === undefined;
-  return ownNetwork ? { ...networkSysctls, ...asked } : asked;
+  const hasPrivateNetwork =
+    !usesHostNamespace(input, "network") && input.joins?.network === undefined;
+  return hasPrivateNetwork ? { ...networkSysctls, ...requested } : requested;
 }
 
-function sysctlProblem(input: NamespaceInput, written: string): string | null {
-  const name = written.replaceAll("/", ".");
+function sysctlProblem(input: NamespaceInput, rawName: string): string | null {
+  const name = rawName.replaceAll("/", ".");
   if (ipcSysctls.has(name) || name.startsWith("fs.mqueue.")) {
-    return isHosts(input, "ipc") ? "is not allowed in the hosts ipc namespace" : null;
+    return usesHostNamespace(input, "ipc") ? "is not allowed in the hosts ipc namespace" : null;
   }
   if (name.startsWith("net.")) {
-    return isHosts(input, "network") ? "not allowed in host network namespace" : null;
+    return usesHostNamespace(input, "network") ? "not allowed in host network namespace" : null;
   }
-  if (name === "kernel.domainname" && !isHosts(input, "uts")) return null;
+  if (name === "kernel.domainname" && !usesHostNamespace(input, "uts")) return null;
   return "is not in a separate kernel namespace";
 }

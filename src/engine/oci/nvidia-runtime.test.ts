@@ -16,6 +16,6 @@ test.each([
   );
 });
 
-test("the runtime is unknown unless the daemon's settings name it", () => {
+test("the runtime is rejected unless it is configured in the daemon's settings", () => {
   expect(() => checkRuntime("nvidia", defaults)).toThrow("unknown or invalid runtime name: nvidia");
 });

@@ -1,11 +1,17 @@
-/** The `nvidia` runtime of daemon.json. Shoal does not run it, but gives a container the GPUs that it would. */
+/**
+ * Emulates the `nvidia` runtime from daemon.json. Shoal does not execute that runtime, but gives
+ * containers the same GPUs.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { DeviceRequest } from "../../model/host-config.ts";
 import type { ContainerDefaults } from "../containers/defaults.ts";
 
 export const nvidiaRuntime = "nvidia";
 
-/** Throws dockerd's error if a container names the runtime and the daemon's settings do not. */
+/**
+ * Throws dockerd's error if a container requests the runtime but the daemon is not configured with
+ * it.
+ */
 export function checkRuntime(runtime: string, defaults?: ContainerDefaults): void {
   if (runtime === nvidiaRuntime && defaults?.nvidiaRuntime === undefined) {
     throw failure("invalid", `unknown or invalid runtime name: ${runtime}`);

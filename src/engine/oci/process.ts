@@ -1,13 +1,16 @@
-/** A program in a container, as the OCI configuration has it: the container's own and every further one. */
+/**
+ * Builds the process section of the OCI configuration, for a container's main process and for exec
+ * processes.
+ */
 import type { ContainerSpec } from "../../model/task.ts";
 import type { OciProcess } from "../../wire/oci.ts";
 import type { ContainerUser } from "./user.ts";
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/** Open files that a program may have unless it asks for more, as in any shell. */
+/** The default soft limit on open files, the same as in a typical shell. */
 const openFilesSoft = 1024;
 
-export interface ProgramInput {
+export interface ProcessInput {
   readonly spec: ContainerSpec;
   readonly user: ContainerUser;
   readonly args: readonly string[];
@@ -15,15 +18,15 @@ export interface ProgramInput {
   readonly cwd: string;
   readonly terminal: boolean;
   readonly capabilities: readonly string[];
-  /** The most open files that this machine gives a process. */
+  /** The maximum number of open files for a process on this host. */
   readonly openFilesMax: number;
-  /** Absent or empty: none. */
+  /** The AppArmor profile to apply. If absent or empty, none is applied. */
   readonly appArmorProfile?: string | undefined;
 }
 
-export function ociProcess(input: ProgramInput): OciProcess {
+export function ociProcess(input: ProcessInput): OciProcess {
   const { spec, user, capabilities, openFilesMax } = input;
-  const own = spec.ulimits.map((limit) => ({
+  const requestedLimits = spec.ulimits.map((limit) => ({
     type: `RLIMIT_${limit.name.toUpperCase()}`,
     hard: limit.hard,
     soft: limit.soft,
@@ -46,16 +49,21 @@ export function ociProcess(input: ProgramInput): OciProcess {
       inheritable: [],
       ambient: [],
     },
-    rlimits: own.some(({ type }) => type === openFiles.type) ? own : [openFiles, ...own],
+    rlimits: requestedLimits.some(({ type }) => type === openFiles.type)
+      ? requestedLimits
+      : [openFiles, ...requestedLimits],
     noNewPrivileges: spec.noNewPrivileges,
     oomScoreAdj: spec.oomScoreAdj,
     ...(input.appArmorProfile ? { apparmorProfile: input.appArmorProfile } : {}),
   };
 }
 
-/** Later settings over earlier ones, after docker's own; `NAME` alone takes a variable away. */
+/**
+ * Merges lists of variables over Docker's defaults, with later lists taking precedence. A bare
+ * `NAME` unsets the variable.
+ */
 export function mergedEnvironment(
-  settings: readonly (readonly string[])[],
+  envLists: readonly (readonly string[])[],
   {
     hostname,
     home,
@@ -63,11 +71,11 @@ export function mergedEnvironment(
   }: { readonly hostname: string; readonly home: string; readonly terminal: boolean },
 ): readonly string[] {
   const merged = new Map<string, string>();
-  const first = [defaultPath, `HOSTNAME=${hostname}`, ...(terminal ? ["TERM=xterm"] : [])];
-  for (const entries of [first, ...settings]) {
-    // As in Docker, a name alone removes an inherited value, but not one of the same list.
+  const defaults = [defaultPath, `HOSTNAME=${hostname}`, ...(terminal ? ["TERM=xterm"] : [])];
+  for (const entries of [defaults, ...envLists]) {
+    // As in Docker, a bare name removes an inherited value, but not a value from the same list.
     for (const name of entries.filter((entry) => !entry.includes("="))) merged.delete(name);
-    for (const entry of entries.filter((one) => one.includes("=")))
+    for (const entry of entries.filter((candidate) => candidate.includes("=")))
       merged.set(entry.slice(0, entry.indexOf("=")), entry);
   }
   if (!merged.has("HOME")) merged.set("HOME", `HOME=${home}`);

@@ -1,4 +1,6 @@
-/** Limits of a container as the OCI configuration has them, at its start and when they are changed while it runs. */
+/**
+ * Converts a container's limits to OCI resources, both at its start and for updates while it runs.
+ */
 import type { ResourceChange } from "../../backend/containers.ts";
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
 import { type Limits, memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
@@ -7,41 +9,45 @@ import type { ResolvedDevices } from "./host-resources.ts";
 
 export type OciResources = OciSpec["linux"]["resources"];
 
-/** Length of a scheduling period, in microseconds, as docker's --cpus. */
+/** The CFS scheduling period that Docker uses for `--cpus`. */
 const cpuPeriodUs = 100_000;
 const noMemoryLimits = { limit: null, reservation: null, swap: null };
 
-/** The limits that a container starts with. `host`: a user's container has more of them than a task. */
-export function startResourcesOf(
+/**
+ * Returns the resources that a container starts with. `host` holds the additional limits of a
+ * standalone container.
+ */
+export function buildInitialResources(
   limits: Limits | null,
   host: HostResources | null,
-  parts: ResolvedDevices | null,
+  resolvedDevices: ResolvedDevices | null,
 ): OciResources {
-  const memoryBytes = orNull(limits?.memoryBytes);
-  const swap = orNull(host?.memorySwapBytes);
-  const base = resourcesOf({
+  const memoryBytes = nullIfUnset(limits?.memoryBytes);
+  const swap = nullIfUnset(host?.memorySwapBytes);
+  const base = toOciResources({
     memoryBytes,
-    memoryReservationBytes: orNull(host?.memoryReservationBytes),
-    // Without an own number, swap may double the memory (moby daemon adaptContainerSettings).
-    memorySwapBytes: swap ?? (limits && orNull(memorySwapLimit(limits))),
-    nanoCpus: orNull(limits?.nanoCpus),
-    cpuShares: orNull(host?.cpuShares),
-    cpuQuota: orNull(host?.cpuQuota),
-    cpuPeriod: orNull(host?.cpuPeriod),
+    memoryReservationBytes: nullIfUnset(host?.memoryReservationBytes),
+    // If no swap limit is set, memory plus swap defaults to twice the memory limit (moby daemon
+    // adaptContainerSettings).
+    memorySwapBytes: swap ?? (limits && nullIfUnset(memorySwapLimit(limits))),
+    nanoCpus: nullIfUnset(limits?.nanoCpus),
+    cpuShares: nullIfUnset(host?.cpuShares),
+    cpuQuota: nullIfUnset(host?.cpuQuota),
+    cpuPeriod: nullIfUnset(host?.cpuPeriod),
     cpus: host?.cpusetCpus || null,
-    pids: orNull(limits?.pids),
-    ...(host === null ? {} : furtherCpu(host)),
+    pids: nullIfUnset(limits?.pids),
+    ...(host === null ? {} : additionalHostLimits(host)),
   });
   const swappiness = limits && requestedSwappiness(limits);
-  const own =
+  const common =
     swappiness === null
       ? base
       : { ...base, memory: { ...(base.memory ?? noMemoryLimits), swappiness } };
-  return host === null ? own : withHostOnly(own, host, parts);
+  return host === null ? common : withStartOnlyLimits(common, host, resolvedDevices);
 }
 
-/** Limits that change, in the words of the OCI configuration; what is null stays as it is. */
-export function resourcesOf(change: ResourceChange): OciResources {
+/** Converts a change of limits to OCI resources. A null value leaves that limit unchanged. */
+export function toOciResources(change: ResourceChange): OciResources {
   const { memoryBytes, memoryReservationBytes, memorySwapBytes, nanoCpus, pids } = change;
   const { memoryNodes, cpuRealtimePeriod, cpuRealtimeRuntime, blockWeight } = change;
   const memory = [memoryBytes, memoryReservationBytes, memorySwapBytes];
@@ -66,34 +72,34 @@ export function resourcesOf(change: ResourceChange): OciResources {
   };
 }
 
-function furtherCpu(host: HostResources): Partial<ResourceChange> {
+function additionalHostLimits(host: HostResources): Partial<ResourceChange> {
   return {
     memoryNodes: host.cpusetMems || null,
-    cpuRealtimePeriod: orNull(host.cpuRealtimePeriod),
-    cpuRealtimeRuntime: orNull(host.cpuRealtimeRuntime),
-    blockWeight: orNull(host.blockWeight),
+    cpuRealtimePeriod: nullIfUnset(host.cpuRealtimePeriod),
+    cpuRealtimeRuntime: nullIfUnset(host.cpuRealtimeRuntime),
+    blockWeight: nullIfUnset(host.blockWeight),
   };
 }
 
-/** Adds what only a start can set. */
-function withHostOnly(
+/** Adds the limits that can only be set when the container starts. */
+function withStartOnlyLimits(
   base: OciResources,
   host: HostResources,
-  parts: ResolvedDevices | null,
+  resolvedDevices: ResolvedDevices | null,
 ): OciResources {
   const memory = {
     ...(host.memorySwappiness === null ? {} : { swappiness: host.memorySwappiness }),
     ...(host.oomKillDisable ? { disableOOMKiller: true } : {}),
   };
-  const numbersOf = (path: string) => {
-    const [device] = parts?.devices.get(path) ?? [];
+  const deviceNumbers = (path: string) => {
+    const [device] = resolvedDevices?.devices.get(path) ?? [];
     return { major: device?.major ?? 0, minor: device?.minor ?? 0 };
   };
   const throttles = (limits: readonly DeviceLimit[]): readonly OciThrottle[] =>
-    limits.map(({ path, value }) => ({ ...numbersOf(path), rate: value }));
+    limits.map(({ path, value }) => ({ ...deviceNumbers(path), rate: value }));
   const devices = {
     weightDevice: host.blockWeightDevices.map(({ path, value }) => ({
-      ...numbersOf(path),
+      ...deviceNumbers(path),
       weight: value,
     })),
     throttleReadBpsDevice: throttles(host.blockReadBytes),
@@ -112,7 +118,7 @@ function withHostOnly(
   };
 }
 
-/** 0 and absent say nothing. */
-function orNull(value: number | undefined): number | null {
+/** Returns null for 0 and undefined, which both mean that the limit is not set. */
+function nullIfUnset(value: number | undefined): number | null {
   return value === undefined || value === 0 ? null : value;
 }

@@ -1,4 +1,7 @@
-/** Goal: a user's container gets what dockerd 28 would configure for it. How: tables of options and the part of the OCI configuration that they change. */
+/**
+ * Tests that a standalone container gets the same OCI configuration as under dockerd 28. Each table
+ * lists options and the part of the configuration that they change.
+ */
 import { describe, expect, test } from "vitest";
 import { emptyImageConfig } from "../../image/format/config.ts";
 import type { DeviceMapping, HostConfig, HostResources } from "../../model/host-config.ts";
@@ -66,15 +69,20 @@ const facts = {
     ]),
 };
 
-interface Wanted {
+interface SpecOptions {
   readonly host?: Partial<HostConfig>;
   readonly spec?: Partial<ContainerSpec>;
   readonly limits?: Partial<Limits>;
   readonly more?: Partial<OciInput>;
 }
 
-/** The configuration of a container with these options. */
-async function made({ host = {}, spec = {}, limits = {}, more = {} }: Wanted): Promise<OciSpec> {
+/** Returns the OCI configuration of a container with these options. */
+async function buildSpec({
+  host = {},
+  spec = {},
+  limits = {},
+  more = {},
+}: SpecOptions): Promise<OciSpec> {
   const options = aHostConfig(host);
   const mounts = spec.mounts ?? [];
   return ociSpec({
@@ -96,16 +104,16 @@ async function made({ host = {}, spec = {}, limits = {}, more = {} }: Wanted): P
     ...more,
   });
 }
-const mountAt = (made: OciSpec, target: string) =>
-  made.mounts.find(({ destination }) => destination === target);
+const mountAt = (buildSpec: OciSpec, target: string) =>
+  buildSpec.mounts.find(({ destination }) => destination === target);
 const kindsOf = ({ linux }: OciSpec) =>
   Object.fromEntries(linux.namespaces.map(({ type, path }) => [type, path]));
 const map = (pathOnHost: string, pathInContainer = pathOnHost, permissions = "rwm") => ({
   devices: [{ pathOnHost, pathInContainer, permissions } satisfies DeviceMapping],
 });
 
-test("without options it is what a task gets", async () => {
-  const plain = await made({});
+test("without options, the configuration is the same as a task's", async () => {
+  const plain = await buildSpec({});
   expect(plain).toEqual(
     ociSpec({
       containerId: "c",
@@ -126,9 +134,9 @@ test("without options it is what a task gets", async () => {
 });
 
 describe("privileged", () => {
-  test("has every capability, device and path, and no filter", async () => {
+  test("has all capabilities, devices and paths, and no seccomp filter", async () => {
     const privileged = { privileged: true };
-    const all = await made({ host: privileged, spec: { capabilityDrop: ["ALL"] } });
+    const all = await buildSpec({ host: privileged, spec: { capabilityDrop: ["ALL"] } });
     expect(all.process.capabilities.bounding).toHaveLength(41);
     expect([all.linux.maskedPaths, all.linux.readonlyPaths]).toEqual([[], []]);
     expect(mountAt(all, "/sys")?.options).not.toContain("ro");
@@ -139,15 +147,17 @@ describe("privileged", () => {
     expect(all.linux.devices?.map(({ path }) => path)).toEqual(["/dev/fuse", "/dev/snd/seq"]);
   });
 
-  test("may have a device at a second place", async () => {
-    const { linux } = await made({ host: { privileged: true, ...map("/dev/fuse", "/dev/f") } });
+  test("can map a device to a second path", async () => {
+    const { linux } = await buildSpec({
+      host: { privileged: true, ...map("/dev/fuse", "/dev/f") },
+    });
     expect(linux.devices?.map(({ path }) => path)).toEqual(["/dev/fuse", "/dev/snd/seq", "/dev/f"]);
   });
 });
 
 describe("devices", () => {
-  test("one, with its numbers, owner and rights", async () => {
-    const { linux } = await made({ host: map("/dev/fuse", "/dev/mine", "r") });
+  test("a single device keeps its numbers, owner and permissions", async () => {
+    const { linux } = await buildSpec({ host: map("/dev/fuse", "/dev/mine", "r") });
     expect(linux.devices).toEqual([
       { path: "/dev/mine", type: "c", major: 10, minor: 229, fileMode: 0o660, uid: 0, gid: 6 },
     ]);
@@ -156,8 +166,8 @@ describe("devices", () => {
     ]);
   });
 
-  test("all below a directory", async () => {
-    const { linux } = await made({ host: map("/dev/snd", "/dev/sound") });
+  test("a directory maps all devices below it", async () => {
+    const { linux } = await buildSpec({ host: map("/dev/snd", "/dev/sound") });
     expect(linux.devices?.map(({ path }) => path)).toEqual(["/dev/sound/seq", "/dev/sound/timer"]);
     expect(linux.resources.devices).toHaveLength(2);
   });
@@ -167,11 +177,11 @@ describe("devices", () => {
     ["a *:* rwm", { allow: true, type: "a", major: -1, minor: -1, access: "rwm" }],
     ["b 8:1 r", { allow: true, type: "b", major: 8, minor: 1, access: "r" }],
   ])("rule %s", async (rule, want) => {
-    const { linux } = await made({ host: { deviceCgroupRules: [rule] } });
+    const { linux } = await buildSpec({ host: { deviceCgroupRules: [rule] } });
     expect(linux.resources.devices).toEqual([want]);
   });
 
-  test("one that is described brings all that belongs to it", async () => {
+  test("a CDI device adds everything that its spec lists", async () => {
     const one = {
       driver: "cdi",
       count: 0,
@@ -179,7 +189,7 @@ describe("devices", () => {
       capabilities: [],
       options: {},
     };
-    const spec = await made({ host: { deviceRequests: [one] } });
+    const spec = await buildSpec({ host: { deviceRequests: [one] } });
     expect(spec.process.env).toContain("X=1");
     expect(spec.process.user.additionalGids).toEqual([0, 44]);
     expect(spec.linux.devices).toMatchObject([{ path: "/dev/x", major: 10, minor: 229 }]);
@@ -198,7 +208,7 @@ describe("devices", () => {
       "stat /dev/none: no such file or directory",
     ],
   ])("%j is refused", async (host, message) => {
-    await expect(made({ host })).rejects.toThrow(message);
+    await expect(buildSpec({ host })).rejects.toThrow(message);
   });
 });
 
@@ -244,13 +254,16 @@ describe("limits", () => {
       },
     ],
   ])("%j with %j", async (resources, limits, want) => {
-    const { linux } = await made({ host: { resources: someHostResources(resources) }, limits });
+    const { linux } = await buildSpec({
+      host: { resources: someHostResources(resources) },
+      limits,
+    });
     expect(linux.resources).toEqual({ memory: null, cpu: null, pids: null, ...want });
   });
 
-  test("a group below another parent", async () => {
+  test("a custom cgroup parent", async () => {
     const pathOf = async (cgroupParent: string) =>
-      (await made({ host: { cgroupParent } })).linux.cgroupsPath;
+      (await buildSpec({ host: { cgroupParent } })).linux.cgroupsPath;
     expect(await pathOf("")).toBe("/shoal/c");
     expect(await pathOf("mine/two/")).toBe("/mine/two/c");
   });
@@ -264,30 +277,30 @@ describe("namespaces", () => {
     [{ ipcMode: "host" }, "ipc"],
     [{ utsMode: "host" }, "uts"],
     [{ cgroupnsMode: "host" }, "cgroup"],
-  ])("%j is the host's", async (host, kind) => {
+  ])("%j uses the host's namespace", async (host, kind) => {
     const { [kind]: _shared, ...others } = own as Record<string, null>;
-    expect(kindsOf(await made({ host }))).toEqual(others);
+    expect(kindsOf(await buildSpec({ host }))).toEqual(others);
   });
 
-  test("of another container", async () => {
+  test("joins the namespaces of another container", async () => {
     const joins = { network: "/proc/7/ns/net", pid: "/proc/7/ns/pid", ipc: "/proc/7/ns/ipc" };
-    const joined = await made({ spec: { init: true }, more: { joins } });
+    const joined = await buildSpec({ spec: { init: true }, more: { joins } });
     expect(kindsOf(joined)).toEqual({ ...own, ...joins });
     expect(joined.linux.sysctl).toEqual({});
     expect(joined.process.args).toEqual(["sh"]);
   });
 
-  test("names are set only in an own uts namespace", async () => {
+  test("the hostname and domain are set only in a private UTS namespace", async () => {
     const host = { domainname: "d.example" };
-    expect(await made({ host })).toMatchObject({ hostname: "h", domainname: "d.example" });
-    const shared = await made({ host: { ...host, utsMode: "host" } });
+    expect(await buildSpec({ host })).toMatchObject({ hostname: "h", domainname: "d.example" });
+    const shared = await buildSpec({ host: { ...host, utsMode: "host" } });
     expect(shared.hostname).toBe("");
     expect(shared.domainname).toBeUndefined();
   });
 
-  test("an init only where nobody else takes care of orphans", async () => {
+  test("an init is added only in a private PID namespace", async () => {
     const argsOf = async (host: Partial<HostConfig>) =>
-      (await made({ host, spec: { init: true } })).process.args;
+      (await buildSpec({ host, spec: { init: true } })).process.args;
     expect(await argsOf({})).toEqual(["/sbin/docker-init", "init", "--", "sh"]);
     expect(await argsOf({ pidMode: "host" })).toEqual(["sh"]);
   });
@@ -305,7 +318,7 @@ describe("namespaces", () => {
       'sysctl "kernel.shmmax" is not allowed in the hosts ipc namespace',
     ],
   ])("%s with %j is refused", async (name, host, message) => {
-    await expect(made({ host, spec: { sysctls: { [name]: "1" } } })).rejects.toThrow(message);
+    await expect(buildSpec({ host, spec: { sysctls: { [name]: "1" } } })).rejects.toThrow(message);
   });
 });
 
@@ -315,26 +328,29 @@ describe("mounts", () => {
     [{ ipcMode: "shareable" }, { type: "tmpfs", source: "shm" }],
     [{ ipcMode: "none" }, undefined],
     [{ ipcMode: "host" }, { type: "bind", source: "/dev/shm" }],
-  ])("/dev/shm of %j", async (host, want) => {
-    const found = mountAt(await made({ host }), "/dev/shm");
+  ])("/dev/shm for %j", async (host, want) => {
+    const found = mountAt(await buildSpec({ host }), "/dev/shm");
     if (want === undefined) expect(found).toBeUndefined();
     else expect(found).toMatchObject(want);
   });
 
-  test("/dev/shm that is shared lies on the host", async () => {
+  test("a shared /dev/shm is mounted from the host", async () => {
     const host = { ipcMode: "shareable" };
-    const found = mountAt(await made({ host, more: { sharedMemory: "/run/shm/c" } }), "/dev/shm");
+    const found = mountAt(
+      await buildSpec({ host, more: { sharedMemory: "/run/shm/c" } }),
+      "/dev/shm",
+    );
     expect(found).toMatchObject({ type: "bind", source: "/run/shm/c" });
   });
 
-  test("/dev/shm has the size that is asked for", async () => {
-    const options = mountAt(await made({ host: { shmBytes: 8_192 } }), "/dev/shm")?.options;
+  test("/dev/shm has the requested size", async () => {
+    const options = mountAt(await buildSpec({ host: { shmBytes: 8_192 } }), "/dev/shm")?.options;
     expect(options).toContain("size=8192");
   });
 
-  test("a user's mount takes the place of docker's", async () => {
+  test("a user's mount replaces Docker's default mount", async () => {
     const targetsOf = async (target: string) =>
-      (await made({ spec: { mounts: [aMount({ source: "/s", target })] } })).mounts
+      (await buildSpec({ spec: { mounts: [aMount({ source: "/s", target })] } })).mounts
         .map(({ destination }) => destination)
         .filter((path) => path.startsWith("/dev"));
     expect(await targetsOf("/dev/shm")).toEqual(["/dev", "/dev/pts", "/dev/mqueue", "/dev/shm"]);
@@ -353,13 +369,15 @@ describe("mounts", () => {
       ["noexec", "nosuid", "nodev", "rprivate", "rw", "mode=711"],
     ],
   ])("tmpfs with %j", async (tmpfsOptions, want) => {
-    const one = await made({ spec: { mounts: [{ ...tmpfs, tmpfsOptions }] } });
+    const one = await buildSpec({ spec: { mounts: [{ ...tmpfs, tmpfsOptions }] } });
     expect(mountAt(one, "/t")?.options).toEqual(want);
   });
 
-  test("an option that no tmpfs has is refused", async () => {
+  test("an unknown tmpfs option is rejected", async () => {
     const mounts = [{ ...tmpfs, tmpfsOptions: ["odd=1"] }];
-    await expect(made({ spec: { mounts } })).rejects.toThrow('Invalid tmpfs option ["odd" "1"]');
+    await expect(buildSpec({ spec: { mounts } })).rejects.toThrow(
+      'Invalid tmpfs option ["odd" "1"]',
+    );
   });
 
   test.each([
@@ -367,18 +385,18 @@ describe("mounts", () => {
     ["/data", "slave", "rslave"],
     ["/with space/x", "rslave", "rslave"],
     ["/quiet/x", "rprivate", undefined],
-  ])("%s as %s makes the root %s", async (source, propagation, want) => {
+  ])("mounting %s as %s sets the root propagation to %s", async (source, propagation, want) => {
     const mounts = [aMount({ source, target: "/t", propagation })];
-    expect((await made({ spec: { mounts } })).linux.rootfsPropagation).toBe(want);
+    expect((await buildSpec({ spec: { mounts } })).linux.rootfsPropagation).toBe(want);
   });
 
   test.each([
     ["/quiet/x", "shared", "path /quiet/x is mounted on /quiet but it is not a shared mount"],
     ["/link/x", "shared", "path /link/x is mounted on /quiet but it is not a shared mount"],
     ["/quiet", "slave", "path /quiet is mounted on /quiet but it is not a shared or slave mount"],
-  ])("%s cannot be %s", async (source, propagation, message) => {
+  ])("%s cannot be mounted as %s", async (source, propagation, message) => {
     const mounts = [aMount({ source, target: "/t", propagation })];
-    await expect(made({ spec: { mounts } })).rejects.toThrow(message);
+    await expect(buildSpec({ spec: { mounts } })).rejects.toThrow(message);
   });
 
   test.each([
@@ -387,11 +405,11 @@ describe("mounts", () => {
     [{ nonRecursive: true }, ["bind", "rprivate", "ro"]],
   ])("a read-only bind with %j", async (over, want) => {
     const mounts = [aMount({ source: "/s", target: "/t", readOnly: true, ...over })];
-    expect(mountAt(await made({ spec: { mounts } }), "/t")?.options).toEqual(want);
+    expect(mountAt(await buildSpec({ spec: { mounts } }), "/t")?.options).toEqual(want);
   });
 
-  test("hidden paths are those that are asked for", async () => {
-    const { linux } = await made({ host: { maskedPaths: [], readonlyPaths: ["/proc/sys"] } });
+  test("applies the requested masked and read-only paths", async () => {
+    const { linux } = await buildSpec({ host: { maskedPaths: [], readonlyPaths: ["/proc/sys"] } });
     expect([linux.maskedPaths, linux.readonlyPaths]).toEqual([[], ["/proc/sys"]]);
   });
 });

@@ -1,4 +1,4 @@
-/** From an image and a container's spec to the OCI configuration that docker would make of them. */
+/** Builds the OCI configuration from an image and a container spec, the way Docker does. */
 import { failure } from "../../lib/errors.ts";
 import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { ImageConfig } from "../../model/image.ts";
@@ -9,19 +9,22 @@ import type { CdiHook } from "./cdi.ts";
 import { buildContainerDevices } from "./devices.ts";
 import type { OciInput } from "./input.ts";
 import { selectRootPropagation } from "./mount-propagation.ts";
-import { initTarget, mountsOf } from "./mounts.ts";
-import { isHosts, namespacesOf, sysctlsOf } from "./namespaces.ts";
+import { buildMounts, initTarget } from "./mounts.ts";
+import { buildNamespaces, buildSysctls, usesHostNamespace } from "./namespaces.ts";
 import { mergedEnvironment, ociProcess } from "./process.ts";
-import { startResourcesOf } from "./resources.ts";
+import { buildInitialResources } from "./resources.ts";
 
 const initCommand = [initTarget, "init", "--"];
 
-/** The command line: entrypoint and command of spec and image, as docker merges them. Throws invalid when it is empty. */
-export function argumentsOf(
+/**
+ * Merges the entrypoint and command of the spec and the image as Docker does. Throws "invalid" if
+ * the result is empty.
+ */
+export function resolveCommand(
   image: ImageConfig,
   spec: Pick<ContainerSpec, "command" | "ignoresEntrypoint" | "args">,
 ): { readonly entrypoint: readonly string[]; readonly args: readonly string[] } {
-  // A given entrypoint makes the image's command void.
+  // Overriding the entrypoint also discards the image's command.
   const entrypoint =
     spec.command.length > 0 || spec.ignoresEntrypoint === true ? spec.command : image.entrypoint;
   const args = spec.args.length > 0 ? spec.args : spec.command.length > 0 ? [] : image.command;
@@ -31,8 +34,11 @@ export function argumentsOf(
   return { entrypoint, args };
 }
 
-/** The environment: PATH and HOSTNAME, then the image's, then the spec's; `NAME` alone takes a variable away. */
-export function environmentOf(
+/**
+ * Returns the environment: PATH and HOSTNAME, then the image's variables, then the spec's. A bare
+ * `NAME` unsets the variable.
+ */
+export function buildEnvironment(
   image: ImageConfig,
   spec: Pick<ContainerSpec, "env" | "tty">,
   hostname: string,
@@ -41,20 +47,25 @@ export function environmentOf(
   return mergedEnvironment([image.env, spec.env], { hostname, home, terminal: spec.tty });
 }
 
-/** The configuration for the core. Throws ShoalError("invalid") in docker's words. */
+/**
+ * Returns the OCI configuration for the core. Throws ShoalError("invalid") with Docker's wording.
+ */
 export function ociSpec(input: OciInput): OciSpec {
   const { image, spec, user, host } = input;
-  const parts = input.hostParts ?? null;
-  const { entrypoint, args } = argumentsOf(image, spec);
-  // Where others' processes are, somebody takes care of orphans already.
+  const resolvedDevices = input.hostParts ?? null;
+  const { entrypoint, args } = resolveCommand(image, spec);
+  // A shared PID namespace needs no init, because it already has a process that reaps orphans.
   const hasInit =
     (spec.init ?? spec.defaultInit) === true &&
-    !isHosts(input, "pid") &&
+    !usesHostNamespace(input, "pid") &&
     input.joins?.pid === undefined;
   const propagation = selectRootPropagation(spec.mounts);
-  const requested = parts?.requested ?? null;
+  const requested = resolvedDevices?.requested ?? null;
   const hidden = resolveHiddenPaths(host, input.thermalThrottlePaths);
-  const devices = host === undefined || parts === null ? null : buildContainerDevices(host, parts);
+  const devices =
+    host === undefined || resolvedDevices === null
+      ? null
+      : buildContainerDevices(host, resolvedDevices);
   return {
     ociVersion: "1.2.0",
     process: ociProcess({
@@ -64,7 +75,7 @@ export function ociSpec(input: OciInput): OciSpec {
           ? user
           : { ...user, additionalGids: [...user.additionalGids, ...requested.groups] },
       args: [...(hasInit ? initCommand : []), ...entrypoint, ...args],
-      env: [...environmentOf(image, spec, input.hostname, user.home), ...(requested?.env ?? [])],
+      env: [...buildEnvironment(image, spec, input.hostname, user.home), ...(requested?.env ?? [])],
       cwd: spec.dir || image.workingDir,
       terminal: spec.tty,
       capabilities: containerCapabilities(spec, host),
@@ -72,39 +83,44 @@ export function ociSpec(input: OciInput): OciSpec {
       appArmorProfile: input.appArmorProfile,
     }),
     root: { path: "rootfs", readonly: spec.readOnly },
-    // The host's name is not the container's to set.
-    hostname: isHosts(input, "uts") ? "" : input.hostname,
-    ...(host?.domainname && !isHosts(input, "uts") ? { domainname: host.domainname } : {}),
-    mounts: mountsOf(input, hasInit),
+    // A container in the host's UTS namespace must not change the hostname.
+    hostname: usesHostNamespace(input, "uts") ? "" : input.hostname,
+    ...(host?.domainname && !usesHostNamespace(input, "uts")
+      ? { domainname: host.domainname }
+      : {}),
+    mounts: buildMounts(input, hasInit),
     annotations: host?.annotations ?? {},
     ...(requested === null || requested.hooks.length === 0
       ? {}
-      : { hooks: hooksOf(requested.hooks) }),
+      : { hooks: groupHooks(requested.hooks) }),
     linux: {
-      namespaces: namespacesOf(input),
+      namespaces: buildNamespaces(input),
       resources: {
-        ...startResourcesOf(input.limits, host?.resources ?? null, parts),
+        ...buildInitialResources(input.limits, host?.resources ?? null, resolvedDevices),
         ...(devices === null || devices.rules.length === 0 ? {} : { devices: devices.rules }),
       },
-      cgroupsPath: cgroupsPathOf(input),
+      cgroupsPath: buildCgroupsPath(input),
       maskedPaths: hidden.masked,
       readonlyPaths: hidden.readonly,
-      sysctl: sysctlsOf(input, spec.sysctls),
+      sysctl: buildSysctls(input, spec.sysctls),
       ...(devices === null || devices.nodes.length === 0 ? {} : { devices: devices.nodes }),
       ...(propagation === null ? {} : { rootfsPropagation: propagation }),
     },
   };
 }
 
-function hooksOf(hooks: readonly CdiHook[]): Readonly<Record<string, readonly OciHook[]>> {
+function groupHooks(hooks: readonly CdiHook[]): Readonly<Record<string, readonly OciHook[]>> {
   const names = [...new Set(hooks.map(({ hookName }) => hookName))];
-  const of = (name: string) => hooks.filter(({ hookName }) => hookName === name);
+  const hooksNamed = (name: string) => hooks.filter(({ hookName }) => hookName === name);
   return Object.fromEntries(
-    names.map((name) => [name, of(name).map(({ path, args, env }) => ({ path, args, env }))]),
+    names.map((name) => [
+      name,
+      hooksNamed(name).map(({ path, args, env }) => ({ path, args, env })),
+    ]),
   );
 }
 
-function cgroupsPathOf({ host, cgroupParent, containerId }: OciInput): string {
+function buildCgroupsPath({ host, cgroupParent, containerId }: OciInput): string {
   const parent = (host?.cgroupParent || cgroupParent).split("/").filter((part) => part !== "");
   return `/${[...parent, containerId].join("/")}`;
 }

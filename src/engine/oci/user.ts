@@ -1,31 +1,37 @@
-/** Which numbers `user[:group]` stands for, by the image's own /etc/passwd and /etc/group (moby, runc libcontainer/user). */
+/**
+ * Resolves `user[:group]` to numeric IDs with the image's /etc/passwd and /etc/group (moby, runc
+ * libcontainer/user).
+ */
 import { failure } from "../../lib/errors.ts";
 
 export interface ContainerUser {
   readonly uid: number;
   readonly gid: number;
   readonly additionalGids: readonly number[];
-  /** For HOME. */
+  /** The home directory, used for HOME. */
   readonly home: string;
 }
-/** The files, as text; null when the image has none. */
+/** The contents of /etc/passwd and /etc/group. Each is null if the image does not have the file. */
 export interface UserFiles {
   readonly passwd: string | null;
   readonly group: string | null;
 }
 
-/** Largest id that Linux takes here (2^31-1, as docker). */
+/** The largest accepted user or group ID, the same as in Docker. */
 const idMax = 2 ** 31 - 1;
 
-/** Finds `text` (empty is root) and the added `groups`. Throws invalid in docker's words. */
+/**
+ * Resolves the user in `text` (root if empty) and the supplementary `groups`. Throws "invalid" with
+ * Docker's wording.
+ */
 export function findUser(text: string, groups: readonly string[], files: UserFiles): ContainerUser {
   const colon = text.indexOf(":");
   const userText = colon < 0 ? text : text.slice(0, colon);
   const groupText = colon < 0 ? "" : text.slice(colon + 1);
-  const users = rows(files.passwd);
-  const groupRows = rows(files.group);
+  const users = parseRows(files.passwd);
+  const groupRows = parseRows(files.group);
 
-  const uid = userText === "" ? 0 : idOf(userText);
+  const uid = userText === "" ? 0 : parseId(userText);
   const row = users.find((fields) =>
     uid === null ? fields[0] === userText : fields[0] === userText || fields[2] === String(uid),
   );
@@ -33,35 +39,37 @@ export function findUser(text: string, groups: readonly string[], files: UserFil
     throw failure("invalid", `unable to find user ${userText}: no matching entries in passwd file`);
   }
   const name = row?.[0] ?? null;
-  const gid = groupText === "" ? (idOf(row?.[3] ?? "") ?? 0) : groupOf(groupText, groupRows);
-  // Membership counts only when no group was named, as docker has it.
+  const gid =
+    groupText === "" ? (parseId(row?.[3] ?? "") ?? 0) : resolveGroupId(groupText, groupRows);
+  // As in Docker, group memberships apply only if no group was specified.
   const memberships =
     name === null || groupText !== ""
       ? []
       : groupRows
           .filter((fields) => (fields[3] ?? "").split(",").includes(name))
-          .flatMap((fields) => idOf(fields[2] ?? "") ?? []);
-  const added = groups.map((group) => groupOf(group, groupRows));
+          .flatMap((fields) => parseId(fields[2] ?? "") ?? []);
+  const added = groups.map((group) => resolveGroupId(group, groupRows));
   return {
-    uid: idOf(row?.[2] ?? "") ?? uid ?? 0,
+    uid: parseId(row?.[2] ?? "") ?? uid ?? 0,
     gid,
-    // The primary group too, or a process could leave it behind (CVE-2022-36109).
+    // Include the primary group, because a process could otherwise drop it to bypass group
+    // restrictions (CVE-2022-36109).
     additionalGids: [...new Set([gid, ...memberships, ...added])],
     home: row?.[5] || "/",
   };
 }
 
-function groupOf(text: string, groups: readonly (readonly string[])[]): number {
+function resolveGroupId(text: string, groups: readonly (readonly string[])[]): number {
   const row = groups.find((fields) => fields[0] === text);
-  const id = idOf(row?.[2] ?? "") ?? idOf(text);
+  const id = parseId(row?.[2] ?? "") ?? parseId(text);
   if (id === null) {
     throw failure("invalid", `unable to find group ${text}: no matching entries in group file`);
   }
   return id;
 }
 
-/** A decimal id; null when it is none. Throws when it is too large. */
-function idOf(text: string): number | null {
+/** Parses a decimal ID. Returns null if the text is not a number, and throws if it is too large. */
+function parseId(text: string): number | null {
   if (!/^\d+$/.test(text)) return null;
   const id = Number(text);
   if (id > idMax) {
@@ -70,7 +78,7 @@ function idOf(text: string): number | null {
   return id;
 }
 
-function rows(text: string | null): readonly (readonly string[])[] {
+function parseRows(text: string | null): readonly (readonly string[])[] {
   return (text ?? "")
     .split("\n")
     .map((line) => line.trim())

@@ -1,4 +1,7 @@
-/** A native core in memory: its containers start, end when a test says so, and are told as the real one tells them. */
+/**
+ * An in-memory fake of the native core. Its containers exit when a test requests it, and it emits
+ * the same events as the real core.
+ */
 import { PassThrough } from "node:stream";
 import { failure } from "../../lib/errors.ts";
 import type {
@@ -13,18 +16,21 @@ import { type NativeCore, NativeError } from "../native-core.ts";
 interface FakeContainer {
   readonly request: NativeCreate;
   state: NativeContainer;
-  /** Streams of attached clients: each hears what it sends. */
+  /** The streams of attached clients. Each stream echoes its input. */
   readonly attached: PassThrough[];
 }
 
 export class FakeCore {
   readonly containers: Map<string, FakeContainer> = new Map();
-  /** Names of the calls that changed something. */
+  /** The names of the calls that changed state. */
   readonly calls: string[] = [];
-  /** Refusals, by call. */
+  /** The errors to return, keyed by call name. */
   readonly refused: Map<string, Pick<NativeFailure, "code" | "message">> = new Map();
-  /** Calls under which the core dies once: done, but not answered. It is back at once. */
-  readonly deaths: Set<string> = new Set();
+  /**
+   * The calls during which the core crashes once. The call takes effect but gets no response, and
+   * the core reconnects immediately.
+   */
+  readonly crashingCalls: Set<string> = new Set();
   /** The time between a start request and the start time that the core records. */
   startDelayMs = 0;
   #connected = true;
@@ -38,7 +44,7 @@ export class FakeCore {
     this.#now = now;
   }
 
-  /** The client that an engine is given; a new one for each life of the daemon. */
+  /** Returns a client for an engine. Create a new one for each simulated daemon start. */
   client(): NativeCore {
     const core = this;
     return {
@@ -49,11 +55,11 @@ export class FakeCore {
         return core.#connections;
       },
       call: async (call: string, fields: Record<string, unknown>) => {
-        const answer = core.#answer(call, fields);
-        if (!core.deaths.delete(call)) return answer;
-        core.goAway();
-        core.comeBack();
-        throw failure("unavailable", `${call}: the core has died`);
+        const response = core.#handleCall(call, fields);
+        if (!core.crashingCalls.delete(call)) return response;
+        core.disconnect();
+        core.reconnect();
+        throw failure("unavailable", `${call}: the core has crashed`);
       },
       stream: async (call: string, fields: Record<string, unknown>) => {
         const container = core.#require(call, String(fields["containerId"]));
@@ -73,7 +79,7 @@ export class FakeCore {
     } as unknown as NativeCore;
   }
 
-  /** The program of a container ends. */
+  /** Simulates the exit of a container's process. */
   end(containerId: string, exitCode: number): void {
     const container = this.#require("end", containerId);
     const exit: NativeExit = {
@@ -88,22 +94,22 @@ export class FakeCore {
     for (const listener of this.#eventListeners) listener({ event: "exit", containerId, ...exit });
   }
 
-  /** The core is away until `comeBack`; containers go on. */
-  goAway(): void {
+  /** Disconnects the core until `reconnect` is called. Containers keep running. */
+  disconnect(): void {
     this.#connected = false;
   }
 
-  comeBack(): void {
+  reconnect(): void {
     this.#connected = true;
     this.#connections++;
     for (const listener of this.#connectedListeners) listener();
   }
 
-  #answer(call: string, fields: Record<string, unknown>): unknown {
-    if (!this.#connected) throw failure("unavailable", `${call}: the core is away`);
+  #handleCall(call: string, fields: Record<string, unknown>): unknown {
+    if (!this.#connected) throw failure("unavailable", `${call}: the core is disconnected`);
     const id = String(fields["containerId"]);
-    const refusal = this.refused.get(call);
-    if (refusal !== undefined) throw refused(call, refusal);
+    const injectedError = this.refused.get(call);
+    if (injectedError !== undefined) throw refused(call, injectedError);
     if (call === "list") {
       return { containers: [...this.containers.values()].map(({ state }) => state) };
     }
@@ -111,7 +117,7 @@ export class FakeCore {
     const container = this.#require(call, id);
     if (call === "state") return container.state;
     if (call === "start" && container.state.startedAtMs !== null) {
-      throw refused(call, { code: "conflict", message: "it has been started already" });
+      throw refused(call, { code: "conflict", message: "the container has already been started" });
     }
     this.calls.push(call);
     switch (call) {
@@ -137,7 +143,7 @@ export class FakeCore {
   #create(request: NativeCreate): unknown {
     const { containerId } = request;
     if (this.containers.has(containerId)) {
-      throw refused("create", { code: "already-exists", message: "it is there" });
+      throw refused("create", { code: "already-exists", message: "the container already exists" });
     }
     this.calls.push("create");
     const pid = this.#nextPid++;
@@ -163,6 +169,6 @@ export class FakeCore {
   }
 }
 
-function refused(call: string, why: Pick<NativeFailure, "code" | "message">): NativeError {
-  return new NativeError(call, { errno: null, doing: call, ...why });
+function refused(call: string, details: Pick<NativeFailure, "code" | "message">): NativeError {
+  return new NativeError(call, { errno: null, doing: call, ...details });
 }

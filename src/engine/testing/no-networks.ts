@@ -1,4 +1,7 @@
-/** Networks of an engine that has none: containers run without one, or in the machine's own. */
+/**
+ * A ContainerNetworks stub for an engine without networks. Containers run with no network or on the
+ * host network.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { ContainerNetworks } from "../containers/networks.ts";
 

@@ -1,21 +1,27 @@
-/** Mounts that a container takes over from others (`--volumes-from`). */
+/** Resolves the mounts that a container inherits from other containers (`--volumes-from`). */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { Mount } from "../../model/task.ts";
 import { findByReference } from "../containers/lookup.ts";
 
-/** `own`, and after it the mounts of the containers in `volumesFrom`. One with a source keeps its place, and an anonymous volume leaves it to them. Throws in docker's words. */
-export function withInherited(
+/**
+ * Returns the container's own mounts and those inherited from the containers in `volumesFrom`. If
+ * both have the same target, the container's own mount wins unless it is an anonymous volume.
+ * Throws errors with Docker's wording.
+ */
+export function resolveVolumesFrom(
   volumesFrom: readonly string[],
   own: readonly Mount[],
   containers: readonly Container[],
 ): { readonly own: readonly Mount[]; readonly inherited: readonly Mount[] } {
   const isAnonymous = ({ kind, source }: Mount) => kind === "volume" && source === null;
-  const fixed = own.filter((mount) => !isAnonymous(mount));
-  const inherited = inheritedMounts(volumesFrom, fixed, containers);
-  const covered = new Set(inherited.map(({ target }) => target));
-  const left = own.filter((mount) => !isAnonymous(mount) || !covered.has(mount.target));
-  return { own: left, inherited };
+  const explicitMounts = own.filter((mount) => !isAnonymous(mount));
+  const inherited = inheritedMounts(volumesFrom, explicitMounts, containers);
+  const inheritedTargets = new Set(inherited.map(({ target }) => target));
+  const remaining = own.filter(
+    (mount) => !isAnonymous(mount) || !inheritedTargets.has(mount.target),
+  );
+  return { own: remaining, inherited };
 }
 
 function inheritedMounts(
@@ -23,7 +29,7 @@ function inheritedMounts(
   own: readonly Mount[],
   containers: readonly Container[],
 ): readonly Mount[] {
-  const taken = new Set(own.map(({ target }) => target));
+  const ownTargets = new Set(own.map(({ target }) => target));
   const found = new Map<string, Mount>();
   for (const text of volumesFrom) {
     const [reference = "", ...rest] = text.split(":");
@@ -36,9 +42,9 @@ function inheritedMounts(
     }
     for (const { isAnonymous, hostPath, ...mount } of findByReference(containers, reference)
       .mounts) {
-      if (taken.has(mount.target) || mount.kind === "tmpfs") continue;
+      if (ownTargets.has(mount.target) || mount.kind === "tmpfs") continue;
       const readOnly = mount.readOnly || mode === "ro";
-      // The volume has been filled for its first container.
+      // The volume was already populated for its first container.
       const volume = { subpath: "", labels: {}, driver: null, ...mount.volume, noCopy: true };
       found.set(mount.target, { ...mount, readOnly, volume });
     }

@@ -1,22 +1,37 @@
-/** Mounts of a container: the requested ones, and a volume for each of its image's VOLUMEs. */
+/**
+ * Computes a container's mount points: the requested mounts, and a volume for each VOLUME of its
+ * image.
+ */
 import { createHash } from "node:crypto";
 import type { Container, MountPoint } from "../../model/container.ts";
 import type { Mount } from "../../model/task.ts";
 
-/** Every mount of a container. Volumes have a name: one without is given its own, the same whenever it is asked again. */
-export function mountPointsOf(
+/**
+ * Returns all mount points of a container. An anonymous volume gets a deterministic name derived
+ * from the container ID and the target.
+ */
+export function buildMountPoints(
   containerId: string,
   mounts: readonly Mount[],
   imageVolumes: readonly string[],
-  hostPathOf: (volume: string) => string,
+  volumeHostPath: (volume: string) => string,
 ): readonly MountPoint[] {
-  const taken = new Set(mounts.map(({ target }) => spelling(target)));
-  const more = imageVolumes.filter((path) => !taken.has(spelling(path))).map(imageVolume);
-  return [...mounts, ...more].map((mount) => {
+  const requestedTargets = new Set(mounts.map(({ target }) => normalizePath(target)));
+  const imageMounts = imageVolumes
+    .filter((path) => !requestedTargets.has(normalizePath(path)))
+    .map(imageVolume);
+  return [...mounts, ...imageMounts].map((mount) => {
     if (mount.kind !== "volume") return { ...mount, isAnonymous: false, hostPath: null };
-    const own = createHash("sha256").update(`${containerId} ${mount.target}`).digest("hex");
-    const source = mount.source ?? own;
-    return { ...mount, source, isAnonymous: mount.source === null, hostPath: hostPathOf(source) };
+    const generatedName = createHash("sha256")
+      .update(`${containerId} ${mount.target}`)
+      .digest("hex");
+    const source = mount.source ?? generatedName;
+    return {
+      ...mount,
+      source,
+      isAnonymous: mount.source === null,
+      hostPath: volumeHostPath(source),
+    };
   });
 }
 
@@ -24,7 +39,7 @@ export function mountPointsOf(
 export function withCurrentPaths(
   container: Container,
   directory: string,
-  hostPathOf: (volume: string) => string,
+  volumeHostPath: (volume: string) => string,
 ): Container {
   return {
     ...container,
@@ -32,7 +47,7 @@ export function withCurrentPaths(
     logPath: container.logPath === "" ? "" : `${directory}/${container.id}-json.log`,
     mounts: container.mounts.map((mount) =>
       mount.kind === "volume" && mount.source !== null
-        ? { ...mount, hostPath: hostPathOf(mount.source) }
+        ? { ...mount, hostPath: volumeHostPath(mount.source) }
         : mount,
     ),
   };
@@ -53,7 +68,7 @@ function imageVolume(target: string): Mount {
   };
 }
 
-function spelling(path: string): string {
+function normalizePath(path: string): string {
   return path
     .split("/")
     .filter((part) => part !== "" && part !== ".")

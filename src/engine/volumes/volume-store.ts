@@ -1,4 +1,7 @@
-/** The engine's contract with the disk for its volumes; io/containers/volume-store.ts implements it. */
+/**
+ * The interface through which the engine stores volumes on disk. io/containers/volume-store.ts
+ * implements it.
+ */
 import type { Volume } from "../../model/volume.ts";
 
 export interface FillRequest {
@@ -8,30 +11,43 @@ export interface FillRequest {
   readonly layers: readonly string[];
   /** The path in the image. */
   readonly path: string;
-  /** "empty" also resumes a copy that was interrupted, and "never" abandons one. */
+  /**
+   * When to copy. "empty" copies into an empty volume or resumes an interrupted copy, "interrupted"
+   * only resumes one, and "never" abandons one.
+   */
   readonly when: "empty" | "interrupted" | "never";
 }
 
 export interface VolumeStore {
   /**
-   * Returns every volume, including directories with `_data` that have no record, and the paths of all other entries.
-   * It finishes removals that a crash interrupted. Throws naming a damaged file.
+   * Returns all volumes, including directories with `_data` that have no record. `foreign` lists
+   * the paths of all other entries. Completes removals that a crash interrupted. Throws an error
+   * that names the file if a record is corrupt.
    */
   load(): Promise<{ readonly volumes: readonly Volume[]; readonly foreign: readonly string[] }>;
-  /** Where the content of a volume of this name is stored. */
-  mountpointOf(name: string): string;
+  /** Returns the directory that holds the content of the named volume. */
+  getMountpoint(name: string): string;
   /** Creates the directory if it is missing, and writes the record durably. */
   save(volume: Volume): Promise<void>;
-  /** Removes the volume and its content. Throws "conflict", and removes nothing, while the operator has a file system mounted in it. */
+  /**
+   * Removes the volume and its content. Throws "conflict" and removes nothing if the operator has
+   * mounted a file system inside it.
+   */
   remove(volume: Volume): Promise<void>;
-  /** Mounts what its options describe, unless something is mounted there. Throws "invalid" with the message of mount. */
+  /**
+   * Mounts the file system that the volume's options describe, unless something is already mounted
+   * there. Throws "invalid" with the error from `mount`.
+   */
   mount(volume: Volume): Promise<void>;
-  /** Unmounts what its options describe, and nothing else. */
+  /** Unmounts the file system that the volume's options describe. Other mounts are not touched. */
   unmount(volume: Volume): Promise<void>;
   /** Copies a directory of an image into the volume, with owners and modes. */
   fill(volume: Volume, request: FillRequest): Promise<void>;
-  /** Resolves a subpath. Throws "not-found" when it is missing, and "invalid" when a link leads out of the volume. */
+  /**
+   * Resolves a subpath. Throws "not-found" if it is missing, and "invalid" if a symlink points
+   * outside the volume.
+   */
   pathWithin(volume: Volume, subpath: string): Promise<string>;
-  /** Bytes that its content takes on the disk. */
+  /** Returns the disk usage of the volume's content. */
   bytes(volume: Volume): Promise<number>;
 }

@@ -1,4 +1,7 @@
-/** The volumes of one machine: made when they are asked for, mounted while a container has them, kept until they are removed. */
+/**
+ * Manages the volumes of one node. A volume is created on demand, stays mounted while a container
+ * uses it, and is kept until it is removed.
+ */
 import { randomBytes } from "node:crypto";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -16,12 +19,15 @@ import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
 import type { FillRequest, VolumeStore } from "./volume-store.ts";
 
-/** The id of a container that starts or runs, or a token for a copy. */
+/**
+ * A user that keeps a volume mounted: the ID of a starting or running container, or a token for a
+ * copy operation.
+ */
 type Holder = string | symbol;
 
 export interface VolumesOptions {
   readonly store: VolumeStore;
-  /** Every container there is: those that have a volume hold it. */
+  /** Returns all containers. A volume cannot be removed while any of them refers to it. */
   readonly containers: () => readonly Container[];
   readonly events: EventLog;
   readonly clock: Clock;
@@ -29,25 +35,29 @@ export interface VolumesOptions {
 }
 
 export class Volumes {
-  /** The entries of the volumes' directory that were not volumes when it was opened. */
+  /** The entries in the volumes directory that were not volumes when `open` ran. */
   foreignPaths: readonly string[] = [];
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
-  /** By volume: two containers that start together fill it once. */
-  readonly #turns = new KeyedQueue();
-  /** By volume. A volume stays mounted while it has a holder. */
+  /**
+   * The locks for each volume name. They ensure that a volume is populated only once when two
+   * containers start concurrently.
+   */
+  readonly #volumeLocks = new KeyedQueue();
+  /** The holders of each volume, keyed by name. A volume stays mounted while it has a holder. */
   readonly #holders = new Map<string, Set<Holder>>();
 
   constructor(options: VolumesOptions) {
     this.#options = options;
   }
 
-  /** Call it when all containers are known. */
+  /** Loads the volumes. Call it after all containers have been loaded. */
   async open(): Promise<void> {
     const { volumes, foreign } = await this.#options.store.load();
     for (const volume of volumes) {
-      // An anonymous volume without its container may have been restored from a backup. It stays until it is removed or pruned.
-      const containerId = this.#users(volume.name).length > 0 ? volume.containerId : null;
+      // An anonymous volume whose container is missing may have been restored from a backup. Keep
+      // it until it is removed or pruned.
+      const containerId = this.#containersUsing(volume.name).length > 0 ? volume.containerId : null;
       this.#volumes.set(volume.name, { ...volume, containerId });
     }
     this.foreignPaths = foreign;
@@ -63,7 +73,10 @@ export class Volumes {
     return volume;
   }
 
-  /** The volume of that name: a new one, or the one that is there. Without a name it gets one. */
+  /**
+   * Creates the volume, or returns the existing one with that name. An empty name is replaced with
+   * a random one.
+   */
   async create(driver: string, spec: VolumeSpec): Promise<Volume> {
     const named =
       spec.name === ""
@@ -74,14 +87,14 @@ export class Volumes {
           }
         : spec;
     validateVolume(driver, named);
-    return await this.#turns.run(named.name, () => this.#make(named, null));
+    return await this.#volumeLocks.run(named.name, () => this.#ensure(named, null));
   }
 
   async remove(name: string, force: boolean): Promise<void> {
     if (force && !this.#volumes.has(name)) return;
-    await this.#turns.run(name, async () => {
+    await this.#volumeLocks.run(name, async () => {
       const volume = this.get(name);
-      const users = this.#users(name);
+      const users = this.#containersUsing(name);
       if (users.length > 0) {
         const ids = users.map(({ id }) => id).join(", ");
         throw failure("conflict", `remove ${name}: volume is in use - [${ids}]`);
@@ -90,22 +103,28 @@ export class Volumes {
     });
   }
 
-  /** Removes those of `names` that no container has. Answers them, and the bytes that they took. */
+  /**
+   * Removes the volumes in `names` that no container uses. Returns their names and the space
+   * reclaimed.
+   */
   async prune(
     names: readonly string[],
   ): Promise<{ readonly removed: readonly string[]; readonly bytes: number }> {
     const removed: string[] = [];
     let bytes = 0;
     for (const name of names) {
-      await this.#turns.run(name, async () => {
+      await this.#volumeLocks.run(name, async () => {
         const volume = this.#volumes.get(name);
-        if (volume === undefined || this.#users(name).length > 0) return;
+        if (volume === undefined || this.#containersUsing(name).length > 0) return;
         const size = await this.#options.store.bytes(volume);
         try {
           await this.#delete(volume);
         } catch (error) {
           if (!(error instanceof ShoalError && error.code === "conflict")) throw error;
-          return this.#options.log.warn({ volume: name, error: error.message }, "not pruned");
+          return this.#options.log.warn(
+            { volume: name, error: error.message },
+            "skipped pruning a volume",
+          );
         }
         bytes += size;
         removed.push(name);
@@ -118,36 +137,40 @@ export class Volumes {
     return this.#options.store.bytes(volume);
   }
 
-  /** Creates the volume that a new container's mount names, and fills it from the image's `layers`. */
+  /** Creates the volume for a new container's mount, and populates it from the image's `layers`. */
   async prepare(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<void> {
-    await this.#turns.run(mount.source ?? "", async () => {
-      const volume = await this.#makeFor(containerId, mount);
+    await this.#volumeLocks.run(mount.source ?? "", async () => {
+      const volume = await this.#ensureForMount(containerId, mount);
       if (mount.volume?.noCopy) return;
       const { store } = this.#options;
       const { subpath = "" } = mount.volume ?? {};
       try {
         await store.mount(volume);
-        // A wrong subpath fails the start, not the creation: another container may create it in between.
+        // A missing subpath fails the start rather than the creation, because another container may
+        // create it in between.
         const found = subpath === "" || (await store.pathWithin(volume, subpath).catch(() => null));
-        if (found !== null) await this.#open(volume, mount, layers, "empty");
+        if (found !== null) await this.#mountAndPopulate(volume, mount, layers, "empty");
       } finally {
         await this.#unmountIdle(volume, null);
       }
     });
   }
 
-  /** Mounts a volume for a container that starts now, and returns the path to bind. A task's volume is created and filled here. */
+  /**
+   * Mounts a volume for a starting container, and returns the path to bind. A task's volume is also
+   * created and populated here.
+   */
   async attach(
     container: Pick<Container, "id" | "host">,
     mount: MountPoint,
     layers: readonly string[],
   ): Promise<string> {
     const name = mount.source ?? "";
-    const path = await this.#turns.run(name, async () => {
-      const volume = await this.#makeFor(container.id, mount);
-      this.#holdersOf(name).add(container.id);
+    const path = await this.#volumeLocks.run(name, async () => {
+      const volume = await this.#ensureForMount(container.id, mount);
+      this.#getHolders(name).add(container.id);
       const when = container.host === undefined ? "empty" : "interrupted";
-      return await this.#open(volume, mount, layers, when);
+      return await this.#mountAndPopulate(volume, mount, layers, when);
     });
     this.#publish("mount", name, {
       container: container.id,
@@ -158,16 +181,20 @@ export class Volumes {
     return path;
   }
 
-  /** Mounts the volumes of a container that does not run, until the result is called. Throws when one cannot be mounted. */
+  /**
+   * Mounts the volumes of a stopped container and returns a function that releases them. Throws if
+   * a volume cannot be mounted.
+   */
   async hold(container: Container): Promise<() => Promise<void>> {
     const holder = Symbol("copy");
-    const release = () => this.#eachOf(container, (volume) => this.#unmountIdle(volume, holder));
+    const release = () =>
+      this.#forEachVolume(container, (volume) => this.#unmountIdle(volume, holder));
     for (const { kind, source } of container.mounts) {
       const volume = kind === "volume" ? this.#volumes.get(source ?? "") : undefined;
       if (volume === undefined) continue;
-      this.#holdersOf(volume.name).add(holder);
+      this.#getHolders(volume.name).add(holder);
       try {
-        await this.#turns.run(volume.name, () => this.#options.store.mount(volume));
+        await this.#volumeLocks.run(volume.name, () => this.#options.store.mount(volume));
       } catch (error) {
         await release();
         throw error;
@@ -176,39 +203,45 @@ export class Volumes {
     return release;
   }
 
-  /** After a run of a container that stays: its volumes are unmounted where no other container runs with them. */
-  async rest(container: Container): Promise<void> {
-    await this.#eachOf(container, async (volume) => {
+  /**
+   * Releases the volumes of a container that has exited but is not being removed. Each is unmounted
+   * unless it is still in use.
+   */
+  async releaseAfterExit(container: Container): Promise<void> {
+    await this.#forEachVolume(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
       await this.#unmountIdle(volume, container.id);
     });
   }
 
-  /** Call it before the container's record is removed. Its anonymous volumes are removed with it unless they are kept. */
+  /**
+   * Releases the volumes of a container before its record is removed. Its anonymous volumes are
+   * removed unless `keepsAnonymous` is set.
+   */
   async detach(container: Container, keepsAnonymous: boolean): Promise<void> {
-    await this.#eachOf(container, async (volume) => {
+    await this.#forEachVolume(container, async (volume) => {
       const { name } = volume;
-      // A user's container published this event at the end of its last run.
+      // A standalone container already published this event when it last exited.
       if (container.host === undefined) this.#publish("unmount", name, { container: container.id });
       await this.#unmountIdle(volume, container.id);
       if (volume.containerId !== container.id) return;
-      const [heir] = this.#users(name).filter(({ id }) => id !== container.id);
-      if (heir === undefined && !keepsAnonymous) return await this.#delete(volume);
-      const kept = { ...volume, containerId: keepsAnonymous ? null : (heir?.id ?? null) };
+      const [nextOwner] = this.#containersUsing(name).filter(({ id }) => id !== container.id);
+      if (nextOwner === undefined && !keepsAnonymous) return await this.#delete(volume);
+      const kept = { ...volume, containerId: keepsAnonymous ? null : (nextOwner?.id ?? null) };
       await this.#options.store.save(kept);
       this.#volumes.set(name, kept);
     });
   }
 
-  async #makeFor(containerId: string, mount: MountPoint): Promise<Volume> {
+  async #ensureForMount(containerId: string, mount: MountPoint): Promise<Volume> {
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
-    return await this.#make({ ...spec, labels }, mount.isAnonymous ? containerId : null);
+    return await this.#ensure({ ...spec, labels }, mount.isAnonymous ? containerId : null);
   }
 
-  /** Mounts and fills a volume, and returns the path that the mount selects in it. */
-  async #open(
+  /** Mounts and populates a volume, and returns the path inside it that the mount refers to. */
+  async #mountAndPopulate(
     volume: Volume,
     mount: MountPoint,
     layers: readonly string[],
@@ -219,44 +252,51 @@ export class Volumes {
     await store.mount(volume);
     const directory = subpath === "" ? volume.mountpoint : await store.pathWithin(volume, subpath);
     // A tmpfs starts empty, with the owner and mode of its options.
-    const copies = !noCopy && volume.options["type"] !== "tmpfs";
+    const shouldCopy = !noCopy && volume.options["type"] !== "tmpfs";
     await store.fill(volume, {
       directory,
       layers,
       path: mount.target,
-      when: copies ? when : "never",
+      when: shouldCopy ? when : "never",
     });
     return directory;
   }
 
-  /** Ends the hold of `leaving`, and unmounts the volume unless another container or a copy uses it. */
+  /**
+   * Removes `leaving` from the holders, and unmounts the volume unless another container or a copy
+   * operation uses it.
+   */
   async #unmountIdle(volume: Volume, leaving: Holder | null): Promise<void> {
-    const holders = this.#holdersOf(volume.name);
+    const holders = this.#getHolders(volume.name);
     if (leaving !== null) holders.delete(leaving);
     if (holders.size > 0) return;
     this.#holders.delete(volume.name);
-    // A container that outlived the last daemon is not among the holders.
-    const users = this.#users(volume.name);
+    // A container that was started before the daemon restarted is not among the holders.
+    const users = this.#containersUsing(volume.name);
     if (users.some(({ id, state }) => id !== leaving && state === "running")) return;
     await this.#options.store.unmount(volume);
   }
 
-  #holdersOf(name: string): Set<Holder> {
+  #getHolders(name: string): Set<Holder> {
     const holders = this.#holders.get(name) ?? new Set();
     this.#holders.set(name, holders);
     return holders;
   }
 
-  async #eachOf(container: Container, act: (volume: Volume) => Promise<void>): Promise<void> {
+  async #forEachVolume(
+    container: Container,
+    operation: (volume: Volume) => Promise<void>,
+  ): Promise<void> {
     for (const { kind, source } of container.mounts) {
       if (kind !== "volume" || source === null) continue;
-      await this.#turns
+      await this.#volumeLocks
         .run(source, async () => {
           const volume = this.#volumes.get(source);
-          if (volume !== undefined) await act(volume);
+          if (volume !== undefined) await operation(volume);
         })
         .catch((error: unknown) => {
-          // The container has ended all the same; the volume is still listed, and can be removed later.
+          // The container has exited regardless. The volume is still listed and can be removed
+          // later.
           this.#options.log.warn(
             { volume: source, error: errorMessage(error) },
             "releasing a volume failed",
@@ -265,14 +305,14 @@ export class Volumes {
     }
   }
 
-  async #make(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
-    const known = this.#volumes.get(spec.name);
-    if (known !== undefined) return known;
+  async #ensure(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
+    const existing = this.#volumes.get(spec.name);
+    if (existing !== undefined) return existing;
     const { store, clock } = this.#options;
     const volume = {
       ...spec,
       createdAt: clock.now(),
-      mountpoint: store.mountpointOf(spec.name),
+      mountpoint: store.getMountpoint(spec.name),
       containerId,
     };
     await store.save(volume);
@@ -287,7 +327,7 @@ export class Volumes {
     this.#publish("destroy", volume.name, {});
   }
 
-  #users(name: string): readonly Container[] {
+  #containersUsing(name: string): readonly Container[] {
     return this.#options
       .containers()
       .filter(({ mounts }) =>
@@ -295,8 +335,8 @@ export class Volumes {
       );
   }
 
-  #publish(action: string, name: string, more: Readonly<Record<string, string>>): void {
-    const attributes = { driver: "local", ...more };
+  #publish(action: string, name: string, extraAttributes: Readonly<Record<string, string>>): void {
+    const attributes = { driver: "local", ...extraAttributes };
     this.#options.events.publish({
       type: "volume",
       action,

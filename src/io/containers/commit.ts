@@ -20,7 +20,7 @@ export interface CommitContext {
   readonly files: Pick<ContainerFiles, "changes">;
   readonly engine: Pick<Engine, "get" | "control" | "events">;
   /** Where a container's own files lie. */
-  readonly directoryOf: (containerId: string) => string;
+  readonly containerDirectory: (containerId: string) => string;
 }
 
 export function createCommit(context: CommitContext): ContainerBackend["commit"] {
@@ -83,10 +83,10 @@ function ignoreConflict(error: unknown): false {
 
 /** The container's layer without the mount points of the engine; null: it has changed nothing. */
 async function changedFiles(
-  { native, files, directoryOf }: CommitContext,
+  { native, files, containerDirectory }: CommitContext,
   container: Container,
 ): Promise<AsyncIterable<Uint8Array> | null> {
-  const upper = `${directoryOf(container.id)}/rootfs/upper`;
+  const upper = `${containerDirectory(container.id)}/rootfs/upper`;
 
   // Listing the changes reads every file, so it is done only if mount points may be all there is.
   const mountEntries = [...engineMountPoints].reduce(

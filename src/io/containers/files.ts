@@ -27,7 +27,7 @@ export interface ContainerFilesOptions {
   readonly images: Pick<ImageStore, "find" | "layerDirectories">;
   readonly get: (reference: string) => Promise<Container>;
   /** Where a container's own files lie, and the layer below every image's. */
-  readonly records: Pick<ContainerRecords, "directoryOf" | "baseLayer">;
+  readonly records: Pick<ContainerRecords, "containerDirectory" | "baseLayer">;
   /** Where roots are mounted for as long as they are looked at; on no disk. */
   readonly mountDirectory: string;
   readonly holdVolumes: ContainerRootsOptions["holdVolumes"];
@@ -42,7 +42,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   } {
     const image = options.images.find(container.imageId);
     if (image === null) throw failure("not-found", `No such image: ${container.imageId}`);
-    const root = `${records.directoryOf(container.id)}/rootfs`;
+    const root = `${records.containerDirectory(container.id)}/rootfs`;
     return { layers: [records.baseLayer, ...options.images.layerDirectories(image)], root };
   }
 

@@ -27,7 +27,7 @@ const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|mount-id|resolv\
 export function createContainerRecords(dataRoot: string, execRoot: string): ContainerRecords {
   const root = join(dataRoot, "containers");
   const baseLayer = join(dataRoot, "base-layer");
-  const directoryOf = (id: string) => join(root, id);
+  const containerDirectory = (id: string) => join(root, id);
   const configOf = (id: string) => join(root, id, "config.json");
   const memory = createMemoryFiles(join(execRoot, "secrets"));
   const shared = new SharedMemory(join(execRoot, "shm"));
@@ -53,14 +53,14 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await linkMountIds(dataRoot);
       const found: Container[] = [];
       for (const name of await ownEntries(root, "containers")) {
-        const entries = await entriesOf(directoryOf(name));
+        const entries = await entriesOf(containerDirectory(name));
         const isRemoved = name.endsWith(".removing");
         if (!isRemoved && entries.includes("config.json")) {
           found.push(checkContainer(await readChecked(configOf(name)), configOf(name)));
-          if (!entries.includes(mountIdFile)) await writeMountId(directoryOf(name), name);
+          if (!entries.includes(mountIdFile)) await writeMountId(containerDirectory(name), name);
         } else if (isRemoved || entries.every((entry) => generatedFile.test(entry))) {
           // A leftover that cannot be removed is reported by `docker info`; it must not stop the daemon.
-          await removeLeftover(directoryOf(name)).catch(() => {});
+          await removeLeftover(containerDirectory(name)).catch(() => {});
         }
       }
       await memory.keepOnly(new Set(found.map(({ id }) => id)));
@@ -69,10 +69,12 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     async save(container, durable) {
       const path = configOf(container.id);
       if (durable) return await writeChecked(path, container);
-      await withDirectory(directoryOf(container.id), () => writeCheckedQuickly(path, container));
+      await withDirectory(containerDirectory(container.id), () =>
+        writeCheckedQuickly(path, container),
+      );
     },
     async writeFiles(containerId, files) {
-      const directory = directoryOf(containerId);
+      const directory = containerDirectory(containerId);
       const paths: Record<string, string> = {};
       for (const [name, text] of Object.entries<string>(files)) {
         const path = join(directory, name);
@@ -86,7 +88,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return paths as typeof files;
     },
     async editFile(containerId, name, edit) {
-      const path = join(directoryOf(containerId), name);
+      const path = join(containerDirectory(containerId), name);
       await editInPlace(path, edit).catch((error: unknown) => {
         throw recordError(error, path);
       });
@@ -97,13 +99,13 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return shared.pathOf(containerId);
     },
     closeSharedMemory: (containerId) => shared.close(containerId),
-    directoryOf,
+    containerDirectory,
     async freeBytes() {
       const { bavail, bsize } = await withDirectory(root, () => statfs(root));
       return bavail * bsize;
     },
     async remove(containerId) {
-      const directory = directoryOf(containerId);
+      const directory = containerDirectory(containerId);
       await refuseIfMounted(directory);
       await memory.remove(containerId);
       await shared.close(containerId);

@@ -62,7 +62,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
   }
 
   return {
-    mountpointOf,
+    getMountpoint: mountpointOf,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o701 });
       // A leftover that cannot be removed is reported as foreign below; it must not stop the daemon.

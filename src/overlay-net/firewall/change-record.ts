@@ -1,4 +1,7 @@
-/** Records what Shoal has changed on the host, so that a restarted daemon can tell its own changes from the operator's. */
+/**
+ * Records what Shoal has changed on the host, so that a restarted daemon can distinguish its own
+ * changes from the operator's.
+ */
 import { readFile, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeCheckedQuickly } from "../../io/files/checked-json.ts";
@@ -7,15 +10,19 @@ import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 
 /**
- * `forwarding` and `policy` list address families: Shoal enabled their forwarding, or set their FORWARD policy.
- * `zoned` lists the interfaces that Shoal added to a firewalld zone.
+ * `forwarding` lists the address families for which Shoal enabled forwarding, and `policy` those
+ * for which it set the FORWARD policy. `zoned` lists the interfaces that Shoal added to a firewalld
+ * zone.
  */
 type Kind = "forwarding" | "policy" | "zoned";
 type Changes = Readonly<Partial<Record<Kind, readonly string[]>>>;
 
 export class ChangeRecord {
   readonly #path: string;
-  /** Identifies the boot and the network namespace. None of the changes outlives either. */
+  /**
+   * Identifies the current boot and network namespace. The recorded changes are valid only within
+   * both.
+   */
   readonly #scope: string;
   readonly #writes = new SerialQueue();
   readonly #log: Log;
@@ -32,7 +39,7 @@ export class ChangeRecord {
     const path = join(execRoot, "firewall.json");
     const bootId = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
     const scope = `${bootId} ${await readlink("/proc/self/ns/net")}`;
-    // Without a readable record, Shoal assumes that the host's settings are the operator's.
+    // Without a readable record, Shoal assumes that the operator made the host's settings.
     const saved = (await readChecked(path).catch(() => null)) as {
       readonly scope: string;
       readonly changes: Changes;
@@ -53,7 +60,7 @@ export class ChangeRecord {
         writeCheckedQuickly(this.#path, { scope: this.#scope, changes: this.#changes }),
       );
     } catch (error) {
-      // A full disk must not keep containers off the network.
+      // A full disk must not prevent containers from getting network access.
       this.#log.warn(
         { error: errorMessage(error) },
         "could not record the changes to the firewall",

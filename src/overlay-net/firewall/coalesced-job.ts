@@ -1,4 +1,4 @@
-/** A job that runs one at a time. All requests that arrive during a run share the next run. */
+/** A job whose runs never overlap. All requests that arrive during a run share the next run. */
 import { SerialQueue } from "../../lib/serial-queue.ts";
 
 export class CoalescedJob {

@@ -33,12 +33,15 @@ const firewallCmd = (...args: readonly string[]) => runProgram("firewall-cmd", a
 export interface ZonePlan {
   /** The arguments of each call of firewall-cmd. */
   readonly calls: readonly (readonly string[])[];
-  /** The interfaces that Shoal has in a zone afterwards. */
+  /** The interfaces whose zone Shoal manages after the calls. */
   readonly zoned: readonly string[];
   readonly hasOwnZone: boolean;
 }
 
-/** Plans from the output of `--list-all-zones`. An interface that another program or the operator put into a zone stays there. */
+/**
+ * Plans the zone changes from the output of `--list-all-zones`. An interface that another program
+ * or the operator put into a zone stays there.
+ */
 export function planZones(
   listing: string,
   interfaces: readonly string[],
@@ -54,18 +57,22 @@ export function planZones(
     for (const name of names) zones.set(name, zone);
   }
   const target = hasOwnZone ? ownZone : interimZone;
-  const own = zonedBefore.filter((name) => [ownZone, interimZone].includes(zones.get(name) ?? ""));
-  const zoned = interfaces.filter((name) => !zones.has(name) || own.includes(name));
-  const call = (where: string, verb: string, names: readonly string[]) =>
+  const managed = zonedBefore.filter((name) =>
+    [ownZone, interimZone].includes(zones.get(name) ?? ""),
+  );
+  const zoned = interfaces.filter((name) => !zones.has(name) || managed.includes(name));
+  const buildCall = (zoneName: string, verb: string, names: readonly string[]) =>
     names.length === 0
       ? []
-      : [[`--zone=${where}`, ...names.map((one) => `--${verb}-interface=${one}`)]];
-  const gone = (where: string) =>
-    own.filter((name) => !zoned.includes(name) && zones.get(name) === where);
+      : [[`--zone=${zoneName}`, ...names.map((name) => `--${verb}-interface=${name}`)]];
+  const obsoleteIn = (zoneName: string) =>
+    managed.filter((name) => !zoned.includes(name) && zones.get(name) === zoneName);
   const misplaced = zoned.filter((name) => zones.get(name) !== target);
   const calls = [
-    ...call(target, "change", misplaced),
-    ...[ownZone, interimZone].flatMap((where) => call(where, "remove", gone(where))),
+    ...buildCall(target, "change", misplaced),
+    ...[ownZone, interimZone].flatMap((zoneName) =>
+      buildCall(zoneName, "remove", obsoleteIn(zoneName)),
+    ),
   ];
   return { calls, zoned, hasOwnZone };
 }
@@ -74,7 +81,7 @@ export class Firewalld {
   readonly #execRoot: string;
   readonly #record: ChangeRecord;
   readonly #log: Log;
-  #defined = false;
+  #isZoneDefined = false;
 
   constructor(execRoot: string, record: ChangeRecord, log: Log) {
     this.#execRoot = execRoot;
@@ -82,7 +89,10 @@ export class Firewalld {
     this.#log = log;
   }
 
-  /** Makes `interfaces` the only ones that Shoal has in a zone. Rejects with ProgramError. */
+  /**
+   * Adds `interfaces` to the zone and removes the other interfaces that Shoal added earlier.
+   * Rejects with ProgramError.
+   */
   async apply(interfaces: readonly string[]): Promise<void> {
     const before = this.#record.list("zoned");
     if (interfaces.length === 0 && before.length === 0) return;
@@ -96,11 +106,11 @@ export class Firewalld {
       );
     }
     await this.#record.set("zoned", plan.zoned);
-    if (!plan.hasOwnZone && !this.#defined && interfaces.length > 0) await this.#define();
+    if (!plan.hasOwnZone && !this.#isZoneDefined && interfaces.length > 0) await this.#defineZone();
   }
 
   /** Adds the zone and its policy to the permanent configuration. */
-  async #define(): Promise<void> {
+  async #defineZone(): Promise<void> {
     const path = join(this.#execRoot, "firewalld.xml");
     for (const { kind, name, xml } of definitions) {
       await writeFile(path, xml);
@@ -112,6 +122,6 @@ export class Firewalld {
         await rm(path, { force: true });
       }
     }
-    this.#defined = true;
+    this.#isZoneDefined = true;
   }
 }

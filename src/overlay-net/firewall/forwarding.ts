@@ -5,18 +5,23 @@ import { readText } from "../../io/host-inspection/read.ts";
 export type Family = "IPv4" | "IPv6";
 
 const directories = { IPv4: "/proc/sys/net/ipv4/conf", IPv6: "/proc/sys/net/ipv6/conf" };
-const switches = {
+const forwardingPaths = {
   IPv4: "/proc/sys/net/ipv4/ip_forward",
   IPv6: "/proc/sys/net/ipv6/conf/all/forwarding",
 };
 
-/** Returns null if the kernel does not support the family. */
+/**
+ * Returns whether forwarding is enabled, or null if the kernel does not support the address family.
+ */
 export function isForwarding(family: Family): boolean | null {
-  const value = readText(switches[family]);
+  const value = readText(forwardingPaths[family]);
   return value === null ? null : value.trim() !== "0";
 }
 
-/** Returns the paths of a per-interface setting that have this value. Interfaces can disappear meanwhile. */
+/**
+ * Returns the paths of the per-interface setting `name` that have this value. Interfaces that
+ * disappear during the scan are skipped.
+ */
 async function settingsWith(family: Family, name: string, value: string): Promise<string[]> {
   const found: string[] = [];
   for (const device of await readdir(directories[family])) {
@@ -26,19 +31,23 @@ async function settingsWith(family: Family, name: string, value: string): Promis
   return found;
 }
 
-/** Whether the host routes IPv4 for selected interfaces while the global switch is off. */
+/**
+ * Returns true if IPv4 forwarding is enabled on individual interfaces. Call it while the global
+ * setting is off.
+ */
 export async function forwardsSelectively(family: Family): Promise<boolean> {
   return family === "IPv4" && (await settingsWith(family, "forwarding", "1")).length > 0;
 }
 
 export async function enableForwarding(family: Family): Promise<void> {
   if (family === "IPv6") {
-    // With the value 1, the kernel ignores router advertisements once it forwards, and the host loses its default route.
+    // With accept_ra=1, the kernel ignores router advertisements once forwarding is on, and the
+    // host would lose its default route.
     for (const path of await settingsWith(family, "accept_ra", "1")) {
       await writeFile(path, "2").catch((error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT") throw error;
       });
     }
   }
-  await writeFile(switches[family], "1");
+  await writeFile(forwardingPaths[family], "1");
 }

@@ -1,4 +1,7 @@
-/** Keeps the host's firewall and IP forwarding as containers need them, and repairs them after other programs change them. */
+/**
+ * Configures the host's firewall and IP forwarding for containers, and repairs them after other
+ * programs change them.
+ */
 import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -12,9 +15,9 @@ import { enableForwarding, type Family, forwardsSelectively, isForwarding } from
 import { Iptables } from "./iptables.ts";
 import { type FamilyFacts, familyWarnings, warning } from "./warnings.ts";
 
-/** The interval at which the core is asked for changes. The question starts no program. */
+/** The interval for polling the core for firewall changes. A poll does not spawn a process. */
 const pollMs = 1_000;
-/** The delay before a failed update is repeated. It doubles up to the maximum. */
+/** The delay before a failed update is retried. It doubles up to the maximum. */
 const retryMsMin = 1_000;
 const retryMsMax = 60_000;
 
@@ -45,20 +48,27 @@ export class ManagedFirewall implements HostFirewall {
   readonly #record: ChangeRecord;
   readonly #iptables: Readonly<Record<Family, Iptables>>;
   readonly #firewalld: Firewalld;
-  /** Separate jobs, so that a slow firewall-cmd or nft does not delay the repair of iptables rules. */
-  readonly #rulesJob = new CoalescedJob(() => this.#guarded("rules", () => this.#updateRules()));
-  readonly #zoneJob = new CoalescedJob(() => this.#guarded("zone", () => this.#updateZone()));
+  /**
+   * These are separate jobs, so that a slow firewall-cmd or nft does not delay the repair of
+   * iptables rules.
+   */
+  readonly #rulesJob = new CoalescedJob(() =>
+    this.#runRecordingError("rules", () => this.#updateRules()),
+  );
+  readonly #zoneJob = new CoalescedJob(() =>
+    this.#runRecordingError("zone", () => this.#updateZone()),
+  );
   readonly #warningsJob = new CoalescedJob(() => this.#updateWarnings());
-  /** The families that containers use. */
+  /** The address families that containers use. */
   readonly #families = new Set<Family>(["IPv4"]);
-  /** The families whose forwarding has been seen enabled. */
+  /** The address families for which forwarding has been enabled at some point. */
   readonly #forwarded = new Set<Family>();
   #state: HostState = { interfaces: [], foreignBridges: [], tables: [] };
   #facts: readonly FamilyFacts[] = [];
   /** The interfaces for which all updates have finished. */
   #allowed: ReadonlySet<string> = new Set();
   #requested = "";
-  /** The rules must be listed again even if the interfaces are the same. */
+  /** Whether the rules must be listed again even if the interfaces have not changed. */
   #stale = true;
   #zoneStale = true;
   readonly #errors = new Map<string, string>();
@@ -94,7 +104,7 @@ export class ManagedFirewall implements HostFirewall {
     this.#connections = this.#options.native.connections;
     void this.#update();
     await this.#rulesJob.idle();
-    this.#pollLater();
+    this.#schedulePoll();
   }
 
   stop(): void {
@@ -114,7 +124,8 @@ export class ManagedFirewall implements HostFirewall {
     this.#requested = interfaces.join();
     if (interfaces.some((name) => !this.#allowed.has(name))) return await this.#update();
     if (!changed) return;
-    // The removal does not wait for firewalld, so the interface can return before that has finished.
+    // Removal does not wait for firewalld, so update the set now in case the interface is added
+    // again before firewalld has finished.
     this.#allowed = new Set(interfaces);
     void this.#update();
     await this.#rulesJob.idle();
@@ -143,7 +154,7 @@ export class ManagedFirewall implements HostFirewall {
     void this.#warningsJob.run();
   }
 
-  async #guarded(job: string, work: () => Promise<void>): Promise<void> {
+  async #runRecordingError(job: string, work: () => Promise<void>): Promise<void> {
     if (this.#stopped) return;
     try {
       await work();
@@ -158,8 +169,10 @@ export class ManagedFirewall implements HostFirewall {
     if (!this.#stale && JSON.stringify(state) === JSON.stringify(this.#state)) return;
     this.#stale = false;
     this.#state = state;
-    const families = (["IPv4", "IPv6"] as const).filter((one) => isForwarding(one) !== null);
-    const results = await Promise.allSettled(families.map((one) => this.#updateFamily(one, state)));
+    const families = (["IPv4", "IPv6"] as const).filter((family) => isForwarding(family) !== null);
+    const results = await Promise.allSettled(
+      families.map((family) => this.#updateFamily(family, state)),
+    );
     this.#zoneStale = true;
     this.#facts = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
     for (const result of results) if (result.status === "rejected") throw result.reason;
@@ -172,16 +185,19 @@ export class ManagedFirewall implements HostFirewall {
     return this.#options.settings.ipForward && enabled === false;
   }
 
-  /** Sets the policy before it enables forwarding, so that the host is never an open router in between. */
+  /**
+   * Updates one address family. The policy is set before forwarding is enabled, so that the host is
+   * never an open router in between.
+   */
   async #updateFamily(family: Family, state: HostState): Promise<FamilyFacts> {
     const { log, settings } = this.#options;
-    const enables = this.#needsForwarding(family);
-    if (enables && !(await forwardsSelectively(family))) {
+    const shouldEnable = this.#needsForwarding(family);
+    if (shouldEnable && !(await forwardsSelectively(family))) {
       await this.#record.add("forwarding", family);
       this.#iptables[family].requestDrop();
     }
     const result = await this.#iptables[family].apply(state);
-    if (enables) {
+    if (shouldEnable) {
       await enableForwarding(family);
       if (!this.#forwarded.has(family)) log.info({}, `enabled ${family} forwarding`);
       else log.warn({}, `enabled ${family} forwarding again after another program disabled it`);
@@ -198,7 +214,8 @@ export class ManagedFirewall implements HostFirewall {
   async #updateZone(): Promise<void> {
     if (!this.#zoneStale && !this.#errors.has("zone")) return;
     this.#zoneStale = false;
-    // firewall-cmd would also reach a firewalld in another network namespace, so its rules must be present in this one.
+    // Check for firewalld's rules in this network namespace, because firewall-cmd could also reach
+    // a firewalld in another one.
     const isActive =
       this.#state.tables.includes("inet firewalld") ||
       this.#facts.some(({ listings }) =>
@@ -221,17 +238,17 @@ export class ManagedFirewall implements HostFirewall {
       warning(`Shoal cannot update the host's firewall: ${error}`),
     );
     const warnings = [...new Set([...failures, ...found.flat()])];
-    for (const text of warnings.filter((one) => !this.#warnings.includes(one))) {
+    for (const text of warnings.filter((message) => !this.#warnings.includes(message))) {
       this.#options.log.warn({}, text.replace("WARNING: ", "").replace(/\n +/g, " "));
     }
     this.#warnings = warnings;
   }
 
-  #pollLater(): void {
+  #schedulePoll(): void {
     const { clock } = this.#options;
     if (this.#stopped) return;
     this.#cancelPoll = clock.wakeAt(after(clock.now(), pollMs), () => {
-      void this.#poll().finally(() => this.#pollLater());
+      void this.#poll().finally(() => this.#schedulePoll());
     });
   }
 
@@ -239,7 +256,7 @@ export class ManagedFirewall implements HostFirewall {
     const { log, native, onTableChanged } = this.#options;
     const changes = await native.call("firewall-changes", {}).catch(() => null);
     if (this.#stopped || (changes === null && !native.connected)) return;
-    // A new core has missed the changes before its start.
+    // A restarted core has missed the changes made before it started.
     const missed = changes?.overflow === true || native.connections !== this.#connections;
     this.#connections = native.connections;
     if (changes?.ownTable) {
@@ -248,9 +265,9 @@ export class ManagedFirewall implements HostFirewall {
     if (changes?.ownTable || changes?.overflow) onTableChanged();
     const failed =
       this.#errors.size > 0 || this.#factsInUse().some(({ errors }) => errors.length > 0);
-    const retries = this.#retryIsDue(failed);
+    const shouldRetry = this.#retryIsDue(failed);
     const disabled = [...this.#families].some((family) => this.#needsForwarding(family));
-    if (changes?.host || missed || retries || (disabled && !this.#errors.has("rules"))) {
+    if (changes?.host || missed || shouldRetry || (disabled && !this.#errors.has("rules"))) {
       this.#stale = true;
       void this.#update();
     }

@@ -31,7 +31,7 @@ export interface BuilderDependencies {
   readonly control: ContainerControl;
   readonly container: (id: string) => Promise<Container>;
   /** Returns the directory that holds a container's files. */
-  readonly directoryOf: (containerId: string) => string;
+  readonly containerDirectory: (containerId: string) => string;
   readonly clock: Clock;
 }
 export interface StepContext extends BuilderDependencies {

@@ -97,7 +97,7 @@ export async function runInstruction(
       ];
       const command = { imageId, args, env: fullEnv, mounts: opened, network: run.network };
       const exitCode = await runCommand(layerBuilder.context.run, command, async (id) => {
-        const containerUpper = `${layerBuilder.context.directoryOf(id)}/rootfs/upper`;
+        const containerUpper = `${layerBuilder.context.containerDirectory(id)}/rootfs/upper`;
         // Committing moves the directory into the image, so copy it first if the container is kept.
         const upper =
           layerBuilder.context.run.kept === "all"

@@ -10,7 +10,7 @@ import type {
   ContainerLogQuery,
   ContainerLogs,
 } from "../../../engine/containers/logs.ts";
-import { instantNs } from "../../../engine/rfc3339.ts";
+import { parseTimestampNs } from "../../../engine/rfc3339.ts";
 import { failure } from "../../../lib/errors.ts";
 import { startOfLog } from "./log-start.ts";
 
@@ -45,7 +45,7 @@ export async function* readJsonFileLog(
     const files = await existingFiles(path);
     const open = async (file: string) => (await openAt(file, 0))?.handle ?? null;
     const timeOf = (line: Uint8Array) =>
-      instantNs(decodeLine(Buffer.from(line).toString(), path)?.time ?? "");
+      parseTimestampNs(decodeLine(Buffer.from(line).toString(), path)?.time ?? "");
     const search = { files, open, timeOf, lineBytesMax };
     const start = await startOfLog(search, query.tail, query.sinceNs);
     for (const [at, file] of files.entries()) {
@@ -94,14 +94,14 @@ class SeenLines {
 
   /** The following lines may begin before the last one. */
   rewind(): void {
-    const untilNs = instantNs(this.#time);
+    const untilNs = parseTimestampNs(this.#time);
     this.#skipped = untilNs === null ? null : { untilNs, remaining: this.#count };
   }
 
   isRepeated(time: string): boolean {
     const skipped = this.#skipped;
     if (skipped !== null) {
-      const at = instantNs(time) ?? skipped.untilNs;
+      const at = parseTimestampNs(time) ?? skipped.untilNs;
       if (at < skipped.untilNs || (at === skipped.untilNs && skipped.remaining-- > 0)) return true;
       this.#skipped = null;
     }
@@ -246,7 +246,7 @@ function wanted(line: ContainerLogLine | null, query: ContainerLogQuery): Contai
   if (line === null) return null;
   if (!(line.stream === "stdout" ? query.stdout : query.stderr)) return null;
   if (query.sinceNs === null && query.untilNs === null) return line;
-  const at = instantNs(line.time);
+  const at = parseTimestampNs(line.time);
   if (at === null) return line;
   if (query.sinceNs !== null && at < query.sinceNs) return null;
   if (query.untilNs !== null && at > query.untilNs) return null;

@@ -1,4 +1,7 @@
-/** An engine over a fake core, with everything that a disk would hold in memory: the daemon can end and begin again in it. */
+/**
+ * A test fixture that runs an engine on a fake core. Its disk state is kept in memory, so tests can
+ * simulate daemon restarts.
+ */
 
 import type { CreateRequest } from "../../backend/containers.ts";
 import { emptyImageConfig } from "../../image/format/config.ts";
@@ -21,35 +24,38 @@ import type { VolumeStore } from "../volumes/volume-store.ts";
 import { FakeCore } from "./fake-core.ts";
 import { noNetworks } from "./no-networks.ts";
 
-export class EngineWorld {
+export class EngineFixture {
   readonly clock: FakeClock = new FakeClock();
   readonly core: FakeCore = new FakeCore(() => this.clock.now());
   readonly records: Map<string, Container> = new Map();
-  /** Nothing can be written. */
+  /** If true, saving a container record fails. */
   diskFull = false;
   readonly volumes: Map<string, Volume> = new Map();
-  /** Why no container can be connected; null: nothing is wrong. */
+  /** If set, connecting a container to its networks fails with this error. */
   networkProblem: Error | null = null;
-  /** Calls of the container's networks, with the name of the container. */
+  /**
+   * The calls made to ContainerNetworks. The `adopt` and `connect` entries include the container's
+   * name.
+   */
   readonly networkCalls: string[] = [];
-  /** Actions of the events on containers, of all lives of the daemon. */
+  /** The actions of all container events, across daemon restarts. */
   readonly events: string[] = [];
   engine!: Engine;
 
-  static async open(): Promise<EngineWorld> {
-    const world = new EngineWorld();
-    await world.begin();
-    return world;
+  static async open(): Promise<EngineFixture> {
+    const fixture = new EngineFixture();
+    await fixture.startDaemon();
+    return fixture;
   }
 
-  /** The daemon begins, perhaps not for the first time. */
-  async begin(): Promise<void> {
+  /** Starts or restarts the simulated daemon. */
+  async startDaemon(): Promise<void> {
     this.engine = createEngine({
       native: this.core.client(),
-      images: images(),
+      images: fakeImageStore(),
       records: this.#recordStore(),
       volumes: this.#volumeStore(),
-      host: hostFacts(),
+      host: fakeHostFacts(),
       networks: this.#networks(),
       readFile: async () => null,
       logs: { read: async function* () {} },
@@ -67,42 +73,45 @@ export class EngineWorld {
     await this.engine.open();
   }
 
-  /** The daemon ends; the core and its containers go on. */
-  leave(): void {
+  /** Stops the simulated daemon. The core and its containers keep running. */
+  stopDaemon(): void {
     this.engine.close();
   }
 
-  /** Makes a container and answers its id. */
-  async create(host: Partial<HostConfig> = {}, over: Partial<CreateRequest> = {}): Promise<string> {
-    const request = { ...aCreateRequest(over.name ?? "web", host), ...over };
+  /** Creates a container and returns its ID. */
+  async create(
+    host: Partial<HostConfig> = {},
+    overrides: Partial<CreateRequest> = {},
+  ): Promise<string> {
+    const request = { ...aCreateRequest(overrides.name ?? "web", host), ...overrides };
     return (await this.engine.control.create(request)).id;
   }
 
-  /** A container as it is now; undefined when it is gone. */
+  /** Returns the current state of a container, or undefined if it has been removed. */
   async container(id: string): Promise<Container | undefined> {
     await settle();
     return (await this.engine.list()).find((container) => container.id === id);
   }
 
   #networks(): ContainerNetworks {
-    const note = (call: string) => this.networkCalls.push(call);
+    const recordCall = (call: string) => this.networkCalls.push(call);
     return {
       ...noNetworks,
       resolve: async (endpoints) => endpoints,
-      adopt: ({ name }) => void note(`adopt ${name}`),
+      adopt: ({ name }) => void recordCall(`adopt ${name}`),
       connect: async ({ name }) => {
-        note(`connect ${name}`);
+        recordCall(`connect ${name}`);
         if (this.networkProblem !== null) throw this.networkProblem;
         return { networks: [], ports: [] };
       },
-      attach: async () => void note("attach"),
-      release: async () => void note("release"),
+      attach: async () => void recordCall("attach"),
+      release: async () => void recordCall("release"),
     };
   }
 
   #recordStore(): ContainerRecords {
     const { records } = this;
-    const directoryOf = (id: string) => `/containers/${id}`;
+    const containerDirectory = (id: string) => `/containers/${id}`;
     return {
       load: async () => [...records.values()],
       save: async (container) => {
@@ -112,13 +121,13 @@ export class EngineWorld {
       editFile: async () => {},
       writeFiles: async (id, files) => {
         const paths: Record<string, string> = {};
-        for (const name of Object.keys(files)) paths[name] = `${directoryOf(id)}/${name}`;
+        for (const name of Object.keys(files)) paths[name] = `${containerDirectory(id)}/${name}`;
         return paths as typeof files;
       },
       writeInMemory: async () => [],
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
-      directoryOf,
+      containerDirectory,
       dataRoot: "/data-root",
       baseLayer: "/base",
       freeBytes: async () => 2 ** 40,
@@ -130,7 +139,7 @@ export class EngineWorld {
     const { volumes } = this;
     return {
       load: async () => ({ volumes: [...volumes.values()], foreign: [] }),
-      mountpointOf: (name) => `/volumes/${name}`,
+      getMountpoint: (name) => `/volumes/${name}`,
       save: async (volume) => void volumes.set(volume.name, volume),
       remove: async ({ name }) => void volumes.delete(name),
       mount: async () => {},
@@ -142,7 +151,7 @@ export class EngineWorld {
   }
 }
 
-function images(): ImageStore {
+function fakeImageStore(): ImageStore {
   const image = {
     id: "sha256:1",
     os: "linux",
@@ -166,7 +175,7 @@ function images(): ImageStore {
   return store as ImageStore;
 }
 
-function hostFacts(): HostFacts {
+function fakeHostFacts(): HostFacts {
   return {
     resolvConf: async () => ({ nameservers: ["9.9.9.9"], search: [], options: [] }),
     hostsFile: async () => "",
