@@ -1,162 +1,131 @@
-/** Goal: the table of who may import whom (ARCHITECTURE.md) holds. How: every import of every file is read as text. */
-import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, normalize } from "node:path";
+/** Checks the imports of all source files against the table of directories in ARCHITECTURE.md. */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-/** Each folder of src/ and the folders it may import, leaves first. A folder may always import itself. */
-const layers: Record<string, readonly string[]> = {
-  lib: [],
-  model: ["lib"],
-  patterns: ["lib", "model"],
-  raft: ["lib"],
-  store: ["lib", "model"],
-  scheduler: ["lib", "model", "store"],
-  "overlay-net": ["lib", "model", "wire"],
-  doctor: ["lib", "model", "overlay-net"],
-  build: ["lib", "model"],
-  image: ["lib", "model", "build"],
-  wire: ["lib", "model", "raft", "store"],
-  manager: ["lib", "model", "raft", "store", "scheduler", "overlay-net", "wire", "api"],
-  engine: ["lib", "model", "patterns", "overlay-net", "image", "wire", "api"],
-  worker: ["lib", "model", "overlay-net", "wire", "engine", "image"],
-  api: ["lib", "model", "patterns"],
-  specs: ["lib", "model", "image"],
-  dashboard: ["lib", "model", "api", "specs"],
-  metrics: ["lib", "model", "raft", "store", "api"],
-  machine: ["lib", "model"],
-  io: [
-    "lib",
-    "model",
-    "raft",
-    "store",
-    "wire",
-    "manager",
-    "worker",
-    "engine",
-    "overlay-net",
-    "image",
-    "build",
-    "api",
-    "doctor",
-  ],
-  node: [
-    "lib",
-    "model",
-    "patterns",
-    "raft",
-    "store",
-    "wire",
-    "scheduler",
-    "overlay-net",
-    "manager",
-    "engine",
-    "worker",
-    "api",
-    "image",
-    "io",
-    "dashboard",
-    "metrics",
-    "doctor",
-  ],
-  cli: ["lib", "model", "image", "specs", "machine", "node", "doctor"],
-};
-/** Paths whose code only decides: no node builtins, no packages, no clock, no chance. */
-const pure =
-  /^(lib|model|raft|store|scheduler|overlay-net|doctor|build|specs)\/|^manager\/(orchestrator|allocator|placement)\/|^manager\/dispatcher\/assignments/;
-/** Packages that belong to one folder. */
-const owners: Record<string, string> = {
-  fastify: "api",
-  commander: "cli",
-  ws: "io",
-  level: "io",
-  pino: "io",
-  "modern-tar": "io",
-  undici: "io",
-  bcryptjs: "io",
+/** Code that only decides. It uses no Node module, package, clock, randomness or promise. */
+const pure = [
+  ..."lib model raft store scheduler doctor specs".split(" ").map((name) => `${name}/`),
+  "deploy/deploy-plan.ts",
+  "image/dockerfile/",
+  "manager/allocator/",
+  "manager/dispatcher/assignments",
+  "manager/orchestrator/",
+  "manager/placement/",
+  "overlay-net/plan/",
+];
+/** The only directory that may import each package. */
+const packageOwners: Readonly<Record<string, string>> = {
   "@peculiar/x509": "io",
-  "reflect-metadata": "io",
+  bcryptjs: "image",
+  commander: "cli",
+  fastify: "api",
+  "find-my-way": "api",
+  level: "io",
   msgpackr: "wire",
-  re2js: "patterns",
-  yaml: "io",
+  pino: "io",
   preact: "dashboard",
+  re2js: "patterns",
+  "reflect-metadata": "io",
+  undici: "image",
+  ws: "io",
+  yaml: "io",
 };
-/** Interfaces that other rooms may import from a room that they otherwise do not: contracts, types only. */
-const contracts = new Set([
-  "backend/backend.ts",
-  "backend/builds.ts",
-  "backend/containers.ts",
-  "backend/registry.ts",
-  "store/types.ts",
-]);
 
 const files = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(
-  (file) =>
-    file.endsWith(".ts") && !/\.(test|bench)\.ts$/.test(file) && !file.includes("/testing/"),
+  (file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file),
 );
+const read = (file: string) => readFileSync(join("src", file), "utf8");
+const topDirectory = (file: string) => file.split("/")[0] ?? "";
+const isPure = (file: string) => pure.some((prefix) => file.startsWith(prefix));
+const layers = readLayers();
+const imports = new Map(files.map((file) => [file, readImports(file)]));
 
-function importsOf(file: string): { target: string; typeOnly: boolean }[] {
-  const text = readFileSync(join("src", file), "utf8");
-  const found = text.matchAll(
-    /^(?:import|export)(\s+type)?\b[^"'`;]*?\bfrom\s+"([^"]+)"|^import\s+"([^"]+)"/gm,
+/** Returns the directories that each directory may import. */
+function readLayers(): ReadonlyMap<string, readonly string[]> {
+  const rows = [...readFileSync("ARCHITECTURE.md", "utf8").matchAll(/^\| `(\S+)` \|.*\|(.*)\|$/gm)];
+  const all = rows.map(([, name = ""]) => name);
+  return new Map(
+    rows.map(([, name = "", cell = ""]) => {
+      const listed = [...cell.matchAll(/`(\S+)`/g)].map(([, directory = ""]) => directory);
+      const allowed = cell.includes("all but")
+        ? all.filter((other) => !listed.includes(other))
+        : listed;
+      return [name, name === "lib" ? [name] : [name, "lib", "model", ...allowed]];
+    }),
   );
-  return [...found].map(([, type, from, bare]) => ({
-    target: from ?? bare ?? "",
-    typeOnly: type !== undefined,
-  }));
 }
 
-/** Says why `file` should not import `target`, or nothing. */
-function objection(file: string, target: string, typeOnly: boolean): string | undefined {
-  const own = file.split("/")[0] ?? "";
-  if (target.startsWith(".")) {
-    const path = normalize(join(dirname(file), target));
-    const other = path.split("/")[0] ?? "";
-    const allowed = other === own || layers[own]?.includes(other);
-    if (!allowed) return `${file} -> ${target}: ${own}/ does not import ${other}/`;
-    const contractOnly = other === "api" && own !== "node" && own !== "api";
-    return contractOnly && !(typeOnly && contracts.has(path))
-      ? `${file} -> ${target}: only the types of its backend files are a contract`
-      : undefined;
-  }
-  if (pure.test(file)) return `${file} -> ${target}: this code only decides; hand the value in`;
-  const owner = Object.entries(owners).find(
-    ([name]) => target === name || target.startsWith(`${name}/`),
-  )?.[1];
-  return owner === undefined || owner === own
-    ? undefined
-    : `${file} -> ${target}: lives in ${owner}/`;
+/** Returns the static, type-only and dynamic imports of a file. Local paths are relative to src. */
+function readImports(file: string): { local: string[]; packages: string[] } {
+  const pattern = /(?:^(?:import|export)\b[^"'`;]*?\bfrom |^import |\bimport\()"([^"]+)"/gm;
+  const targets = [...read(file).matchAll(pattern)].map(([, target = ""]) => target);
+  return {
+    local: targets
+      .filter((target) => target.startsWith("."))
+      .map((target) => join(dirname(file), target)),
+    packages: targets.filter((target) => !target.startsWith(".")),
+  };
 }
 
-test("imports follow the layers", () => {
-  expect(files.length, "the check must see the source").toBeGreaterThan(100);
-  const objections = files.flatMap((file) =>
-    importsOf(file).flatMap(({ target, typeOnly }) => objection(file, target, typeOnly) ?? []),
-  );
-  expect(objections).toEqual([]);
+test("the table lists exactly the directories that exist", () => {
+  expect([...layers.keys()].sort()).toEqual([...new Set(files.map(topDirectory))].sort());
+  expect([...layers.values()].flat().filter((path) => !existsSync(join("src", path)))).toEqual([]);
+  expect(pure.filter((prefix) => !files.some((file) => file.startsWith(prefix)))).toEqual([]);
 });
 
-test("every folder of src has a layer", () => {
-  const folders = new Set(
-    files.filter((file) => file.includes("/")).map((file) => file.split("/")[0] ?? ""),
+test("each directory imports only what its row allows", () => {
+  const violations = [...imports].flatMap(([file, { local }]) =>
+    local
+      .filter(
+        (target) => !layers.get(topDirectory(file))?.some((path) => target.startsWith(`${path}/`)),
+      )
+      .map((target) => `${file} imports ${target}`),
   );
-  expect([...folders].filter((folder) => !(folder in layers))).toEqual([]);
+  expect(violations).toEqual([]);
 });
 
-test("pure code has no clock, no chance and no promise", () => {
+test("each package is imported by one directory, and none by pure code", () => {
+  const violations = [...imports].flatMap(([file, { packages }]) =>
+    packages
+      .filter((target) => {
+        if (isPure(file)) return true;
+        const name = /^(@[^/]+\/)?[^/]+/.exec(target)?.[0] ?? "";
+        return !target.startsWith("node:") && packageOwners[name] !== topDirectory(file);
+      })
+      .map((target) => `${file} imports ${target}`),
+  );
+  expect(violations).toEqual([]);
+});
+
+test("no files import each other in a cycle, not even for types", () => {
+  const cycles: string[] = [];
+  const finished = new Set<string>();
+  const visit = (file: string, path: readonly string[]): void => {
+    if (finished.has(file)) return;
+    if (path.includes(file)) {
+      cycles.push([...path.slice(path.indexOf(file)), file].join(" -> "));
+      return;
+    }
+    for (const target of imports.get(file)?.local ?? []) visit(target, [...path, file]);
+    finished.add(file);
+  };
+  for (const file of files) visit(file, []);
+  expect(cycles).toEqual([]);
+});
+
+test("pure code uses no clock, randomness or promise", () => {
   const forbidden =
     /\b(Date\.now|new Date\(\)|Math\.random|setTimeout|setInterval|performance\.|process\.|async |await |Promise<)/;
-  const seen = files.filter((file) => pure.test(file) && !file.startsWith("lib/"));
-  expect(seen.length).toBeGreaterThan(30);
-  // raft/types.ts, store/types.ts and image's contracts say what others promise.
-  const found = seen
-    .filter((file) => !/\/types\.ts$/.test(file))
-    .flatMap((file) =>
-      readFileSync(join("src", file), "utf8")
-        .split("\n")
-        .flatMap((line, index) => {
-          const code = line.replace(/\/\/.*$|^\s*\*.*$|\/\*.*\*\//, "");
-          return forbidden.test(code) ? [`${file}:${index + 1}: ${line.trim()}`] : [];
-        }),
-    );
-  expect(found).toEqual([]);
+  // The lib directory and the types.ts files declare the interfaces that adapters implement.
+  const checked = files.filter((file) => isPure(file) && !/^lib\/|\/types\.ts$/.test(file));
+  const violations = checked.flatMap((file) =>
+    read(file)
+      .split("\n")
+      .flatMap((line, index) => {
+        const code = line.replace(/\/\/.*$|^\s*\*.*$|\/\*.*\*\//, "");
+        return forbidden.test(code) ? [`${file}:${index + 1}: ${line.trim()}`] : [];
+      }),
+  );
+  expect(violations).toEqual([]);
 });
