@@ -37,7 +37,7 @@ import { nsPerSecond } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
 import { ManagedFirewall } from "../overlay-net/firewall/host-firewall.ts";
-import type { OwnNetworks } from "../overlay-net/node/local-network-store.ts";
+import type { LocalNetworkStore } from "../overlay-net/node/local-network-store.ts";
 import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
@@ -67,7 +67,7 @@ export interface NodeEngine {
   /** Of the node's registry; their blobs lie among those of the images. */
   readonly repositories: Repositories;
   readonly bridge: LocalNetwork;
-  readonly ownNetworks: OwnNetworks;
+  readonly ownNetworks: LocalNetworkStore;
   readonly networks: NodeNetworks;
   readonly records: ContainerRecords;
   readonly engine: Engine;
@@ -231,7 +231,7 @@ export async function describeNode(
   host: HostInfo,
   { dataPathAddress, peers, isAlone }: NodePlace,
   encryptionProblem: () => Promise<string | null>,
-  ownNetworks: Pick<OwnNetworks, "bridgeNames">,
+  ownNetworks: Pick<LocalNetworkStore, "bridgeNames">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.

@@ -6,12 +6,12 @@ import {
   type BridgeOptions,
   type DefaultBridge,
   defaultPools,
-  openLocalNetwork,
+  openDefaultBridge,
 } from "../overlay-net/node/default-bridge.ts";
 import {
-  OwnNetworks,
-  type OwnNetworksOptions,
-  readOwnNetworks,
+  LocalNetworkStore,
+  type LocalNetworkStoreOptions,
+  readStoredNetworks,
 } from "../overlay-net/node/local-network-store.ts";
 import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
@@ -20,13 +20,13 @@ import { hasDockerdSocket } from "./api-sockets.ts";
 /** With no `pools`, Docker's default pools are used. */
 export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
-    Pick<OwnNetworksOptions, "clock" | "random" | "defaultOptions"> & {
+    Pick<LocalNetworkStoreOptions, "clock" | "random" | "defaultOptions"> & {
       readonly native: Pick<NativeCore, "call">;
       /** The path of this daemon's API socket, or null. */
       readonly apiSocket: string | null;
       readonly nameServers: () => readonly string[];
     },
-): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: OwnNetworks }> {
+): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: LocalNetworkStore }> {
   const pools = options.pools.length > 0 ? options.pools : defaultPools;
   const { bridges, sandboxes } = await options.native.call("network-dump", {});
   const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
@@ -45,8 +45,8 @@ export async function openNetworks(
       nameServers: options.nameServers(),
     };
   };
-  const stored = await readOwnNetworks(options.dataRoot);
-  const bridge = await openLocalNetwork({
+  const stored = await readStoredNetworks(options.dataRoot);
+  const bridge = await openDefaultBridge({
     ...options,
     pools,
     machine: await machine(),
@@ -67,6 +67,11 @@ export async function openNetworks(
   };
   return {
     bridge,
-    ownNetworks: await OwnNetworks.open({ ...options, bridge, pools, machine: withConfigured }),
+    ownNetworks: await LocalNetworkStore.open({
+      ...options,
+      bridge,
+      pools,
+      machine: withConfigured,
+    }),
   };
 }

@@ -6,7 +6,10 @@ import type { EngineEvent } from "../../model/event.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { localNetworkId } from "../../overlay-net/node/default-bridge.ts";
-import type { OwnNetwork, OwnNetworks } from "../../overlay-net/node/local-network-store.ts";
+import type {
+  LocalNetworkStore,
+  StoredNetwork,
+} from "../../overlay-net/node/local-network-store.ts";
 import type { LocalNetwork as LocalSubnet } from "../../overlay-net/plan/local-network.ts";
 import type { View } from "../../store/types.ts";
 
@@ -28,7 +31,7 @@ export interface LocalNetworksOptions {
   readonly engineId: string;
   readonly bridge: LocalSubnet;
   readonly startedAtMs: number;
-  readonly own: OwnNetworks;
+  readonly own: LocalNetworkStore;
   readonly containers: () => Promise<readonly Container[]>;
   /** Ids of containers that are connected to a network. */
   readonly usersOf: (networkId: string) => readonly string[];
@@ -139,7 +142,7 @@ function bridgeOptions({
   };
 }
 
-function writeOwn({ createdAt, id, numbers, spec }: OwnNetwork): LocalNetwork {
+function writeOwn({ createdAt, id, numbers, spec }: StoredNetwork): LocalNetwork {
   const network = { id, name: spec.name, createdAtMs: createdAt, asked: spec };
   if (numbers !== null) {
     const subnet = { block: numbers.subnet, gateway: numbers.gateway };

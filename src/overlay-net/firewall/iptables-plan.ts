@@ -9,7 +9,10 @@ export const bridgedChain = "SHOAL-BRIDGED";
 
 /** The names that dockerd gives its bridges. */
 const dockerdBridge = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
-/** Other names would need quoting, or end in the wildcard `+`. */
+/**
+ * Matches interface names that are safe to use in a rule. Other names would need quoting, or would
+ * end in the wildcard `+`.
+ */
 const plainName = /^\w[\w.@-]*$|^[.-][\w.-]*$/;
 
 export interface FilterTable {
@@ -21,9 +24,12 @@ export interface FilterTable {
 export interface WantedRules {
   readonly interfaces: readonly string[];
   readonly foreignBridges: readonly string[];
-  /** Sets the FORWARD policy to DROP. */
+  /** Whether to set the FORWARD policy to DROP. */
   readonly setsPolicy: boolean;
-  /** True if the DROP policy is Shoal's. It must then not affect traffic within the bridges of other programs, such as that of virtual machines. */
+  /**
+   * Whether Shoal set the DROP policy. If so, the policy must not affect traffic within other
+   * programs' bridges, such as traffic between virtual machines.
+   */
   readonly ownsPolicy: boolean;
 }
 
@@ -38,19 +44,24 @@ export function parseFilterTable(listing: string): FilterTable {
   return { dropsByDefault: /^-P FORWARD DROP/m.test(listing), chains };
 }
 
-/** Returns the commands for `iptables-restore --noflush`. They change no rule of another program. */
+/**
+ * Returns the commands for `iptables-restore --noflush`. They do not change the rules of other
+ * programs.
+ */
 export function planRules(table: FilterTable, wanted: WantedRules): readonly string[] {
   const foreign = wanted.foreignBridges.filter((name) => plainName.test(name));
-  const both = (name: string, target: string) => [
+  const inAndOutRules = (name: string, target: string) => [
     `-i ${name} -j ${target}`,
     `-o ${name} -j ${target}`,
   ];
   const forwarded = [
-    // dockerd's rules protect its containers, also from those of Shoal.
-    ...foreign.filter((name) => dockerdBridge.test(name)).flatMap((name) => both(name, "RETURN")),
+    // Leave dockerd's bridges to dockerd's rules, which also protect its containers from Shoal's.
+    ...foreign
+      .filter((name) => dockerdBridge.test(name))
+      .flatMap((name) => inAndOutRules(name, "RETURN")),
     ...wanted.interfaces
       .filter((name) => plainName.test(name))
-      .flatMap((name) => both(name, "ACCEPT")),
+      .flatMap((name) => inAndOutRules(name, "ACCEPT")),
   ];
   const bridged = foreign
     .filter((name) => wanted.ownsPolicy && !dockerdBridge.test(name))
@@ -58,22 +69,22 @@ export function planRules(table: FilterTable, wanted: WantedRules): readonly str
   return [
     ...(wanted.setsPolicy && !table.dropsByDefault ? ["-P FORWARD DROP"] : []),
     ...(table.chains.has(userChain) ? [] : [`-N ${userChain}`]),
-    ...fill(table, forwardChain, forwarded),
+    ...fillChain(table, forwardChain, forwarded),
     ...leadingJumps(table),
     ...(bridged.length === 0
-      ? remove(table, bridgedChain)
-      : [...fill(table, bridgedChain, bridged), ...trailingJump(table)]),
+      ? removeChain(table, bridgedChain)
+      : [...fillChain(table, bridgedChain, bridged), ...trailingJump(table)]),
   ];
 }
 
 /** Returns the commands that remove Shoal's chains. DOCKER-USER belongs to the operator and stays. */
 export function planRemoval(table: FilterTable): readonly string[] {
-  return [...remove(table, forwardChain), ...remove(table, bridgedChain)];
+  return [...removeChain(table, forwardChain), ...removeChain(table, bridgedChain)];
 }
 
 const forwardRules = (table: FilterTable) => table.chains.get("FORWARD") ?? [];
 
-function fill(table: FilterTable, chain: string, rules: readonly string[]): readonly string[] {
+function fillChain(table: FilterTable, chain: string, rules: readonly string[]): readonly string[] {
   const current = table.chains.get(chain);
   if (current?.join("\n") === rules.join("\n")) return [];
   return [`${current ? "-F" : "-N"} ${chain}`, ...rules.map((rule) => `-A ${chain} ${rule}`)];
@@ -85,29 +96,37 @@ function deleteJumps(table: FilterTable, chain: string): readonly string[] {
     .map((rule) => `-D FORWARD ${rule}`);
 }
 
-function remove(table: FilterTable, chain: string): readonly string[] {
+function removeChain(table: FilterTable, chain: string): readonly string[] {
   if (!table.chains.has(chain)) return [];
   return [...deleteJumps(table, chain), `-F ${chain}`, `-X ${chain}`];
 }
 
-/** Shoal's chain must follow DOCKER-USER. Rules that were later inserted above the two keep their place. */
+/**
+ * Returns the commands that put the jump to Shoal's chain after the jump to DOCKER-USER. Rules that
+ * were later inserted above both keep their position.
+ */
 function leadingJumps(table: FilterTable): readonly string[] {
   const rules = forwardRules(table);
-  const user = rules.indexOf(`-j ${userChain}`);
-  const own = rules.indexOf(`-j ${forwardChain}`);
-  if (user === -1) {
+  const userJumpIndex = rules.indexOf(`-j ${userChain}`);
+  const shoalJumpIndex = rules.indexOf(`-j ${forwardChain}`);
+  if (userJumpIndex === -1) {
     const jump = `-I FORWARD 1 -j ${userChain}`;
-    return own === -1 ? [jump, `-I FORWARD 2 -j ${forwardChain}`] : [jump];
+    return shoalJumpIndex === -1 ? [jump, `-I FORWARD 2 -j ${forwardChain}`] : [jump];
   }
-  if (own > user) return [];
-  const before = rules.slice(0, user).filter((rule) => rule !== `-j ${forwardChain}`).length;
+  if (shoalJumpIndex > userJumpIndex) return [];
+  const before = rules
+    .slice(0, userJumpIndex)
+    .filter((rule) => rule !== `-j ${forwardChain}`).length;
   return [...deleteJumps(table, forwardChain), `-I FORWARD ${before + 2} -j ${forwardChain}`];
 }
 
-/** The exception from the policy comes last, so that it overrides no rule. */
+/**
+ * Returns the commands that make the jump to SHOAL-BRIDGED the last rule, so that it overrides only
+ * the policy and no other rule.
+ */
 function trailingJump(table: FilterTable): readonly string[] {
   const rules = forwardRules(table);
-  const at = rules.indexOf(`-j ${bridgedChain}`);
-  if (at !== -1 && at === rules.length - 1) return [];
+  const index = rules.indexOf(`-j ${bridgedChain}`);
+  if (index !== -1 && index === rules.length - 1) return [];
   return [...deleteJumps(table, bridgedChain), `-A FORWARD -j ${bridgedChain}`];
 }

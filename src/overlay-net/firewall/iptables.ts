@@ -1,4 +1,7 @@
-/** Keeps Shoal's chains and the FORWARD policy in the iptables filter tables of one address family. */
+/**
+ * Maintains Shoal's chains and the FORWARD policy in the iptables filter tables of one address
+ * family.
+ */
 
 import { readText } from "../../io/host-inspection/read.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -19,12 +22,12 @@ import { hasCode, runProgram } from "./programs.ts";
 
 type HostState = NativeResults["firewall-state"];
 
-/** Seconds to wait for the lock of the legacy backend. */
+/** The arguments that make iptables wait up to 5 seconds for the lock of the legacy backend. */
 const waitForLock = ["-w", "5"];
 
 export interface IptablesOptions {
   readonly family: Family;
-  /** False: Shoal only removes the chains that it added earlier. */
+  /** If false, Shoal only removes the chains that it added earlier. */
   readonly enabled: boolean;
   /** False if `ip-forward-no-drop` is set or `ip-forward` is false. */
   readonly mayDrop: boolean;
@@ -44,13 +47,20 @@ export interface IptablesResult {
 
 export class Iptables {
   readonly #options: IptablesOptions;
-  /** `ip` or `ip6`: the prefix of the programs, and the nftables family. */
+  /**
+   * Either `ip` or `ip6`, which is both the prefix of the program names and the nftables family.
+   */
   readonly #prefix: string;
   #defaultBackend: "nft" | "legacy" | null = null;
   #dropPending = false;
-  /** The policy was changed to ACCEPT while Shoal's chain existed, which Shoal takes as the operator's decision. */
+  /**
+   * Whether the policy was changed to ACCEPT while Shoal's chain existed. Shoal treats that as the
+   * operator's decision.
+   */
   #operatorAccepts = false;
-  /** The interfaces and bridges for which each tool's rules were last complete. */
+  /**
+   * For each tool, the interfaces and bridges for which its rules were last applied successfully.
+   */
   readonly #applied = new Map<string, string>();
 
   constructor(options: IptablesOptions) {
@@ -66,9 +76,9 @@ export class Iptables {
   async apply(state: HostState): Promise<IptablesResult> {
     const listings: IptablesResult["listings"][number][] = [];
     const errors: string[] = [];
-    const main = `${this.#prefix}tables`;
+    const defaultTool = `${this.#prefix}tables`;
     try {
-      this.#defaultBackend ??= (await runProgram(main, ["--version"])).includes("nf_tables")
+      this.#defaultBackend ??= (await runProgram(defaultTool, ["--version"])).includes("nf_tables")
         ? "nft"
         : "legacy";
     } catch (error) {
@@ -82,7 +92,7 @@ export class Iptables {
       const isDefault = backend === this.#defaultBackend;
       // Listing a legacy table that does not exist would create it.
       if (!exists[backend] && !(isDefault && this.#options.enabled)) continue;
-      const tool = isDefault ? main : `${main}-${backend}`;
+      const tool = isDefault ? defaultTool : `${defaultTool}-${backend}`;
       try {
         listings.push({ tool, backend, text: await this.#applyWith(tool, isDefault, state) });
       } catch (error) {
@@ -130,12 +140,12 @@ export class Iptables {
     const { family, mayDrop, record } = this.#options;
     if (table.dropsByDefault || this.#dropPending) this.#operatorAccepts = false;
     else if (table.chains.has(forwardChain)) this.#operatorAccepts = true;
-    const isDue = mayDrop && record.list("forwarding").includes(family);
-    return isDue && !table.dropsByDefault && !this.#operatorAccepts;
+    const shouldDrop = mayDrop && record.list("forwarding").includes(family);
+    return shouldDrop && !table.dropsByDefault && !this.#operatorAccepts;
   }
 }
 
-/** Whether nothing in the table affects forwarded packets. */
+/** Returns true if nothing in the table affects forwarded packets. */
 function isUnused({ chains, dropsByDefault }: FilterTable): boolean {
   return !dropsByDefault && chains.get("FORWARD")?.length === 0 && !chains.has(userChain);
 }

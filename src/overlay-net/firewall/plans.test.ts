@@ -53,7 +53,7 @@ test.each([
   expect(plan(rules)).toEqual(expected);
 });
 
-test("leaves dockerd's bridges to its rules, and exempts other bridges from Shoal's policy", () => {
+test("leaves dockerd's bridges to dockerd's rules, and exempts other bridges from Shoal's policy", () => {
   const foreignBridges = ["docker0", "br0", "eth+"];
   expect(plan(`${chains}; ${user}; ${own}`, { foreignBridges, ownsPolicy: true })).toEqual([
     "-F SHOAL-FORWARD",

@@ -1,13 +1,13 @@
 /** Runs the host's firewall programs. */
 import { type ExecFileException, execFile } from "node:child_process";
 
-/** Long enough for firewall-cmd on a slow machine while firewalld reloads. */
+/** The timeout is long enough for firewall-cmd on a slow host while firewalld reloads. */
 const timeoutMs = 30_000;
-/** Limits the listings that are parsed on the event loop. */
+/** Limits the size of the rule listings, because they are parsed on the event loop. */
 const outputBytesMax = 8 * 1024 * 1024;
 
 export class ProgramError extends Error {
-  /** The exit code, or a code of Node.js such as `ENOENT`. */
+  /** The exit code, or a Node.js error code such as `ENOENT`. */
   readonly code: string | number | null;
 
   constructor(message: string, code: string | number | null) {
@@ -32,14 +32,22 @@ export function runProgram(program: string, args: readonly string[], input = "")
     const child = execFile(program, args, options, (error, output, errors) => {
       if (error === null) return resolve(output);
       const command = [program, ...args].join(" ");
-      reject(new ProgramError(`${command} failed: ${reasonOf(error, errors)}`, error.code ?? null));
+      reject(
+        new ProgramError(
+          `${command} failed: ${describeFailure(error, errors)}`,
+          error.code ?? null,
+        ),
+      );
     });
     // A program that exits without reading its input is reported through its exit code.
     child.stdin?.on("error", () => {}).end(input);
   });
 }
 
-function reasonOf({ code, killed, message }: ExecFileException, errorOutput: string): string {
+function describeFailure(
+  { code, killed, message }: ExecFileException,
+  errorOutput: string,
+): string {
   if (code === "ENOENT") return "the program is not installed";
   if (code === "ERR_CHILD_PROCESS_STDIO_MAXBUFFER") {
     return `its output exceeds ${outputBytesMax} bytes`;

@@ -1,4 +1,7 @@
-/** Predicts what the host's firewall does with Shoal's traffic, and words the problems for `docker info`. */
+/**
+ * Predicts how the host's firewall treats Shoal's traffic, and formats any problems as warnings for
+ * `docker info`.
+ */
 import { forwardingProblems, forwardsUnrelatedTraffic } from "../../doctor/forwarding.ts";
 import { type NftListing, parseIptables, parseNft } from "../../doctor/parse-rules.ts";
 import type { Ruleset } from "../../doctor/ruleset.ts";
@@ -15,7 +18,7 @@ export interface FamilyFacts extends IptablesResult {
   readonly family: Family;
   /** The value of the setting `iptables` or `ip6tables`. */
   readonly managed: boolean;
-  /** Shoal enabled forwarding, and `ip-forward-no-drop` is not set. */
+  /** True if Shoal enabled forwarding and `ip-forward-no-drop` is not set. */
   readonly mustDrop: boolean;
 }
 
@@ -26,15 +29,17 @@ export async function familyWarnings(
   const { errors, family, listings, managed, mustDrop } = facts;
   const prefix = family === "IPv4" ? "ip" : "ip6";
   const key = `${prefix}tables`;
-  const listed = listings.some(({ backend }) => backend === "nft") ? `${prefix} filter` : null;
-  const native = await Promise.all(
+  const iptablesTable = listings.some(({ backend }) => backend === "nft")
+    ? `${prefix} filter`
+    : null;
+  const nftRulesets = await Promise.all(
     tables
       .filter((table) => table.startsWith("inet ") || table.startsWith(`${prefix} `))
-      .map((table) => readNftTable(table, table === listed)),
+      .map((table) => readNftTable(table, table === iptablesTable)),
   );
   const rulesets = [
     ...listings.map(({ text, tool }) => parseIptables(tool, text)),
-    ...native.filter((ruleset) => ruleset !== null),
+    ...nftRulesets.filter((ruleset) => ruleset !== null),
   ];
   const uplink = readTable("/proc/net/route").find((row) => row[1] === "00000000")?.[0] ?? null;
   const warnings = [
@@ -50,7 +55,7 @@ export async function familyWarnings(
       .filter(({ certain }) => certain)
       .map(({ advice, commands, message }) => warning(message, advice, ...commands)),
   ];
-  if (!managed && native.includes(null)) {
+  if (!managed && nftRulesets.includes(null)) {
     warnings.push(
       warning(
         `"${key}" is false, and the host's nftables rules could not be listed with nft.`,
@@ -58,7 +63,7 @@ export async function familyWarnings(
       ),
     );
   }
-  if (mustDrop && !native.includes(null) && forwardsUnrelatedTraffic(rulesets)) {
+  if (mustDrop && !nftRulesets.includes(null) && forwardsUnrelatedTraffic(rulesets)) {
     warnings.push(
       warning(
         `Shoal enabled ${family} forwarding, and no firewall rule stops this host from routing for other machines.`,
@@ -71,14 +76,17 @@ export async function familyWarnings(
   return warnings;
 }
 
-/** Returns null if the table cannot be listed. `hasIptables`: iptables-nft has listed the table's built-in chains. */
-async function readNftTable(table: string, hasIptables: boolean): Promise<Ruleset | null> {
+/**
+ * Reads an nftables table, or returns null if it cannot be listed. If `listedByIptables` is true,
+ * the built-in chains are omitted because iptables-nft has already listed them.
+ */
+async function readNftTable(table: string, listedByIptables: boolean): Promise<Ruleset | null> {
   try {
     const output = await runProgram("nft", ["-j", "-t", "list", "table", ...table.split(" ")]);
     const ruleset = parseNft(table, JSON.parse(output) as NftListing);
-    const isListed = (name: string) => hasIptables && ["INPUT", "FORWARD"].includes(name);
+    const isListed = (name: string) => listedByIptables && ["INPUT", "FORWARD"].includes(name);
     return { ...ruleset, chains: ruleset.chains.filter(({ name }) => !isListed(name)) };
   } catch {
-    return hasIptables ? { tool: "nft", table, chains: [] } : null;
+    return listedByIptables ? { tool: "nft", table, chains: [] } : null;
   }
 }

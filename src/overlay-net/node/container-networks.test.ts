@@ -17,8 +17,8 @@ const onBridge: EndpointConfig = {
   links: [],
   driverOptions: {},
 };
-/** A container as far as networks look at it. */
-function container(id: string, host: Partial<HostConfig> = {}, over: Partial<Container> = {}) {
+/** Returns a container with only the fields that networking reads. */
+function container(id: string, host: Partial<HostConfig> = {}, overrides: Partial<Container> = {}) {
   const asked = { endpoints: [onBridge], ports: [], publishAll: false, exposedPorts: [], ...host };
   const spec = { dns: null, sysctls: {} };
   return {
@@ -29,7 +29,7 @@ function container(id: string, host: Partial<HostConfig> = {}, over: Partial<Con
     networks: [],
     spec,
     host: asked,
-    ...over,
+    ...overrides,
   } as unknown as Container;
 }
 const port = (target: number, published: number, hostAddress?: string): PublishedPort => ({
@@ -43,7 +43,7 @@ const port = (target: number, published: number, hostAddress?: string): Publishe
 const opened = (ops: readonly NetworkOp[]) =>
   ops.flatMap((op) => (op.op === "port-put" ? [`${op.address ?? "*"}:${op.port}`] : []));
 
-test("outside of a swarm a container gets an address and its interface, and both are free after it", async () => {
+test("outside a swarm, a container gets an address and an interface, and both are freed when it is released", async () => {
   const { node, start, clock, events, ops } = networkWorld();
   start();
   const { containers } = node;
@@ -65,12 +65,12 @@ test("outside of a swarm a container gets an address and its interface, and both
   await clock.pass(0);
   expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-remove", bridge: "docker0" });
   expect(events).toEqual(["connect bridge", "disconnect bridge"]);
-  // It rests before somebody else has it.
+  // A freed address is not reused immediately.
   expect((await containers.connect(container("b"))).networks[0]?.address).toBe("172.17.0.3");
   node.stop();
 });
 
-test("tasks and containers share a network, and the ports of their machine", async () => {
+test("tasks and containers share a network and the host's ports", async () => {
   const { node, networks, start } = networkWorld();
   start();
   const spec = aTaskSpec({ networks: [] });
@@ -86,12 +86,12 @@ test("tasks and containers share a network, and the ports of their machine", asy
     message:
       "driver failed programming external connectivity on endpoint b (b): Bind for 0.0.0.0:8080 failed: port is already allocated",
   });
-  // Nothing of it is left: its address is free.
+  // The failed container was cleaned up, so its address is free.
   await node.containers.connect(container("c", { ports: [port(80, 8081)] }));
   node.stop();
 });
 
-test("one number is open on two addresses, but not on one and on all", async () => {
+test("a port can be published on two specific addresses, but not on both a specific address and all addresses", async () => {
   const { node, start, ops } = networkWorld();
   start();
   const connect = (id: string, ports: readonly PublishedPort[]) =>
@@ -106,7 +106,7 @@ test("one number is open on two addresses, but not on one and on all", async () 
   node.stop();
 });
 
-test("exposed ports that nobody published get numbers with --publish-all", async () => {
+test("--publish-all allocates host ports for exposed ports that are not published", async () => {
   const { node, start } = networkWorld();
   start();
   const { ports } = await node.containers.connect(
@@ -124,7 +124,7 @@ test("exposed ports that nobody published get numbers with --publish-all", async
   node.stop();
 });
 
-test("a container that ran before this process keeps what it has, and leaving a swarm does not touch it", async () => {
+test("an adopted container keeps its addresses and ports, even when the node leaves the swarm", async () => {
   const first = networkWorld();
   first.start();
   const made = container("a", { ports: [port(80, 0)] });
@@ -156,7 +156,7 @@ const back = aLocalNetwork({
 });
 const onBack: EndpointConfig = { ...onBridge, networkId: "b1", networkName: "back" };
 
-test("on a network of its own a container is found by name, alias, short id and host, and by links", async () => {
+test("on a user-defined network, a container resolves by name, alias, short ID, hostname and links", async () => {
   const { node, start, calls, zones } = networkWorld([aLocalNetwork({ id: "local" }), back]);
   start();
   const run = async (name: string, endpoint: Partial<EndpointConfig>) => {
@@ -184,7 +184,7 @@ test("on a network of its own a container is found by name, alias, short id and 
   node.stop();
 });
 
-test("a running container goes on another network, and gets out by it when it leaves the first", async () => {
+test("a running container can join a second network, which provides egress after it leaves the first", async () => {
   const { node, start, events, ops } = networkWorld([aLocalNetwork({ id: "local" }), back]);
   start();
   const change = async (endpoints: readonly EndpointConfig[]) => {
@@ -208,7 +208,7 @@ test("a running container goes on another network, and gets out by it when it le
 test.each([
   [onBridge, "10.1.0.9", "supported only when connecting to networks with user configured subnets"],
   [onBack, "10.2.0.9", "no configured subnet or ip-range contain the IP address 10.2.0.9"],
-])("a fixed address on $networkName that cannot be: %s", async (endpoint, address, why) => {
+])("rejects an invalid static address on $networkName: %s", async (endpoint, address, why) => {
   const { node } = networkWorld([aLocalNetwork({ id: "local" }), back]);
   await expect(node.containers.resolve([{ ...endpoint, address }])).rejects.toMatchObject({
     code: "invalid",
@@ -216,7 +216,7 @@ test.each([
   });
 });
 
-test("two containers cannot have one fixed address", async () => {
+test("two containers cannot have the same static address", async () => {
   const { node, start } = networkWorld([aLocalNetwork({ id: "local" }), back]);
   start();
   const at = (address: string) => ({ endpoints: [{ ...onBack, address }] });
@@ -231,7 +231,7 @@ test("two containers cannot have one fixed address", async () => {
 
 const dual = { ...back, ipv6: { subnet: "fd00::/64", gateway: "fd00::1" } };
 
-test("a network with IPv6 gives each container both addresses, names and ports", async () => {
+test("an IPv6 network gives each container addresses, names and ports in both families", async () => {
   const { node, start, ops, zones } = networkWorld([aLocalNetwork({ id: "local" }), dual]);
   start();
   const run = async (
@@ -250,7 +250,7 @@ test("a network with IPv6 gives each container both addresses, names and ports",
     "fd00::3",
     "fd00::1",
   ]);
-  // 10.1.0.3 goes with the address that the first one has by choice.
+  // 10.1.0.3 is skipped because it maps to the IPv6 address that the first container requested.
   expect(await run("b", {})).toEqual(["10.1.0.4", "fd00::4", "fd00::1"]);
   expect(opened(ops())).toEqual(["*:8080", ":::8080", "fc01::1:8081"]);
   expect(ops()).toContainEqual(
@@ -268,7 +268,7 @@ test("a network with IPv6 gives each container both addresses, names and ports",
   node.stop();
 });
 
-test("beside an interface of the machine a container has no ports, and the swarm does not wait for that interface", async () => {
+test("a container on a macvlan network publishes no ports, and its parent interface does not block the swarm", async () => {
   const lan = aLocalNetwork({
     id: "b2",
     name: "lan",
@@ -308,7 +308,7 @@ test("beside an interface of the machine a container has no ports, and the swarm
   node.stop();
 });
 
-test("networks are found by name, id and its beginning", async () => {
+test("networks are found by name, ID and ID prefix", async () => {
   const { node } = networkWorld();
   const find = async (networkName: string) =>
     await node.containers.resolve([{ ...onBridge, networkId: "", networkName }]);
@@ -321,7 +321,7 @@ test("networks are found by name, id and its beginning", async () => {
   });
 });
 
-test("a range of ports leaves the choice to the node", async () => {
+test("the node picks a free port from a published range", async () => {
   const { node, start } = networkWorld();
   start();
   const { containers } = node;

@@ -1,4 +1,4 @@
-/** Networks of the containers that users make. */
+/** Connects standalone containers to local and swarm networks. */
 import type { Connection, ContainerNetworks } from "../../engine/containers/networks.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
@@ -28,9 +28,9 @@ import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import { ContainerPlaces, type PlaceManagers } from "./overlay-attachments.ts";
 
-/** Digits of a container's id that answer as its name. */
+/** The length of the short container ID, which also resolves as a DNS name. */
 const shortIdDigits = 12;
-const none: Connection = { networks: [], ports: [] };
+const noConnection: Connection = { networks: [], ports: [] };
 
 export interface UserContainerNetworksOptions {
   readonly reconciler: NetworkReconciler;
@@ -42,8 +42,8 @@ export interface UserContainerNetworksOptions {
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
 }
 
-/** A network as containers on it see it. */
-interface KnownNetwork {
+/** The properties of a network that matter to the containers on it. */
+interface NetworkInfo {
   readonly id: string;
   readonly name: string;
   readonly gateway: string;
@@ -54,15 +54,18 @@ interface KnownNetwork {
 
 export class UserContainerNetworks implements ContainerNetworks {
   readonly #options: UserContainerNetworksOptions;
-  readonly #places: ContainerPlaces;
-  /** Networks that a container is known to be connected to, by its id: each change is told once. */
-  readonly #told = new Map<string, readonly KnownNetwork[]>();
+  readonly #swarmAttachments: ContainerPlaces;
+  /**
+   * The networks for which a connect event has been published, keyed by container ID. This ensures
+   * that each change is published once.
+   */
+  readonly #publishedNetworks = new Map<string, readonly NetworkInfo[]>();
 
   constructor(options: UserContainerNetworksOptions) {
     this.#options = options;
-    this.#places = new ContainerPlaces({
+    this.#swarmAttachments = new ContainerPlaces({
       ...options,
-      onLost: (containerId, networkId) => this.#drop(containerId, networkId),
+      onLost: (containerId, networkId) => this.#dropNetwork(containerId, networkId),
     });
   }
 
@@ -89,7 +92,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       if (ipv6Address !== undefined) {
         throw failure(
           "not-implemented",
-          `network ${reference}: a fixed IPv6 address on a network of the cluster is not supported; leave out --ip6`,
+          `network ${reference}: a static IPv6 address is not supported on a swarm network; omit --ip6`,
         );
       }
       return { ...endpoint, networkId: id, networkName: name };
@@ -109,46 +112,52 @@ export class UserContainerNetworks implements ContainerNetworks {
   adopt(container: Container): void {
     const { host, id, networks, ports = [], state } = container;
     if (host === undefined || state !== "running") return;
-    const found: KnownNetwork[] = [];
+    const found: NetworkInfo[] = [];
     const attachments = networks.map((attachment): UserAttachment => {
       const { address, gateway, networkId, networkName: name } = attachment;
       const network = this.#options.locals().find((local) => local.id === networkId);
-      const driver = network === undefined ? "overlay" : driverOf(network);
+      const driver = network === undefined ? "overlay" : localDriver(network);
       const subnet = network?.subnet ?? "";
       if (!attachment.isGateway) found.push({ id: networkId, name, gateway, driver, subnet });
-      if (network === undefined) this.#places.adopt(container, attachment);
+      if (network === undefined) this.#swarmAttachments.adopt(container, attachment);
       else this.#options.users.addressesOf(network).hold(id, address, attachment.ipv6?.address);
-      const endpoint = host.endpoints.find((one) => one.networkId === networkId);
+      const endpoint = host.endpoints.find((item) => item.networkId === networkId);
       return { ...attachment, links: endpoint?.links ?? [] };
     });
-    this.#put(container, attachments, { containerId: id, hostPorts: ports });
-    this.#told.set(id, found);
+    this.#register(container, attachments, { containerId: id, hostPorts: ports });
+    this.#publishedNetworks.set(id, found);
   }
 
   async connect(container: Container): Promise<Connection> {
     const { host, id } = container;
-    if (host === undefined) return none;
+    if (host === undefined) return noConnection;
     const { users } = this.#options;
     const before = users.get(id);
     const { containerId = null, hostPorts = [] } = before ?? {};
-    const ids = (all: readonly { readonly networkId: string }[]) => all.map((one) => one.networkId);
+    const networkIds = (items: readonly { readonly networkId: string }[]) =>
+      items.map((item) => item.networkId);
     try {
-      const given = await this.#join(container, host.endpoints);
-      if (given.size > 0) await this.#options.reconciler.ensureGateway();
-      const had = before?.attachments ?? [];
-      const own = this.#attachments(container, host.endpoints, had, given);
-      const attachments = [...own, ...this.#gatewayFor(container, own, had)];
-      this.#put(container, attachments, { containerId, hostPorts });
+      const swarmAttachments = await this.#joinSwarmNetworks(container, host.endpoints);
+      if (swarmAttachments.size > 0) await this.#options.reconciler.ensureGateway();
+      const previous = before?.attachments ?? [];
+      const attached = this.#buildAttachments(
+        container,
+        host.endpoints,
+        previous,
+        swarmAttachments,
+      );
+      const attachments = [...attached, ...this.#gatewayAttachments(container, attached, previous)];
+      this.#register(container, attachments, { containerId, hostPorts });
       await this.#openPorts(container, host);
-      const connection = this.#connectionOf(id);
-      await this.#places.leave(id, ids(host.endpoints));
+      const connection = this.#getConnection(id);
+      await this.#swarmAttachments.leave(id, networkIds(host.endpoints));
       return connection;
     } catch (error) {
       if (before === null) {
         await this.release(id);
       } else {
         users.put(before);
-        await this.#places.leave(id, ids(before.attachments));
+        await this.#swarmAttachments.leave(id, networkIds(before.attachments));
       }
       throw error;
     }
@@ -158,13 +167,14 @@ export class UserContainerNetworks implements ContainerNetworks {
     const { reconciler, users } = this.#options;
     users.change(containerId, { containerId });
     const user = users.get(containerId);
-    const isConnected = this.#told.has(containerId) || (user?.attachments.length ?? 0) > 0;
+    const isConnected =
+      this.#publishedNetworks.has(containerId) || (user?.attachments.length ?? 0) > 0;
     if (user === null || !isConnected) return;
     await reconciler.applyFor(containerId);
-    this.#tell(
+    this.#publishChanges(
       containerId,
       user.attachments.flatMap(({ isGateway, networkId }) =>
-        isGateway ? [] : this.#known(networkId),
+        isGateway ? [] : this.#describeNetwork(networkId),
       ),
     );
   }
@@ -172,17 +182,17 @@ export class UserContainerNetworks implements ContainerNetworks {
   async release(containerId: string): Promise<void> {
     const { reconciler, users } = this.#options;
     if (users.remove(containerId)) reconciler.kick();
-    this.#tell(containerId, []);
-    await this.#places.leave(containerId);
+    this.#publishChanges(containerId, []);
+    await this.#swarmAttachments.leave(containerId);
   }
 
-  /** This node leaves the swarm. */
+  /** Releases all attachments to swarm networks when this node leaves the swarm. */
   async leaveCluster(): Promise<void> {
-    await this.#places.leaveAll();
+    await this.#swarmAttachments.leaveAll();
   }
 
-  /** The container runs on without this network. */
-  #drop(containerId: string, networkId: string): void {
+  /** Removes one network from a container, which keeps running. */
+  #dropNetwork(containerId: string, networkId: string): void {
     const { reconciler, users } = this.#options;
     const attachments = users.get(containerId)?.attachments ?? [];
     users.change(containerId, {
@@ -191,13 +201,13 @@ export class UserContainerNetworks implements ContainerNetworks {
     reconciler.kick();
   }
 
-  #put(
+  #register(
     { hostname, id, name, spec }: Container,
     attachments: readonly UserAttachment[],
-    rest: { readonly containerId: string | null; readonly hostPorts: readonly PublishedPort[] },
+    fields: { readonly containerId: string | null; readonly hostPorts: readonly PublishedPort[] },
   ): void {
     const names = [name, id.slice(0, shortIdDigits), hostname, id];
-    this.#options.users.put({ id, attachments, names, dns: spec.dns, ...rest });
+    this.#options.users.put({ id, attachments, names, dns: spec.dns, ...fields });
   }
 
   #findLocal(reference: string): LocalNetwork | undefined {
@@ -209,10 +219,10 @@ export class UserContainerNetworks implements ContainerNetworks {
     );
   }
 
-  /** A network that the container is on. */
-  #known(networkId: string): KnownNetwork {
+  /** Returns the properties of a local or swarm network. */
+  #describeNetwork(networkId: string): NetworkInfo {
     const local = this.#options.locals().find(({ id }) => id === networkId);
-    if (local !== undefined) return { ...local, driver: driverOf(local) };
+    if (local !== undefined) return { ...local, driver: localDriver(local) };
     const { networks } = this.#options.reconciler.assignment;
     const row = networks.find(({ id }) => id === networkId);
     return {
@@ -225,45 +235,52 @@ export class UserContainerNetworks implements ContainerNetworks {
     };
   }
 
-  /** Places on the networks of the cluster that the container names and is not on yet, or not under its present name. */
-  async #join(
+  /**
+   * Joins the swarm networks that the container is not attached to yet, or is attached to under a
+   * previous name. Returns the new attachments by network ID.
+   */
+  async #joinSwarmNetworks(
     container: Container,
     endpoints: readonly EndpointConfig[],
   ): Promise<ReadonlyMap<string, Attachment>> {
-    const given = new Map<string, Attachment>();
+    const swarmAttachments = new Map<string, Attachment>();
     for (const endpoint of endpoints) {
       const { networkId } = endpoint;
       if (this.#options.locals().some(({ id }) => id === networkId)) continue;
-      if (this.#places.isCurrent(container, networkId)) continue;
-      given.set(networkId, await this.#places.join(container, endpoint));
+      if (this.#swarmAttachments.isCurrent(container, networkId)) continue;
+      swarmAttachments.set(networkId, await this.#swarmAttachments.join(container, endpoint));
     }
-    return given;
+    return swarmAttachments;
   }
 
-  /** One attachment for each endpoint; those that the container has already stay, and so do the names of their interfaces. */
-  #attachments(
+  /**
+   * Returns one attachment for each endpoint. Existing attachments are kept, along with their
+   * interface names.
+   */
+  #buildAttachments(
     { id, spec }: Container,
     endpoints: readonly EndpointConfig[],
     before: readonly UserAttachment[],
-    given: ReadonlyMap<string, Attachment>,
+    swarmAttachments: ReadonlyMap<string, Attachment>,
   ): readonly UserAttachment[] {
-    const had = before.map((attachment, at) => ({
+    const previous = before.map((attachment, index) => ({
       ...attachment,
-      interfaceName: attachment.interfaceName ?? `eth${at}`,
+      interfaceName: attachment.interfaceName ?? `eth${index}`,
     }));
-    const knownOf = (endpoint: EndpointConfig) =>
-      had.find(({ isGateway, networkId }) => networkId === endpoint.networkId && !isGateway);
-    const added = endpoints.filter((endpoint) => knownOf(endpoint) === undefined);
+    const findExisting = (endpoint: EndpointConfig) =>
+      previous.find(({ isGateway, networkId }) => networkId === endpoint.networkId && !isGateway);
+    const added = endpoints.filter((endpoint) => findExisting(endpoint) === undefined);
     const interfaces = planInterfaces(
       added.map(({ driverOptions }) => driverOptions),
       spec.sysctls,
-      had.map(({ interfaceName }) => interfaceName),
+      previous.map(({ interfaceName }) => interfaceName),
     );
     const isLocal = ({ networkId }: EndpointConfig) => this.#findLocal(networkId) !== undefined;
     return inGatewayOrder(endpoints, isLocal).map((endpoint) => {
-      const known = knownOf(endpoint);
-      if (known !== undefined) return known;
-      const attachment = given.get(endpoint.networkId) ?? this.#takeLocal(id, endpoint);
+      const existing = findExisting(endpoint);
+      if (existing !== undefined) return existing;
+      const attachment =
+        swarmAttachments.get(endpoint.networkId) ?? this.#allocateLocal(id, endpoint);
       const { aliases, linkLocal, links, mac } = endpoint;
       return withInterface(
         {
@@ -278,21 +295,27 @@ export class UserContainerNetworks implements ContainerNetworks {
     });
   }
 
-  /** Returns the attachment to `docker_gwbridge`, if the container needs one. `before` are the attachments that it has now. */
-  #gatewayFor(
+  /**
+   * Returns the attachment to `docker_gwbridge`, if the container needs one. `before` holds the
+   * container's current attachments.
+   */
+  #gatewayAttachments(
     { id, spec }: Container,
-    own: readonly UserAttachment[],
+    attached: readonly UserAttachment[],
     before: readonly UserAttachment[],
   ): readonly UserAttachment[] {
     const { locals, reconciler, users } = this.#options;
-    const needOf = (all: readonly UserAttachment[]) =>
-      gatewayNeedOf(all, reconciler.assignment.networks, locals());
-    const need = needOf(own);
-    // A container that uses an overlay network's uplink keeps it, because another route would reset its connections.
-    if (need === null || needOf(before) !== null) return [];
+    const gatewayNeed = (items: readonly UserAttachment[]) =>
+      gatewayNeedOf(items, reconciler.assignment.networks, locals());
+    const need = gatewayNeed(attached);
+    // A container that uses an overlay network's uplink keeps it, because changing its route would
+    // reset its connections.
+    if (need === null || gatewayNeed(before) !== null) return [];
     const current = before.filter(({ isGateway }) => isGateway);
     if (current.length > 0) return current;
-    const names = [...before, ...own].map(({ interfaceName }, at) => interfaceName ?? `eth${at}`);
+    const names = [...before, ...attached].map(
+      ({ interfaceName }, index) => interfaceName ?? `eth${index}`,
+    );
     const [settings] = planInterfaces([{}], spec.sysctls, names);
     const address = users.addressesOf(need.network).take(id);
     return [
@@ -300,40 +323,44 @@ export class UserContainerNetworks implements ContainerNetworks {
     ];
   }
 
-  #takeLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {
+  #allocateLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {
     const network = this.#findLocal(networkId);
     if (network === undefined) throw failure("not-found", `network ${networkId} not found`);
-    const taken = this.#options.users.addressesOf(network).take(id, address, ipv6Address);
-    return localAttachment(network, taken, generatedMac(id, network.id), ipv6Address);
+    const allocated = this.#options.users.addressesOf(network).take(id, address, ipv6Address);
+    return localAttachment(network, allocated, generatedMac(id, network.id), ipv6Address);
   }
 
-  /** Ports are open before the container starts, or it does not start. One without a way out has none. */
+  /**
+   * Opens the published ports before the container starts, and fails the start if that is not
+   * possible. A container without egress has no published ports.
+   */
   async #openPorts({ id, name }: Container, host: HostConfig): Promise<void> {
     const { locals, reconciler, users } = this.#options;
     const user = { attachments: users.get(id)?.attachments ?? [] };
-    const way = wayOut(user, gatewaysOf(reconciler.assignment.networks, locals()));
-    if (way === null) return;
-    const network = locals().find(({ id }) => id === way.attachment.networkId);
-    // Its ports are open at its own address, and the machine has none for it.
+    const egress = wayOut(user, gatewaysOf(reconciler.assignment.networks, locals()));
+    if (egress === null) return;
+    const network = locals().find(({ id }) => id === egress.attachment.networkId);
+    // A macvlan container is reachable at its own address, so no host ports are published.
     if (network?.macvlan !== undefined) return;
     const portAddress = network?.portAddress ?? null;
-    const asked = [...host.ports, ...(host.publishAll ? exposed(host) : [])].map((port) =>
-      portAddress === null ? port : { hostAddress: portAddress, ...port },
-    );
-    const unreachable = asked.find(({ hostAddress = "" }) => isIpv6(hostAddress));
+    const requested = [
+      ...host.ports,
+      ...(host.publishAll ? unpublishedExposedPorts(host) : []),
+    ].map((port) => (portAddress === null ? port : { hostAddress: portAddress, ...port }));
+    const unreachable = requested.find(({ hostAddress = "" }) => isIpv6(hostAddress));
     if (
       unreachable !== undefined &&
       ipv6WayOut(user, ipv6GatewaysOf(reconciler.assignment.networks, locals())) === null
     ) {
       throw failure(
         "invalid",
-        `port ${unreachable.target} cannot be published on ${unreachable.hostAddress}: container ${name} has no IPv6 address; connect it to a network that was made with --ipv6`,
+        `port ${unreachable.target} cannot be published on ${unreachable.hostAddress}: container ${name} has no IPv6 address; connect it to a network that was created with --ipv6`,
       );
     }
     for (;;) {
-      users.takePorts(id, asked);
-      const failures = asked.length > 0 ? await reconciler.applyFor(id) : noFailures;
-      const problem = users.portProblem(id, asked, failures);
+      users.takePorts(id, requested);
+      const failures = requested.length > 0 ? await reconciler.applyFor(id) : noFailures;
+      const problem = users.portProblem(id, requested, failures);
       if (problem === null) return;
       if (problem === "again") continue;
       throw failure(
@@ -343,29 +370,31 @@ export class UserContainerNetworks implements ContainerNetworks {
     }
   }
 
-  #connectionOf(id: string): Connection {
+  #getConnection(id: string): Connection {
     const user = this.#options.users.get(id);
-    if (user === null) return none;
+    if (user === null) return noConnection;
     return {
       ports: user.hostPorts,
-      networks: user.attachments.map(({ ipv6: chosen, links: _, ...attachment }) => {
-        const network = this.#known(attachment.networkId);
-        const { gateway, ipv6: own, name } = network;
+      networks: user.attachments.map(({ ipv6: staticIpv6, links: _, ...attachment }) => {
+        const network = this.#describeNetwork(attachment.networkId);
+        const { gateway, ipv6: networkIpv6, name } = network;
         const ipv6 = attachment.ipv6Disabled
           ? undefined
-          : (chosen ?? ipv6On(network, attachment.address));
-        const six = ipv6 && { ipv6: { ...ipv6, gateway: own?.gateway ?? "" } };
-        return { ...attachment, networkName: name, gateway, ...six };
+          : (staticIpv6 ?? ipv6On(network, attachment.address));
+        const ipv6Fields = ipv6 && { ipv6: { ...ipv6, gateway: networkIpv6?.gateway ?? "" } };
+        return { ...attachment, networkName: name, gateway, ...ipv6Fields };
       }),
     };
   }
 
-  /** Publishes how the container's networks differ from those that it was known to have. */
-  #tell(container: string, now: readonly KnownNetwork[]): void {
-    const before = this.#told.get(container) ?? [];
-    if (now.length > 0) this.#told.set(container, now);
-    else this.#told.delete(container);
-    const publish = (action: string, { driver, id, name }: KnownNetwork) =>
+  /**
+   * Publishes connect and disconnect events for the changes since the last call for this container.
+   */
+  #publishChanges(container: string, current: readonly NetworkInfo[]): void {
+    const before = this.#publishedNetworks.get(container) ?? [];
+    if (current.length > 0) this.#publishedNetworks.set(container, current);
+    else this.#publishedNetworks.delete(container);
+    const publish = (action: string, { driver, id, name }: NetworkInfo) =>
       this.#options.publish({
         type: "network",
         action,
@@ -373,18 +402,21 @@ export class UserContainerNetworks implements ContainerNetworks {
         scope: "local",
         attributes: { container, name, type: driver },
       });
-    const isIn = (networks: readonly KnownNetwork[], { id }: KnownNetwork) =>
+    const isIn = (networks: readonly NetworkInfo[], { id }: NetworkInfo) =>
       networks.some((other) => other.id === id);
-    for (const one of before) if (!isIn(now, one)) publish("disconnect", one);
-    for (const one of now) if (!isIn(before, one)) publish("connect", one);
+    for (const item of before) if (!isIn(current, item)) publish("disconnect", item);
+    for (const item of current) if (!isIn(before, item)) publish("connect", item);
   }
 }
 
-function driverOf({ macvlan }: LocalNetwork): KnownNetwork["driver"] {
+function localDriver({ macvlan }: LocalNetwork): NetworkInfo["driver"] {
   return macvlan === undefined ? "bridge" : "macvlan";
 }
 
-/** The reason why a container cannot have this address on the network, in docker's words; null when it can. */
+/**
+ * Returns Docker's error message if a container cannot use this address on the network, or null if
+ * it can.
+ */
 function addressProblem(
   { addressRange, isStatic, subnet }: LocalNetwork,
   text: string | null,
@@ -404,8 +436,8 @@ function addressProblem(
   return isInside ? null : `no configured subnet or ip-range contain the IP address ${text}`;
 }
 
-/** Exposed ports that no published one leads to yet. */
-function exposed({ exposedPorts, ports }: HostConfig): readonly PublishedPort[] {
+/** Returns the exposed ports that are not published yet. */
+function unpublishedExposedPorts({ exposedPorts, ports }: HostConfig): readonly PublishedPort[] {
   const published = new Set(ports.map(({ protocol, target }) => `${target}/${protocol}`));
   return exposedPorts.flatMap((text) => {
     const [number = "", protocol = "tcp"] = text.split("/");

@@ -7,7 +7,7 @@ import {
   chooseSubnet,
   defaultBridgeSettings,
   defaultPools,
-  openLocalNetwork,
+  openDefaultBridge,
 } from "./default-bridge.ts";
 
 test.each([
@@ -18,7 +18,7 @@ test.each([
 ])("%s", (_, known, routes, want) => {
   expect(chooseSubnet(known, routes)).toBe(want);
 });
-test("none is left", () => {
+test("fails when no subnet is free", () => {
   expect(() => chooseSubnet(null, ["172.16.0.0/12", "192.168.0.0/16"])).toThrow(
     "no subnet is left",
   );
@@ -77,27 +77,27 @@ test.each([
     { settings, machine: { routes: ["10.0.0.0/8"], interfaces: [] } },
     "10.9.0.0/24",
   ],
-])("at a restart the default bridge %s", async (_, change, subnet) => {
+])("after a restart, the default bridge %s", async (_, change, subnet) => {
   const first = await firstStart();
-  await openLocalNetwork(first);
-  expect((await openLocalNetwork({ ...first, ...change })).subnet).toBe(subnet);
+  await openDefaultBridge(first);
+  expect((await openDefaultBridge({ ...first, ...change })).subnet).toBe(subnet);
 });
 
 test("after bip is removed, the bridge returns to the pools once its containers have stopped", async () => {
   const first = await firstStart();
-  await openLocalNetwork({ ...first, settings });
-  expect(await openLocalNetwork({ ...first, machine: inUse })).toMatchObject({
+  await openDefaultBridge({ ...first, settings });
+  expect(await openDefaultBridge({ ...first, machine: inUse })).toMatchObject({
     ...ipv4,
     warnings: [expect.stringContaining("keeps its previous settings")],
   });
-  expect(await openLocalNetwork(first)).toMatchObject({ subnet: "172.17.0.0/16", warnings: [] });
+  expect(await openDefaultBridge(first)).toMatchObject({ subnet: "172.17.0.0/16", warnings: [] });
 });
 
 test.each([
   [{ otherSubnets: ["10.9.0.0/16"] }, "10.9.0.0/16 of a user-defined network"],
   [{ machine: { routes: ["10.9.0.0/24"], interfaces: [] } }, "route to 10.9.0.0/24"],
 ])("bip is refused with %j", async (change, message) => {
-  await expect(openLocalNetwork({ ...(await firstStart()), settings, ...change })).rejects.toThrow(
+  await expect(openDefaultBridge({ ...(await firstStart()), settings, ...change })).rejects.toThrow(
     message,
   );
 });

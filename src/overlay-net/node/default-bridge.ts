@@ -1,4 +1,6 @@
-/** The network that this node has for itself: docker's `bridge`, with a subnet that nothing else here uses. */
+/**
+ * Sets up the node's default `bridge` network, with a subnet that nothing else on the host uses.
+ */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -18,18 +20,20 @@ import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
 
 export interface BridgeSettings {
-  /** From `bip` and `fixed-cidr`. Null: the subnet comes from the address pools. */
+  /** The settings from `bip` and `fixed-cidr`. If null, the subnet comes from the address pools. */
   readonly ipv4: {
     readonly subnet: string;
     readonly gateway: string;
     readonly addressRange: string | null;
   } | null;
-  /** Null: IPv6 is disabled. A null subnet is chosen by the daemon. */
+  /**
+   * The IPv6 settings, or null if IPv6 is disabled. If the subnet is null, the daemon chooses one.
+   */
   readonly ipv6: { readonly subnet: string | null } | null;
   readonly mtu: number;
   /** True if `icc` is false. */
   readonly isolated: boolean;
-  /** The host address of published ports that specify none. Null: all addresses. */
+  /** The default host address for published ports. Null means all addresses. */
   readonly portAddress: string | null;
 }
 
@@ -42,19 +46,21 @@ export const defaultBridgeSettings: BridgeSettings = {
 };
 
 export interface AddressPool {
-  /** CIDR. */
+  /** The pool's address range in CIDR notation. */
   readonly base: string;
-  /** Prefix length of the subnets cut from it. */
+  /** The prefix length of the subnets that are allocated from the pool. */
   readonly size: number;
 }
 
-/** Tried in this order, as docker does; `--default-address-pool` takes their place. */
+/**
+ * The default pools, tried in the same order as in Docker. `--default-address-pool` replaces them.
+ */
 export const defaultPools: readonly AddressPool[] = [
-  ...Array.from({ length: 15 }, (_, at) => ({ base: `172.${17 + at}.0.0/16`, size: 16 })),
+  ...Array.from({ length: 15 }, (_, index) => ({ base: `172.${17 + index}.0.0/16`, size: 16 })),
   { base: "192.168.0.0/16", size: 20 },
 ];
 
-/** Id of a network that exists on this node alone. */
+/** Derives the ID of a node-local network. */
 export function localNetworkId(engineId: string, name: string): string {
   return createHash("sha256").update(`${engineId}/${name}`).digest("hex");
 }
@@ -66,9 +72,9 @@ export interface BridgeOptions {
   /** The bridges of this daemon that have containers. */
   readonly busyBridges?: readonly string[];
   readonly bootId: string;
-  /** Subnets of the user-defined networks of this node. */
+  /** The subnets of this node's user-defined networks. */
   readonly otherSubnets: readonly string[];
-  /** Their IPv6 subnets, by network name. */
+  /** The IPv6 subnets of this node's user-defined networks, keyed by network name. */
   readonly otherIpv6Subnets?: ReadonlyMap<string, string>;
   readonly settings?: BridgeSettings;
   readonly pools: readonly AddressPool[];
@@ -97,12 +103,12 @@ const deferredWarning =
   "The default bridge network keeps its previous settings, because containers are connected to it. To apply the changed settings (bip, fixed-cidr, ipv6, fixed-cidr-v6, mtu, icc), stop these containers and restart the daemon.";
 
 /** Opens the default bridge network. Its layout never changes while containers are connected. */
-export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultBridge> {
+export async function openDefaultBridge(options: BridgeOptions): Promise<DefaultBridge> {
   const { bootId, dataRoot, engineId, log, machine, settings = defaultBridgeSettings } = options;
   const path = join(dataRoot, "local-network.json");
   const saved = ((await readChecked(path)) ?? {}) as SavedBridge;
   if (saved.subnet !== undefined && parseCidr(saved.subnet) === null) {
-    throw failure("internal", `reading ${path}: "${saved.subnet}" is no subnet`);
+    throw failure("internal", `reading ${path}: "${saved.subnet}" is not a valid subnet`);
   }
   const id = localNetworkId(engineId, "bridge");
   const bridgeName = freeBridgeName(["docker0", "shoal0"], bridgeNameOf(id), machine);
@@ -110,15 +116,15 @@ export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultB
     options.busyBridges?.includes(bridgeName) ||
     machine.interfaces.includes(localUplinkName({ number: 0 }));
   const current = isInUse ? savedLayout(saved) : null;
-  const ipv4 = settings.ipv4 ?? ipv4Of(pooledSubnet(options, saved, isInUse));
-  // A network that is running with this subnet is not refused because of a route that was added later.
+  const ipv4 = settings.ipv4 ?? defaultIpv4Layout(pooledSubnet(options, saved, isInUse));
+  // Do not reject the subnet of a running network because of a route that was added later.
   if (settings.ipv4 !== null && ipv4.subnet !== current?.subnet)
     refuseOverlap(ipv4.subnet, options);
   const wanted: Layout = {
     ...ipv4,
     mtu: settings.mtu,
     isolated: settings.isolated,
-    ...ipv6Of(ipv4, settings, options),
+    ...planIpv6Layout(ipv4, settings, options),
   };
   const layout = current ?? wanted;
   const isDeferred = !isDeepStrictEqual(layout, wanted);
@@ -143,7 +149,7 @@ export async function openLocalNetwork(options: BridgeOptions): Promise<DefaultB
 
 type Ipv4Layout = NonNullable<BridgeSettings["ipv4"]>;
 
-function ipv4Of(subnet: string): Ipv4Layout {
+function defaultIpv4Layout(subnet: string): Ipv4Layout {
   return { subnet, gateway: formatIpv4(defaultGateway(blockOf(subnet))), addressRange: null };
 }
 
@@ -158,7 +164,7 @@ function savedLayout({
   if (subnet === undefined) return null;
   return {
     subnet,
-    gateway: gateway ?? ipv4Of(subnet).gateway,
+    gateway: gateway ?? defaultIpv4Layout(subnet).gateway,
     addressRange: addressRange ?? null,
     isolated: isolated ?? false,
     mtu: mtu ?? defaultBridgeSettings.mtu,
@@ -167,30 +173,37 @@ function savedLayout({
 }
 
 /**
- * Returns a subnet from the address pools. The previous one is replaced when the host has got a route into it or, as with dockerd,
- * at the first start after a reboot when the pools no longer contain it.
+ * Returns a subnet from the address pools. The previous subnet is replaced if the host now has a
+ * route into it. As in dockerd, it is also replaced at the first start after a reboot if the pools
+ * no longer contain it.
  */
 function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boolean): string {
   const { bootId, log, machine, otherSubnets, pools } = options;
-  const known = saved.isConfigured ? null : (saved.subnet ?? null);
-  const stays =
-    known !== null && (isInUse || (saved.bootId === bootId && !overlapsAny(known, machine.routes)));
-  // A name server in the previous subnet can be a container, or listen on the gateway.
+  const previousSubnet = saved.isConfigured ? null : (saved.subnet ?? null);
+  const keepsPrevious =
+    previousSubnet !== null &&
+    (isInUse || (saved.bootId === bootId && !overlapsAny(previousSubnet, machine.routes)));
+  // Ignore name servers in the previous subnet, because they may run in a container or listen on
+  // the gateway.
   const servers = (machine.nameServers ?? [])
     .map((address) => `${address}/32`)
-    .filter((server) => known === null || !overlapsAny(known, [server]));
-  if (!stays) return chooseSubnet(known, [...machine.routes, ...otherSubnets, ...servers], pools);
+    .filter((server) => previousSubnet === null || !overlapsAny(previousSubnet, [server]));
+  if (!keepsPrevious)
+    return chooseSubnet(previousSubnet, [...machine.routes, ...otherSubnets, ...servers], pools);
   const bases = pools.map(({ base }) => base);
-  if (!overlapsAny(known, bases)) {
+  if (!overlapsAny(previousSubnet, bases)) {
     log.warn(
-      { subnet: known },
+      { subnet: previousSubnet },
       "the default bridge network keeps its subnet, which is outside the address pools, until the host reboots",
     );
   }
-  return known;
+  return previousSubnet;
 }
 
-/** A wider route, such as that of a VPN, is no conflict: the bridge's route is more specific. */
+/**
+ * Throws if the subnet overlaps a user-defined network or a host route. A wider route, such as a
+ * VPN's, is not a conflict because the bridge's route is more specific.
+ */
 function refuseOverlap(subnet: string, { machine, otherSubnets }: BridgeOptions): void {
   const { prefixLength } = blockOf(subnet);
   const network = otherSubnets.find((other) => overlapsAny(subnet, [other]));
@@ -205,7 +218,7 @@ function refuseOverlap(subnet: string, { machine, otherSubnets }: BridgeOptions)
   throw failure("invalid", `the subnet ${subnet} of bip or fixed-cidr overlaps ${conflict}`);
 }
 
-function ipv6Of(
+function planIpv6Layout(
   { gateway, subnet }: Ipv4Layout,
   settings: BridgeSettings,
   { otherIpv6Subnets = new Map() }: BridgeOptions,
@@ -228,29 +241,34 @@ function overlapsAny(subnet: string, others: readonly string[]): boolean {
   return block !== undefined && blocks.some((other) => overlaps(other, block));
 }
 
-/** The subnet of before if it is still free and of these pools, else the first free one. Throws when there is none. */
+/**
+ * Returns the previous subnet if it is still free and within the pools, or else the first free
+ * subnet. Throws if none is free.
+ */
 export function chooseSubnet(
-  known: string | null,
+  previousSubnet: string | null,
   routes: readonly string[],
   pools: readonly AddressPool[] = defaultPools,
 ): string {
   const used = routes.flatMap((route) => parseCidr(route)?.block ?? []);
-  const before = known === null ? null : (parseCidr(known)?.block ?? null);
+  const previousBlock = previousSubnet === null ? null : (parseCidr(previousSubnet)?.block ?? null);
   const candidates = pools.flatMap(({ base, size }) => {
     const pool = parseCidr(base)?.block;
     return pool === undefined ? [] : [{ pool, size }];
   });
-  const stays =
-    before !== null &&
-    !used.some((other) => overlaps(other, before)) &&
-    candidates.some(({ pool, size }) => before.prefixLength === size && overlaps(pool, before));
-  if (stays) return formatCidr(before);
+  const keepsPrevious =
+    previousBlock !== null &&
+    !used.some((other) => overlaps(other, previousBlock)) &&
+    candidates.some(
+      ({ pool, size }) => previousBlock.prefixLength === size && overlaps(pool, previousBlock),
+    );
+  if (keepsPrevious) return formatCidr(previousBlock);
   for (const { pool, size } of candidates) {
     const free = firstFreeSubnet([pool], size, used);
     if (free !== null) return formatCidr(free);
   }
   throw failure(
     "failed-precondition",
-    `no subnet is left for the network "bridge": this machine has routes into each of ${pools[0]?.base} to ${pools.at(-1)?.base}; take one away, or name another pool with --default-address-pool`,
+    `no subnet is left for the network "bridge": this host has routes into all pools from ${pools[0]?.base} to ${pools.at(-1)?.base}; remove a route, or specify another pool with --default-address-pool`,
   );
 }

@@ -1,9 +1,10 @@
-/** MAC addresses of containers on the networks of one node. */
+/** Generates the MAC addresses of containers on node-local networks. */
 import { createHash } from "node:crypto";
 
 /**
- * Returns a locally administered address that is stable for one container or task on one network.
- * It does not depend on the IP address: tools that recreate a container pass its MAC address on, and its IP address is then reused.
+ * Returns a locally administered MAC address that is stable for one container or task on one
+ * network. It is not derived from the IP address, because tools that recreate a container copy its
+ * MAC address, while its IP address may go to another container.
  */
 export function generatedMac(userId: string, networkId: string): string {
   const bytes = createHash("sha256").update(`${userId}/${networkId}`).digest().subarray(0, 6);

@@ -1,19 +1,25 @@
 /** The timeouts and limits of a node's networking. */
 
-/** How often the kernel's networks are read back and compared. */
+/** The interval at which the kernel's network state is read and compared with the desired state. */
 export const networkReconcileMs = 60_000;
-/** The time after which a difference from the kernel's networks is looked for again, before it is told. */
+/**
+ * The delay before drift in the kernel's network state is checked a second time. Only confirmed
+ * drift is reported.
+ */
 export const driftConfirmMs = 1_000;
-/** How often it is tried to open a port that a process of this machine has. */
-export const takenPortMs = 10_000;
-/** Operations in one call to the core. */
+/** The interval for retrying a port that another process on the host is using. */
+export const portInUseRetryMs = 10_000;
+/** The maximum number of operations in one call to the core. */
 export const networkOpsMax = 20_000;
-/** How long a container that joins a network of the cluster waits for its node to be told of it. */
-export const placeToldMs = 20_000;
-/** How long the end of a container waits for its places on networks of the cluster to be free; then they are given back later. */
-export const placeFreedMs = 2_000;
-/** How long it takes until managers that could not be asked about a place are asked again. */
-export const placeRetryMs = 5_000;
+/** How long a container that joins a swarm network waits for its node to receive the attachment. */
+export const attachmentAssignedTimeoutMs = 20_000;
+/**
+ * How long a container's exit waits for its swarm network attachments to be released. After that,
+ * they are released in the background.
+ */
+export const attachmentReleaseTimeoutMs = 2_000;
+/** The delay before a failed attachment request to the managers is retried. */
+export const attachmentRetryMs = 5_000;
 /** The first delay before a failed reconciliation is retried. It doubles up to the maximum. */
 export const retryMsMin = 50;
 export const retryMsMax = 2_000;

@@ -1,4 +1,4 @@
-/** Addresses and ports that a node gives by itself. */
+/** Allocates the addresses of node-local networks and the host ports of a node. */
 import { assert } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
 import { contains, formatIpv4, type Ipv4, parseIpv4 } from "../../lib/ipv4.ts";
@@ -8,101 +8,126 @@ import { blockOf, counterpart, counterpartOf } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import type { OpenPorts } from "../plan/published-ports.ts";
 
-/** Ports that are chosen for those who ask for none in particular: the kernel's own range for such ports. */
-const firstChosenPort = 32_768;
-const lastChosenPort = 60_999;
-/** How many released addresses a network remembers for their previous users. */
+/**
+ * The range for automatically assigned host ports, which is the kernel's default ephemeral port
+ * range.
+ */
+const ephemeralPortMin = 32_768;
+const ephemeralPortMax = 60_999;
+/**
+ * The maximum number of released addresses that a network remembers, so that their previous users
+ * can get them again.
+ */
 const releasedMax = 4_096;
 
-/** Addresses of one network of the node alone, each with one user from before its container is made until it is over. */
+/**
+ * The addresses of one node-local network. Each belongs to one user (a container or task) from
+ * before its container is created until it exits.
+ */
 export class LocalAddresses {
   readonly #local: LocalNetwork;
-  readonly #held = new Map<string, Ipv4>();
-  /** IPv6 addresses that users asked for; those of others go with their IPv4 addresses. */
-  readonly #chosen = new Map<string, string>();
+  readonly #allocated = new Map<string, Ipv4>();
+  /**
+   * The IPv6 addresses that users requested explicitly. All other IPv6 addresses are derived from
+   * the IPv4 address.
+   */
+  readonly #staticIpv6 = new Map<string, string>();
   /** The last address of each user that released one, oldest first. Clients often cache the address of a container that restarts. */
   readonly #released = new Map<string, Ipv4>();
   #cursor: Ipv4;
 
   constructor(local: LocalNetwork) {
     this.#local = local;
-    this.#cursor = addressOf(local.gateway);
+    this.#cursor = requireIpv4(local.gateway);
   }
 
-  /** The user has these addresses from an earlier life of the process. */
+  /** Records the addresses that a user already had before the daemon restarted. */
   hold(userId: string, address: string, ipv6?: string): void {
-    const value = addressOf(address);
-    const { ipv6: own, subnet } = this.#local;
-    if (own !== undefined && ipv6 !== undefined) {
-      const isChosen = ipv6 !== counterpart(own, blockOf(subnet), address);
-      if (isChosen) this.#chosen.set(userId, ipv6);
+    const value = requireIpv4(address);
+    const { ipv6: networkIpv6, subnet } = this.#local;
+    if (networkIpv6 !== undefined && ipv6 !== undefined) {
+      const isStatic = ipv6 !== counterpart(networkIpv6, blockOf(subnet), address);
+      if (isStatic) this.#staticIpv6.set(userId, ipv6);
     }
-    this.#held.set(userId, value);
-    // The search goes on behind what was given out, so that a freed address rests.
+    this.#allocated.set(userId, value);
+    // Continue the search after the highest allocated address, so that freed addresses are reused
+    // last.
     this.#cursor = Math.max(this.#cursor, value);
   }
 
-  /** The address that the user asks for; null: a free one. The same each time, until it is released. `ipv6`: the one that it asks for beside it. */
+  /**
+   * Allocates the `wanted` address, or a free one if that is null. Repeated calls return the same
+   * address until it is released. `ipv6` is an optional static IPv6 address.
+   */
   take(userId: string, wanted: string | null = null, ipv6?: string): string {
-    const known = this.#held.get(userId);
-    if (known !== undefined) return formatIpv4(known);
-    const gateway = addressOf(this.#local.gateway);
-    // An IPv6 address that a user chose keeps others from the IPv4 address that it goes with.
-    const used = [...this.#held.values(), ...this.#counterparts([...this.#chosen.values()])];
+    const existing = this.#allocated.get(userId);
+    if (existing !== undefined) return formatIpv4(existing);
+    const gateway = requireIpv4(this.#local.gateway);
+    // A static IPv6 address also reserves the IPv4 address that maps to it.
+    const used = [
+      ...this.#allocated.values(),
+      ...this.#toIpv4Counterparts([...this.#staticIpv6.values()]),
+    ];
     const isTaken = (address: Ipv4): boolean => address === gateway || used.includes(address);
     if (ipv6 !== undefined) {
-      const isChosen = [this.#local.ipv6?.gateway, ...this.#chosen.values()].includes(ipv6);
-      if (isChosen || this.#counterparts([ipv6]).some((address) => used.includes(address))) {
+      const isIpv6Taken = [this.#local.ipv6?.gateway, ...this.#staticIpv6.values()].includes(ipv6);
+      if (
+        isIpv6Taken ||
+        this.#toIpv4Counterparts([ipv6]).some((address) => used.includes(address))
+      ) {
         throw failure("forbidden", "Address already in use");
       }
-      this.#chosen.set(userId, ipv6);
+      this.#staticIpv6.set(userId, ipv6);
     }
     if (wanted !== null) {
-      const address = addressOf(wanted);
+      const address = requireIpv4(wanted);
       if (isTaken(address)) {
-        this.#chosen.delete(userId);
+        this.#staticIpv6.delete(userId);
         throw failure("forbidden", "Address already in use");
       }
-      this.#held.set(userId, address);
+      this.#allocated.set(userId, address);
       return wanted;
     }
     const previous = this.#released.get(userId);
     if (previous !== undefined && !isTaken(previous)) {
-      this.#held.set(userId, previous);
+      this.#allocated.set(userId, previous);
       return formatIpv4(previous);
     }
     const { addressRange, reservedAddresses, subnet: text } = this.#local;
     const subnet = blockOf(text);
     const pool = new AddressPool(subnet, gateway, this.#cursor, used, {
       range: addressRange === null ? subnet : blockOf(addressRange),
-      reserved: reservedAddresses.map(addressOf),
+      reserved: reservedAddresses.map(requireIpv4),
     });
     const address = pool.take();
     if (address === null) {
-      this.#chosen.delete(userId);
+      this.#staticIpv6.delete(userId);
       throw failure(
         "unavailable",
-        `network ${this.#local.name}: no free address in ${this.#local.subnet}: ${this.#held.size} containers have one`,
+        `network ${this.#local.name}: no free address in ${this.#local.subnet}: ${this.#allocated.size} containers have one`,
       );
     }
     this.#cursor = pool.cursor;
-    this.#held.set(userId, address);
+    this.#allocated.set(userId, address);
     return formatIpv4(address);
   }
 
   release(userId: string): void {
-    const address = this.#held.get(userId);
+    const address = this.#allocated.get(userId);
     if (address !== undefined) {
       this.#released.delete(userId);
       if (this.#isDynamic(address)) this.#released.set(userId, address);
       const [oldest = ""] = this.#released.keys();
       if (this.#released.size > releasedMax) this.#released.delete(oldest);
     }
-    this.#held.delete(userId);
-    this.#chosen.delete(userId);
+    this.#allocated.delete(userId);
+    this.#staticIpv6.delete(userId);
   }
 
-  /** A fixed address may be reserved, or outside the range. */
+  /**
+   * Returns true if the address is in the dynamic range. A static address may be reserved or
+   * outside that range.
+   */
   #isDynamic(address: Ipv4): boolean {
     const { addressRange, reservedAddresses, subnet } = this.#local;
     return (
@@ -111,16 +136,19 @@ export class LocalAddresses {
     );
   }
 
-  /** IPv4 addresses whose IPv6 addresses these are. */
-  #counterparts(addresses: readonly string[]): readonly Ipv4[] {
+  /** Returns the IPv4 addresses that map to these IPv6 addresses. */
+  #toIpv4Counterparts(addresses: readonly string[]): readonly Ipv4[] {
     const { ipv6, subnet } = this.#local;
     if (ipv6 === undefined) return [];
     return addresses.flatMap((address) => counterpartOf(ipv6, blockOf(subnet), address) ?? []);
   }
 }
 
-/** Numbers for ports without one and for those with a range, none of `taken`; the search for the former begins behind `last`. */
-export function numberPorts(
+/**
+ * Assigns a free host port to each port that has no number or has a range, and adds all ports to
+ * `taken`. The search for ports without a number starts after `last`.
+ */
+export function assignHostPorts(
   ports: readonly PublishedPort[],
   taken: OpenPorts,
   last: number,
@@ -130,10 +158,10 @@ export function numberPorts(
   }
   let next = last;
   return ports.map((port) => {
-    if (port.publishedMax !== undefined) return inRange(port, port.publishedMax, taken);
+    if (port.publishedMax !== undefined) return assignFromRange(port, port.publishedMax, taken);
     if (port.published !== 0) return port;
-    for (let tried = firstChosenPort; tried <= lastChosenPort; tried++) {
-      next = next < firstChosenPort || next >= lastChosenPort ? firstChosenPort : next + 1;
+    for (let tried = ephemeralPortMin; tried <= ephemeralPortMax; tried++) {
+      next = next < ephemeralPortMin || next >= ephemeralPortMax ? ephemeralPortMin : next + 1;
       const numbered = { ...port, published: next };
       if (taken.bar(numbered)) continue;
       taken.add(numbered);
@@ -143,8 +171,8 @@ export function numberPorts(
   });
 }
 
-/** The port with the first free number of its range. */
-function inRange(
+/** Assigns the first free host port in the port's range. */
+function assignFromRange(
   { publishedMax: _, ...port }: PublishedPort,
   last: number,
   taken: OpenPorts,
@@ -159,7 +187,7 @@ function inRange(
   throw failure("internal", `Bind for ${range} failed: all its ports are allocated`);
 }
 
-function addressOf(address: string): Ipv4 {
+function requireIpv4(address: string): Ipv4 {
   const value = parseIpv4(address);
   assert(value !== null, `${address} is an IPv4 address`);
   return value;

@@ -7,12 +7,12 @@ import { systemRandom } from "../../io/host/system-random.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
 import { aLocalNetwork } from "../plan/testing/local-networks.ts";
 import { defaultPools } from "./default-bridge.ts";
-import { OwnNetworks } from "./local-network-store.ts";
+import { LocalNetworkStore } from "./local-network-store.ts";
 
-test("networks are there again after a restart; one that cannot be kept is not made", async () => {
+test("networks survive a restart, and a network that cannot be saved is not created", async () => {
   const dataRoot = await mkdtemp(join(tmpdir(), "shoal-own-networks-"));
   const open = async () =>
-    await OwnNetworks.open({
+    await LocalNetworkStore.open({
       dataRoot,
       bridge: aLocalNetwork(),
       pools: defaultPools,

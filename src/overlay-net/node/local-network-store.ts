@@ -1,4 +1,4 @@
-/** Networks that users made on this node alone, kept on disk. */
+/** Stores the user-defined, node-local networks on disk. */
 import { join } from "node:path";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
@@ -25,19 +25,19 @@ import {
 } from "../plan/plan-local.ts";
 import { localNetworkId } from "./default-bridge.ts";
 
-/** A network as it is kept. */
-export interface OwnNetwork {
+/** The stored record of a network. */
+export interface StoredNetwork {
   readonly id: string;
   readonly createdAt: InstantMs;
   readonly spec: LocalNetworkSpec;
-  /** Null for settings that others are made from. */
+  /** The allocated subnet and network number. Null for a config-only network. */
   readonly numbers: LocalNumbers | null;
 }
-export interface OwnNetworksOptions {
+export interface LocalNetworkStoreOptions {
   readonly dataRoot: string;
   readonly bridge: LocalNetwork;
   readonly pools: readonly SubnetPool[];
-  /** Default driver options of new bridge networks. */
+  /** The default driver options for new bridge networks. */
   readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
   /** Reads the host's routes and interfaces. `bridges` are the bridges of this daemon, if they are known. */
   readonly machine: (bridges?: readonly string[]) => Promise<MachineNetworks>;
@@ -48,34 +48,41 @@ export interface OwnNetworksOptions {
 const fileName = "own-networks.json";
 
 /** Reads the stored networks. */
-export async function readOwnNetworks(dataRoot: string): Promise<readonly OwnNetwork[]> {
-  return ((await readChecked(join(dataRoot, fileName))) as readonly OwnNetwork[] | null) ?? [];
+export async function readStoredNetworks(dataRoot: string): Promise<readonly StoredNetwork[]> {
+  return ((await readChecked(join(dataRoot, fileName))) as readonly StoredNetwork[] | null) ?? [];
 }
 
-export class OwnNetworks {
-  readonly #options: OwnNetworksOptions;
+export class LocalNetworkStore {
+  readonly #options: LocalNetworkStoreOptions;
   readonly #path: string;
-  #rows: readonly OwnNetwork[];
-  /** The networks as they are on this host, by ID. They are decided when the daemon starts or creates them. */
-  readonly #placed = new Map<string, LocalNetwork>();
+  #rows: readonly StoredNetwork[];
+  /**
+   * The networks as they are set up on this host, keyed by ID. Each is resolved when the daemon
+   * starts or when the network is created.
+   */
+  readonly #resolved = new Map<string, LocalNetwork>();
   #creatingGateway: Promise<unknown> | null = null;
-  #written: Promise<void> = Promise.resolve();
+  #lastWrite: Promise<void> = Promise.resolve();
 
-  private constructor(options: OwnNetworksOptions, path: string, rows: readonly OwnNetwork[]) {
+  private constructor(
+    options: LocalNetworkStoreOptions,
+    path: string,
+    rows: readonly StoredNetwork[],
+  ) {
     this.#options = options;
     this.#path = path;
     this.#rows = rows;
   }
 
-  static async open(options: OwnNetworksOptions): Promise<OwnNetworks> {
+  static async open(options: LocalNetworkStoreOptions): Promise<LocalNetworkStore> {
     const { dataRoot } = options;
-    const networks = new OwnNetworks(
+    const networks = new LocalNetworkStore(
       options,
       join(dataRoot, fileName),
-      await readOwnNetworks(dataRoot),
+      await readStoredNetworks(dataRoot),
     );
     const machine = await options.machine();
-    for (const row of networks.rows) networks.#place(row, machine);
+    for (const row of networks.rows) networks.#resolveOnHost(row, machine);
     return networks;
   }
 
@@ -83,15 +90,15 @@ export class OwnNetworks {
     return this.#options.defaultOptions ?? {};
   }
 
-  /** Oldest first. */
-  get rows(): readonly OwnNetwork[] {
+  /** The stored networks, oldest first. */
+  get rows(): readonly StoredNetwork[] {
     return this.#rows;
   }
 
-  /** All networks of this node alone, `bridge` first. */
+  /** Returns all node-local networks, with `bridge` first. */
   all(): readonly LocalNetwork[] {
-    const own = this.#rows.flatMap(({ id }) => this.#placed.get(id) ?? []);
-    return [this.#options.bridge, ...own];
+    const userDefined = this.#rows.flatMap(({ id }) => this.#resolved.get(id) ?? []);
+    return [this.#options.bridge, ...userDefined];
   }
 
   /** Returns the names of the bridges that these networks have on the host. */
@@ -101,7 +108,9 @@ export class OwnNetworks {
     );
   }
 
-  /** Creates `docker_gwbridge` with a subnet outside `avoid`. Calls that overlap share one creation. */
+  /**
+   * Creates `docker_gwbridge` with a subnet outside `avoid`. Concurrent calls share one creation.
+   */
   async createGateway(avoid: readonly string[]): Promise<void> {
     const driverOptions = { ...this.defaultOptions, ...gatewayNetworkSpec.driverOptions };
     this.#creatingGateway ??= this.create({ ...gatewayNetworkSpec, driverOptions }, avoid).finally(
@@ -112,9 +121,12 @@ export class OwnNetworks {
     await this.#creatingGateway;
   }
 
-  /** An automatic subnet stays outside `avoid`. Throws ShoalError in docker's words; then there is no such network. */
-  async create(asked: LocalNetworkSpec, avoid: readonly string[] = []): Promise<OwnNetwork> {
-    const spec = this.#configured(asked);
+  /**
+   * Creates a network. An automatically chosen subnet does not overlap `avoid`. On failure, nothing
+   * is created and a ShoalError with Docker's wording is thrown.
+   */
+  async create(requested: LocalNetworkSpec, avoid: readonly string[] = []): Promise<StoredNetwork> {
+    const spec = this.#applyConfigFrom(requested);
     const { clock, pools, random } = this.#options;
     const machine = await this.#options.machine(this.bridgeNames());
     if (this.#rows.some((row) => row.spec.name === spec.name)) {
@@ -125,23 +137,23 @@ export class OwnNetworks {
     if (planned instanceof ShoalError) throw planned;
     const numbers = spec.configOnly ? null : planned;
     const id = localNetworkId(random.id(), spec.name);
-    const row: OwnNetwork = { id, createdAt: clock.now(), spec, numbers };
-    // In force at once, so that the next one who asks sees it.
+    const row: StoredNetwork = { id, createdAt: clock.now(), spec, numbers };
+    // Add the network before saving it, so that a concurrent request sees it.
     this.#rows = [...this.#rows, row];
-    this.#place(row, machine);
+    this.#resolveOnHost(row, machine);
     try {
       await this.#save();
     } catch (error) {
       this.#rows = this.#rows.filter((other) => other !== row);
-      this.#placed.delete(id);
+      this.#resolved.delete(id);
       throw error;
     }
     return row;
   }
 
   async remove(id: string): Promise<void> {
-    const gone = this.#rows.filter((row) => row.id === id);
-    for (const { spec } of gone.filter((row) => row.spec.configOnly)) {
+    const removed = this.#rows.filter((row) => row.id === id);
+    for (const { spec } of removed.filter((row) => row.spec.configOnly)) {
       if (this.#rows.some((row) => row.spec.configFrom === spec.name)) {
         throw failure("forbidden", `configuration network "${spec.name}" is in use`);
       }
@@ -150,29 +162,29 @@ export class OwnNetworks {
     try {
       await this.#save();
     } catch (error) {
-      this.#rows = [...this.#rows, ...gone];
+      this.#rows = [...this.#rows, ...removed];
       throw error;
     }
-    this.#placed.delete(id);
+    this.#resolved.delete(id);
   }
 
-  #place({ id, numbers, spec }: OwnNetwork, machine: MachineNetworks): void {
+  #resolveOnHost({ id, numbers, spec }: StoredNetwork, machine: MachineNetworks): void {
     if (numbers === null) return;
     const network = localNetworkOf(id, spec, numbers);
     const isOverlapping = network.macvlan === undefined && overlapsHost(network.subnet, machine);
-    const placed: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
-    if (spec.name !== gatewayNetworkName) return void this.#placed.set(id, placed);
+    const resolved: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
+    if (spec.name !== gatewayNetworkName) return void this.#resolved.set(id, resolved);
     // A dockerd on this host may have a bridge of the same name.
     const bridgeName = freeBridgeName(
       [network.bridgeName, "shoal_gwbridge"],
       bridgeNameOf(id),
       machine,
     );
-    this.#placed.set(id, asGatewayNetwork({ ...placed, bridgeName }));
+    this.#resolved.set(id, asGatewayNetwork({ ...resolved, bridgeName }));
   }
 
-  /** The spec with the settings that it takes from another. */
-  #configured(spec: LocalNetworkSpec): LocalNetworkSpec {
+  /** Returns the spec with the settings of its `--config-from` network applied. */
+  #applyConfigFrom(spec: LocalNetworkSpec): LocalNetworkSpec {
     if (spec.configFrom === undefined) return spec;
     const source = this.#rows.find(
       (row) => row.spec.configOnly && row.spec.name === spec.configFrom,
@@ -180,15 +192,21 @@ export class OwnNetworks {
     if (source === undefined) {
       throw failure("not-found", `configuration network "${spec.configFrom}" not found`);
     }
-    const { configOnly: _, name: __, internal: ___, attachable: ____, ...settings } = source.spec;
+    const {
+      configOnly: _configOnly,
+      name: _name,
+      internal: _internal,
+      attachable: _attachable,
+      ...settings
+    } = source.spec;
     const { driver } = spec;
     return { ...spec, ...settings, driver, labels: { ...settings.labels, ...spec.labels } };
   }
 
-  /** One write after the other, each with all that there is by then. */
+  /** Saves all networks. Writes are serialized, and each one writes the latest state. */
   async #save(): Promise<void> {
-    const written = this.#written.then(() => writeChecked(this.#path, this.#rows));
-    this.#written = written.catch(() => {});
+    const written = this.#lastWrite.then(() => writeChecked(this.#path, this.#rows));
+    this.#lastWrite = written.catch(() => {});
     await written;
   }
 }

@@ -1,27 +1,27 @@
-/** Tries a node's ways to others, for `shoal network doctor`. */
+/** Tests a node's connectivity to other nodes for `shoal network doctor`. */
 import type { NativeCore } from "../../engine/native-core.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import type { NetworkCheckReply, NetworkCheckRequest, PeerCheck } from "../../wire/session.ts";
 import { sandboxName } from "../plan/plan.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 
-/** How long pings may take, in ms. */
-const pingMs = 2_000;
-/** A ping's usual length, in bytes of its IP packet. */
+/** The timeout for pings. */
+const pingTimeoutMs = 2_000;
+/** The size of the IP packet of a standard ping. */
 const pingBytes = 84;
-/** Connections that are tried at once. */
+/** The maximum number of concurrent connection attempts. */
 const connectionsMax = 64;
 
-interface CheckParts {
+interface CheckDependencies {
   readonly native: Pick<NativeCore, "call">;
   readonly reconciler: Pick<NetworkReconciler, "assignment" | "findDrift">;
-  /** Whether something listens at `host:port`. */
+  /** Returns true if a connection to `host:port` succeeds. */
   readonly connects: (address: string) => Promise<boolean>;
 }
 type Peer = NetworkCheckRequest["peers"][number];
 
 export async function checkNetworks(
-  { connects, native, reconciler }: CheckParts,
+  { connects, native, reconciler }: CheckDependencies,
   { networkId, peers }: NetworkCheckRequest,
 ): Promise<NetworkCheckReply> {
   const { networks } = reconciler.assignment;
@@ -29,44 +29,44 @@ export async function checkNetworks(
   const ingress = networks.find(({ spec }) => spec.ingress);
   const sandbox = ingress === undefined ? null : sandboxName(ingress.vni);
 
-  /** By node; null where no packet can be sent. */
+  /** Pings the peers and returns the results by node ID. Peers without an address are omitted. */
   async function ping(
     from: string | null,
-    addressOf: (peer: Peer) => string | null,
+    selectAddress: (peer: Peer) => string | null,
     bytes: number,
   ): Promise<ReadonlyMap<string, boolean>> {
-    const asked = peers.flatMap(({ nodeId }, at) => {
-      const address = peers[at] === undefined ? null : addressOf(peers[at]);
+    const probes = peers.flatMap(({ nodeId }, index) => {
+      const address = peers[index] === undefined ? null : selectAddress(peers[index]);
       return address === null ? [] : [{ nodeId, target: { address, bytes } }];
     });
-    if (asked.length === 0) return new Map();
-    const targets = asked.map(({ target }) => target);
-    const call = { sandbox: from, targets, timeoutMs: pingMs };
+    if (probes.length === 0) return new Map();
+    const targets = probes.map(({ target }) => target);
+    const call = { sandbox: from, targets, timeoutMs: pingTimeoutMs };
     const { answered } = await native.call("network-probe", call);
-    return new Map(asked.map(({ nodeId }, at) => [nodeId, answered[at] === true]));
+    return new Map(probes.map(({ nodeId }, index) => [nodeId, answered[index] === true]));
   }
 
-  const none: ReadonlyMap<string, boolean> = new Map();
+  const noResults: ReadonlyMap<string, boolean> = new Map();
   const dataPath = (peer: Peer) => peer.dataPathAddress;
   const onIngress = (peer: Peer) => peer.ingressAddress;
-  const slots = new Semaphore(connectionsMax);
-  const [open, direct, forwarded, overlay, longest] = await Promise.all([
-    Promise.all(peers.map((peer) => slots.run(() => connects(peer.clusterAddress)))),
+  const connectionLimit = new Semaphore(connectionsMax);
+  const [connected, direct, forwarded, overlay, fullMtu] = await Promise.all([
+    Promise.all(peers.map((peer) => connectionLimit.run(() => connects(peer.clusterAddress)))),
     ping(null, dataPath, pingBytes),
-    sandbox === null ? none : ping(sandbox, dataPath, pingBytes),
-    sandbox === null ? none : ping(sandbox, onIngress, pingBytes),
-    ingress === undefined ? none : ping(sandbox, onIngress, ingress.mtu),
+    sandbox === null ? noResults : ping(sandbox, dataPath, pingBytes),
+    sandbox === null ? noResults : ping(sandbox, onIngress, pingBytes),
+    ingress === undefined ? noResults : ping(sandbox, onIngress, ingress.mtu),
   ]);
   return {
     ...drift,
     peers: peers.map(
-      ({ nodeId }, at): PeerCheck => ({
+      ({ nodeId }, index): PeerCheck => ({
         nodeId,
-        connects: open[at] === true,
+        connects: connected[index] === true,
         direct: direct.get(nodeId) === true,
         forwarded: forwarded.get(nodeId) ?? null,
         overlay: overlay.get(nodeId) ?? null,
-        longest: longest.get(nodeId) ?? null,
+        longest: fullMtu.get(nodeId) ?? null,
       }),
     ),
   };

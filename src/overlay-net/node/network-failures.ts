@@ -1,31 +1,39 @@
-/** Network operations that failed, and who waits because of them. */
+/** Classifies failed network operations by the containers that they block. */
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { NativeFailure, NetworkOp } from "../../wire/native.ts";
 import { publishedPort } from "../plan/published-ports.ts";
 
-/** Reasons, by what they concern. */
+/** The error messages of failed operations, grouped by what they affect. */
 export interface NetworkFailures {
-  /** By sandbox: everybody on that network waits. */
+  /** Errors by sandbox. They block all containers on that network. */
   readonly sandboxes: ReadonlyMap<string, string>;
-  /** By device: only the containers on that host bridge wait, and the swarm does not. */
+  /** Errors by bridge device. They block only the containers on that host bridge, not the swarm. */
   readonly bridges: ReadonlyMap<string, string>;
-  /** At most one: everybody on an encrypted network waits. */
+  /** Encryption errors. They block all containers on encrypted networks. */
   readonly encryption: ReadonlyMap<string, string>;
-  /** By container. */
+  /** Endpoint errors by container ID. */
   readonly endpoints: ReadonlyMap<string, string>;
-  /** By container: an interface beside one that the machine may have lost. The swarm does not wait for it. */
+  /**
+   * Macvlan errors by container ID. The parent interface may be gone. They do not block the swarm.
+   */
   readonly macvlans: ReadonlyMap<string, string>;
-  /** By container: the kernel rejected its own settings, so a retry cannot succeed. The swarm does not wait for it. */
+  /**
+   * Errors by container ID for interface settings that the kernel rejected, so a retry cannot
+   * succeed. They do not block the swarm.
+   */
   readonly rejected: ReadonlyMap<string, string>;
-  /** Ports that a process of this machine has, by port key. */
+  /** Errors by port key for ports that another process on the host is using. */
   readonly taken: ReadonlyMap<string, string>;
-  /** By port key: not open for another reason. */
+  /** Errors by port key for ports that could not be opened for any other reason. */
   readonly ports: ReadonlyMap<string, string>;
-  /** By virtual address: the others of its network work. */
+  /** Errors by service virtual IP. Other services on the same network are not affected. */
   readonly services: ReadonlyMap<string, string>;
-  /** By network or container. */
+  /** Errors from updating DNS names, by network or container. */
   readonly names: ReadonlyMap<string, string>;
-  /** Ports that somebody else here or in the swarm has, by who wants one. */
+  /**
+   * The ports that another container or a swarm service already uses, keyed by the container or
+   * task that requested them.
+   */
   readonly refused: ReadonlyMap<string, PublishedPort>;
 }
 export const noFailures: NetworkFailures = {
@@ -42,9 +50,9 @@ export const noFailures: NetworkFailures = {
   refused: new Map(),
 };
 
-/** Sorts the core's refusals. */
-export function failuresOf(
-  refusals: readonly { readonly op: NetworkOp; readonly failure: NativeFailure }[],
+/** Groups the operations that the core rejected by what they affect. */
+export function classifyFailures(
+  failedOps: readonly { readonly op: NetworkOp; readonly failure: NativeFailure }[],
 ): Omit<NetworkFailures, "names" | "refused"> {
   const sandboxes = new Map<string, string>();
   const bridges = new Map<string, string>();
@@ -55,43 +63,46 @@ export function failuresOf(
   const taken = new Map<string, string>();
   const ports = new Map<string, string>();
   const services = new Map<string, string>();
-  for (const { op, failure } of refusals) {
-    const why = `${failure.doing}: ${failure.message}`;
+  for (const { op, failure } of failedOps) {
+    const reason = `${failure.doing}: ${failure.message}`;
     switch (op.op) {
       case "host-bridge-add":
       case "host-bridge-remove":
-        bridges.set(op.device, why);
+        bridges.set(op.device, reason);
         break;
       case "host-endpoint-remove":
-        endpoints.set(op.port, why);
+        endpoints.set(op.port, reason);
         break;
       case "endpoint-add":
       case "host-endpoint-add":
         if (failure.code === "invalid")
           rejected.set(op.containerId, `configuring interface ${op.name}: ${failure.message}`);
-        else (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, why);
+        else (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, reason);
         break;
       case "port-put":
       case "port-remove":
-        (failure.code === "conflict" ? taken : ports).set(portKey(publishedPort(op)), why);
+        (failure.code === "conflict" ? taken : ports).set(portKey(publishedPort(op)), reason);
         break;
       case "service-put":
       case "service-remove":
-        services.set(op.address, why);
+        services.set(op.address, reason);
         break;
       case "encryption-put":
       case "encryption-remove":
-        encryption.set(op.op, why);
+        encryption.set(op.op, reason);
         break;
       default:
-        sandboxes.set(op.sandbox, why);
+        sandboxes.set(op.sandbox, reason);
     }
   }
   return { sandboxes, bridges, encryption, endpoints, macvlans, rejected, taken, ports, services };
 }
 
-/** All that keeps a revision from being in force. A port that a process of this machine has is not ours to open: nobody waits for it. */
-export function blocking(failures: NetworkFailures): readonly string[] {
+/**
+ * Returns the errors that prevent a revision from taking effect. A port that another host process
+ * is using does not count, because Shoal cannot open it.
+ */
+export function blockingReasons(failures: NetworkFailures): readonly string[] {
   const { sandboxes, encryption, endpoints, ports, services, names } = failures;
   return [sandboxes, encryption, endpoints, ports, services, names].flatMap((reasons) => [
     ...reasons.values(),

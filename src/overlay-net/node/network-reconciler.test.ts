@@ -43,7 +43,7 @@ function assigned(revision: number, peers: readonly NetworkPeer[], networks = [a
   return { revision, ...node, networks, peers, endpoints: [] };
 }
 
-test("a task's network is up before it is prepared, its names answer before it starts", async () => {
+test("a task's network is up before it is prepared, and its names resolve before it starts", async () => {
   const { node, start, clock, networks, ops, zones, calls, applied } = networkWorld();
   start();
   networks.assign(assigned(7, [peer(3)]));
@@ -76,7 +76,7 @@ test("a task's network is up before it is prepared, its names answer before it s
   node.stop();
 });
 
-test("who runs already keeps its port when the process comes back", async () => {
+test("a running task keeps its port after a daemon restart", async () => {
   const { node, start, clock, networks, ops, setDump } = networkWorld();
   networks.adopt(task, { ...unconnected, running: true });
   networks.assign(assigned(1, []));
@@ -98,7 +98,7 @@ test("who runs already keeps its port when the process comes back", async () => 
   node.stop();
 });
 
-test("a refused step says why to those it concerns, and is tried again", async () => {
+test("a failed operation is reported to the affected tasks and retried", async () => {
   const { node, start, clock, networks, applied, setRefuse } = networkWorld();
   start();
   networks.assign(assigned(1, []));
@@ -119,7 +119,7 @@ test("a refused step says why to those it concerns, and is tried again", async (
   node.stop();
 });
 
-test("a network that is not known yet is waited for", async () => {
+test("a task waits for a network that is not known yet", async () => {
   const { node, start, clock, networks } = networkWorld();
   start();
   networks.assign(assigned(1, [], []));
@@ -130,7 +130,7 @@ test("a network that is not known yet is waited for", async () => {
   node.stop();
 });
 
-test("after the core was away everything is compared and told anew; and every minute", async () => {
+test("all state is compared and sent again after the core reconnects, and once a minute", async () => {
   const { node, start, clock, networks, calls, zones, reconnect, setAway } = networkWorld();
   start();
   networks.assign(assigned(1, [peer(3)]));
@@ -148,7 +148,7 @@ test("after the core was away everything is compared and told anew; and every mi
   node.stop();
 });
 
-test("only running endpoints have names, all have paths", async () => {
+test("all endpoints are routable, but only running ones have DNS names", async () => {
   const { node, start, networks, ops, zones } = networkWorld();
   start();
   networks.assign(assigned(1, [peer(3), peer(4, false)]));
@@ -168,7 +168,7 @@ const taken = (port: number) => (op: NetworkOp) =>
     ? ({ code: "conflict", errno: 98, message: "port is used", doing: "binding" } as const)
     : null;
 
-test("a task without networks reaches the world by the node's own, with an address of its own", async () => {
+test("a task without networks gets its own address and egress on the default bridge", async () => {
   const { node, start, networks, ops } = networkWorld();
   start();
   networks.assign(assigned(1, []));
@@ -184,7 +184,7 @@ test("a task without networks reaches the world by the node's own, with an addre
   node.stop();
 });
 
-test("an address that a container has from before is not given again", async () => {
+test("an address that a container already holds is not allocated again", async () => {
   const { node, start, networks } = networkWorld();
   const before = anAssigned("a", { spec: aTaskSpec({ networks: [] }) });
   const known = {
@@ -205,7 +205,7 @@ test("an address that a container has from before is not given again", async () 
   node.stop();
 });
 
-test("a task in its node's own namespace has neither networks nor ports", async () => {
+test("a task on the host network has neither networks nor ports", async () => {
   const { node, start, networks, ops } = networkWorld();
   start();
   networks.assign(assigned(1, []));
@@ -221,7 +221,7 @@ test("a task in its node's own namespace has neither networks nor ports", async 
   node.stop();
 });
 
-test("names of a new session replace those of the one before, whose revisions were higher", async () => {
+test("a new session's names replace the previous session's, even if those had higher revisions", async () => {
   const { node, start, clock, networks, zones } = networkWorld();
   start();
   networks.assign(assigned(7, [peer(3)]));
@@ -234,7 +234,7 @@ test("names of a new session replace those of the one before, whose revisions we
   node.stop();
 });
 
-test("a port that a process of the machine has fails its task alone, and holds nobody up", async () => {
+test("a port that a host process is using fails only its own task and blocks no others", async () => {
   const { node, start, networks, applied, setRefuse } = networkWorld();
   start();
   networks.assign(assigned(1, []));
@@ -260,7 +260,7 @@ test("a port without a number gets a free one", async () => {
   node.stop();
 });
 
-test("a container whose names are refused waits alone", async () => {
+test("a failure to set a container's names blocks only that container", async () => {
   const { node, start, networks, setBadClient } = networkWorld();
   start();
   networks.assign(assigned(1, []));
@@ -271,7 +271,7 @@ test("a container whose names are refused waits alone", async () => {
   node.stop();
 });
 
-test("what the kernel has lost since is counted, and put right at once", async () => {
+test("state that the kernel has lost is counted and repaired immediately", async () => {
   const { node, start, clock, networks, ops, setDump, setRefuse } = networkWorld();
   start();
   networks.assign(assigned(1, [peer(3)]));
@@ -283,7 +283,7 @@ test("what the kernel has lost since is counted, and put right at once", async (
     const { missing, stale, problem } = await reply;
     return { missing, stale, problem };
   };
-  // The kernel says that it has nothing of the sandbox.
+  // Simulate a kernel that has no state for the sandbox.
   setDump([]);
   expect(await check()).toEqual({ missing: made, stale: 0, problem: null });
   await clock.pass(0);
@@ -296,7 +296,7 @@ test("what the kernel has lost since is counted, and put right at once", async (
   node.stop();
 });
 
-test("the doctor tells of entries that are still wrong at a second look only", async () => {
+test("the doctor reports only entries that are still wrong on a second check", async () => {
   const { node, start, clock, setDump } = networkWorld();
   start();
   const stale = {

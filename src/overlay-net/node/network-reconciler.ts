@@ -15,11 +15,16 @@ import {
   driftConfirmMs,
   networkOpsMax,
   networkReconcileMs,
+  portInUseRetryMs,
   retryMsMax,
   retryMsMin,
-  takenPortMs,
 } from "./limits.ts";
-import { blocking, failuresOf, type NetworkFailures, noFailures } from "./network-failures.ts";
+import {
+  blockingReasons,
+  classifyFailures,
+  type NetworkFailures,
+  noFailures,
+} from "./network-failures.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
 import { ResolverReconciler } from "./resolver-reconciler.ts";
@@ -299,14 +304,14 @@ export class NetworkReconciler {
       });
       const failures = { ...kernel, names, refused: want.refused };
       this.#answer(pass, { all: null, want, failures });
-      const missing = blocking(failures);
+      const missing = blockingReasons(failures);
       if (missing.length === 0) this.#tellApplied(assignment.revision);
       if (missing.length > 0) return this.#retryLater(missing);
       this.#retryMs = retryMsMin;
       const others = [failures.taken, failures.macvlans, failures.bridges].flatMap((one) => [
         ...one.values(),
       ]);
-      if (others.length > 0) this.#retryLater(others, takenPortMs);
+      if (others.length > 0) this.#retryLater(others, portInUseRetryMs);
       else this.#told = "";
     } catch (error) {
       this.#have = null;
@@ -318,11 +323,11 @@ export class NetworkReconciler {
   async #applyNetworks(
     have: KernelState,
     want: NetworkState,
-  ): Promise<ReturnType<typeof failuresOf>> {
+  ): Promise<ReturnType<typeof classifyFailures>> {
     const { native } = this.#options;
     const ops = diffNetworks(have, want, this.#before);
     this.#have = null;
-    const failed: Parameters<typeof failuresOf>[0][number][] = [];
+    const failed: Parameters<typeof classifyFailures>[0][number][] = [];
     for (let at = 0; at < ops.length; at += networkOpsMax) {
       const part = ops.slice(at, at + networkOpsMax);
       const answer = await native.call("network", { ops: part });
@@ -344,7 +349,7 @@ export class NetworkReconciler {
         encryption: want.encryption === null ? undefined : (encryption ?? have.encryption),
       };
     }
-    return failuresOf(failed);
+    return classifyFailures(failed);
   }
 
   #answer(pass: number, outcome: Outcome): void {

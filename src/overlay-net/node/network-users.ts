@@ -5,7 +5,7 @@ import type { ContainerSpec } from "../../model/task.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import type { NetworkUser } from "../plan/network-user.ts";
 import { OpenPorts } from "../plan/published-ports.ts";
-import { LocalAddresses, numberPorts } from "./local-addresses.ts";
+import { assignHostPorts, LocalAddresses } from "./local-addresses.ts";
 import type { NetworkFailures } from "./network-failures.ts";
 
 export interface KnownUser extends NetworkUser {
@@ -73,7 +73,7 @@ export class NetworkUsers {
     const user = this.get(id);
     if (user === null || user.hostPorts.length > 0) return;
     const taken = new OpenPorts(this.all().flatMap(({ hostPorts }) => hostPorts));
-    const hostPorts = numberPorts(asked, taken, this.#lastPort);
+    const hostPorts = assignHostPorts(asked, taken, this.#lastPort);
     this.#lastPort = chosen(asked, hostPorts).at(-1)?.published ?? this.#lastPort;
     this.change(id, { hostPorts });
   }

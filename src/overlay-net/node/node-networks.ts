@@ -9,7 +9,7 @@ import type { LocalNetwork } from "../plan/local-network.ts";
 import { UserContainerNetworks } from "./container-networks.ts";
 import type { HostFirewall } from "./host-firewall.ts";
 import { checkNetworks } from "./network-check.ts";
-import { hostGatewayOf, ingressUserId, layoutWarnings } from "./network-layout.ts";
+import { hostGatewayAddress, ingressUserId, layoutWarnings } from "./network-layout.ts";
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
@@ -74,7 +74,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
       return [...users.on(networkId).map(({ id }) => id), ...(hasIngress ? [ingressUserId] : [])];
     },
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
-    hostGateway: () => hostGatewayOf(options.locals(), reconciler.current),
+    hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
     warnings: () => layoutWarnings(options.locals(), reconciler),
     ofTasks() {
       tasks?.releaseAll();

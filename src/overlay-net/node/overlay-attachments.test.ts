@@ -6,7 +6,7 @@ import type { EndpointConfig } from "../../model/host-config.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
 import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { noManagers } from "../../worker/testing/fakes.ts";
-import { placeFreedMs, placeRetryMs } from "./limits.ts";
+import { attachmentReleaseTimeoutMs, attachmentRetryMs } from "./limits.ts";
 import type { HeldPlace } from "./networks.ts";
 import type { PlaceManagers } from "./overlay-attachments.ts";
 import { networkWorld } from "./testing/network-world.ts";
@@ -131,7 +131,7 @@ test("a place that no container here needs is given back, also when managers wer
   await containers.release("a");
   expect(held.size).toBe(1);
   setProblem(null);
-  await clock.pass(placeRetryMs);
+  await clock.pass(attachmentRetryMs);
   expect(held.size).toBe(0);
   // Its container ended while this process was away.
   held.set("t9", { taskId: "t9", containerId: "gone", networkId: "front" });
@@ -148,7 +148,7 @@ test("managers that say nothing do not keep a container from ending", async () =
   await containers.connect(container("a"));
   fallSilent();
   const released = containers.release("a");
-  await clock.pass(placeFreedMs);
+  await clock.pass(attachmentReleaseTimeoutMs);
   await released;
   node.stop();
 });

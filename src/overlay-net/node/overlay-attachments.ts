@@ -7,7 +7,11 @@ import { type InterfaceSettings, planInterfaces } from "../../model/endpoint-opt
 import type { EndpointConfig } from "../../model/host-config.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { AttachableNetwork, AttachReply, AttachRequest } from "../../wire/session.ts";
-import { placeFreedMs, placeRetryMs, placeToldMs } from "./limits.ts";
+import {
+  attachmentAssignedTimeoutMs,
+  attachmentReleaseTimeoutMs,
+  attachmentRetryMs,
+} from "./limits.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { HeldPlace } from "./networks.ts";
 
@@ -95,7 +99,7 @@ export class ContainerPlaces {
     for (const [key] of left) this.#places.delete(key);
     const { clock } = this.#options;
     await new Promise<void>((resolve) => {
-      const cancel = clock.wakeAt(after(clock.now(), placeFreedMs), resolve);
+      const cancel = clock.wakeAt(after(clock.now(), attachmentReleaseTimeoutMs), resolve);
       void this.#compare().finally(() => {
         cancel();
         resolve();
@@ -169,7 +173,10 @@ export class ContainerPlaces {
   #compareLater(): void {
     const { clock } = this.#options;
     this.#cancelRetry();
-    this.#cancelRetry = clock.wakeAt(after(clock.now(), placeRetryMs), () => void this.#compare());
+    this.#cancelRetry = clock.wakeAt(
+      after(clock.now(), attachmentRetryMs),
+      () => void this.#compare(),
+    );
   }
 
   /** Resolves when the node was told that the place is there, and with it the network and all who are on it. */
@@ -183,9 +190,9 @@ export class ContainerPlaces {
         cancel();
         forget();
       };
-      const cancel = clock.wakeAt(after(clock.now(), placeToldMs), () => {
+      const cancel = clock.wakeAt(after(clock.now(), attachmentAssignedTimeoutMs), () => {
         end();
-        const why = `no manager has told this node of its address in ${placeToldMs} ms`;
+        const why = `no manager has told this node of its address in ${attachmentAssignedTimeoutMs} ms`;
         reject(failure("unavailable", `Could not attach to network ${networkName}: ${why}`));
       });
       const forget = reconciler.onAssigned(() => {
