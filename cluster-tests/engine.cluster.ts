@@ -270,7 +270,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
       publish: () => {},
       upstreams: async () => [],
     });
-    const networks = machine.ofTasks();
+    const networks = machine.createTaskNetworks();
     const executor = executorOf(node);
     const task = (id: string, address: string, script: string): AssignedTask => ({
       id,

@@ -109,7 +109,9 @@ test("on a network with IPv6 a container has both addresses, is found by both, a
   expect(await askFromNode("[fc01::1]:8085")).toBe("dual");
   expect(await askFromNode("127.0.0.1:8085")).toBe("dual");
   const { err } = await node.dockerRun("run", "-p", "[fc01::1]:8086:80", "busybox", "true");
-  expect(err).toContain("has no IPv6 address; connect it to a network that was made with --ipv6");
+  expect(err).toContain(
+    "has no IPv6 address; connect it to a network that was created with --ipv6",
+  );
 }, 60_000);
 
 test("an IPv6 subnet may have its own range and gateway", async () => {

@@ -45,7 +45,7 @@ async function openWorker(root: string): Promise<Worker> {
     managers: ["m1"],
     connect: () => Promise.resolve(manager.channel),
     executor: executorOf(node),
-    networks: networks.ofTasks(),
+    networks: networks.createTaskNetworks(),
     db,
     clock: systemClock,
     random: systemRandom,

@@ -2,11 +2,13 @@
 import { requestAttachment } from "../io/cluster/client.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import type { PlaceManagers } from "../overlay-net/node/overlay-attachments.ts";
+import type { AttachmentClient } from "../overlay-net/node/overlay-attachments.ts";
 import type { AttachableNetwork, AttachmentRequest, AttachReply } from "../wire/session.ts";
 
 /** `swarm` answers null while the daemon opens its parts: containers that start by themselves may be earlier. */
-export function placeManagers(swarm: () => Pick<SwarmNode, "askManagers"> | null): PlaceManagers {
+export function placeManagers(
+  swarm: () => Pick<SwarmNode, "askManagers"> | null,
+): AttachmentClient {
   /** Null outside of a swarm. */
   const ask = async (request: AttachmentRequest, doing: string): Promise<unknown> => {
     const node = swarm();

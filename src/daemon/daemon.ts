@@ -246,7 +246,7 @@ function localNetworksOf(
     publish,
     own: ownNetworks,
     containers: () => engine.list(),
-    usersOf: networks.usersOf,
+    usersOf: networks.attachedIds,
     apply: networks.applyLocal,
     ofTasks: () => worker.networks(),
   });

@@ -51,7 +51,7 @@ export function createWorkerOpener(parts: {
           clock,
           untilQuiet: (pid, mostMs) => untilQuiet(clock, pid, mostMs),
         }),
-        networks: parts.networks.ofTasks(),
+        networks: parts.networks.createTaskNetworks(),
         db,
         clock,
         random,

@@ -10,7 +10,7 @@ import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import type { HeldPlace, Networks } from "../overlay-net/node/networks.ts";
+import type { HeldAttachment, Networks } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
 import {
   type AssignedTask,
@@ -555,7 +555,7 @@ class WorkerAgent implements Agent {
   }
 }
 
-function placesOf(tasks: Iterable<AssignedTask>): readonly HeldPlace[] {
+function placesOf(tasks: Iterable<AssignedTask>): readonly HeldAttachment[] {
   return [...tasks].flatMap(({ id: taskId, attached, attachments }) =>
     attached === undefined
       ? []

@@ -9,9 +9,9 @@ import type { Attachment, NetworkAttachmentSpec, Task } from "../../model/task.t
 import { isTerminal } from "../../model/task-state.ts";
 import {
   AddressPool,
-  addressOfMac,
+  addressForMac,
   isHostAddress,
-  macOf,
+  macForAddress,
 } from "../../overlay-net/plan/addresses.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
@@ -102,7 +102,7 @@ export class NetworkAddresses {
       networkId,
       address: formatIpv4(address),
       prefixLength,
-      mac: macOf(address),
+      mac: macForAddress(address),
       aliases: [],
       ...(row !== undefined && isEncrypted(row) && { encrypted: true as const }),
     };
@@ -149,7 +149,7 @@ export function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv
     yield* addressesOn(id, task.attachments);
     // A MAC address that a user chose also reserves the IP address from which it would be derived.
     if (task.attached !== undefined)
-      yield* task.attachments.flatMap(({ mac }) => addressOfMac(mac) ?? []);
+      yield* task.attachments.flatMap(({ mac }) => addressForMac(mac) ?? []);
   }
   for (const { endpoint } of view.table("services").by("network", id)) {
     yield* addressesOn(id, endpoint?.virtualAddresses ?? []);

@@ -8,7 +8,7 @@ import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { macOf } from "../../overlay-net/plan/addresses.ts";
+import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 
@@ -99,7 +99,7 @@ export function peerOfNode(node: Node, ingressId: string): readonly NetworkPeer[
       nodeId: node.id,
       nodeAddress: dataPathOf(node),
       address: node.ingressAddress,
-      mac: macOf(address),
+      mac: macForAddress(address),
       serviceId: "",
       serviceName: "",
       hostname: "",

@@ -6,7 +6,7 @@ import { aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import { anAssigned } from "../../worker/testing/fakes.ts";
 import { aLocalNetwork } from "../plan/testing/local-networks.ts";
-import { networkWorld } from "./testing/network-world.ts";
+import { createNetworkFixture } from "./testing/network-fixture.ts";
 
 const onBridge: EndpointConfig = {
   networkId: "local",
@@ -44,7 +44,7 @@ const opened = (ops: readonly NetworkOp[]) =>
   ops.flatMap((op) => (op.op === "port-put" ? [`${op.address ?? "*"}:${op.port}`] : []));
 
 test("outside a swarm, a container gets an address and an interface, and both are freed when it is released", async () => {
-  const { node, start, clock, events, ops } = networkWorld();
+  const { node, start, clock, events, ops } = createNetworkFixture();
   start();
   const { containers } = node;
   const { networks } = await containers.connect(container("a"));
@@ -71,7 +71,7 @@ test("outside a swarm, a container gets an address and an interface, and both ar
 });
 
 test("tasks and containers share a network and the host's ports", async () => {
-  const { node, networks, start } = networkWorld();
+  const { node, networks, start } = createNetworkFixture();
   start();
   const spec = aTaskSpec({ networks: [] });
   const { networks: ofTask } = await networks.connect(
@@ -92,7 +92,7 @@ test("tasks and containers share a network and the host's ports", async () => {
 });
 
 test("a port can be published on two specific addresses, but not on both a specific address and all addresses", async () => {
-  const { node, start, ops } = networkWorld();
+  const { node, start, ops } = createNetworkFixture();
   start();
   const connect = (id: string, ports: readonly PublishedPort[]) =>
     node.containers.connect(container(id, { ports }));
@@ -107,7 +107,7 @@ test("a port can be published on two specific addresses, but not on both a speci
 });
 
 test("--publish-all allocates host ports for exposed ports that are not published", async () => {
-  const { node, start } = networkWorld();
+  const { node, start } = createNetworkFixture();
   start();
   const { ports } = await node.containers.connect(
     container("a", {
@@ -125,13 +125,13 @@ test("--publish-all allocates host ports for exposed ports that are not publishe
 });
 
 test("an adopted container keeps its addresses and ports, even when the node leaves the swarm", async () => {
-  const first = networkWorld();
+  const first = createNetworkFixture();
   first.start();
   const made = container("a", { ports: [port(80, 0)] });
   const connection = await first.node.containers.connect(made);
   first.node.stop();
 
-  const { clock, networks, node, ops, start } = networkWorld();
+  const { clock, networks, node, ops, start } = createNetworkFixture();
   node.containers.adopt({ ...made, ...connection, state: "running" });
   const assignment = { nodeId: "n1", localAddress: "", dataPathPort: 4789, peers: [] };
   networks.assign({ ...assignment, revision: 3, networks: [], endpoints: [] });
@@ -157,7 +157,10 @@ const back = aLocalNetwork({
 const onBack: EndpointConfig = { ...onBridge, networkId: "b1", networkName: "back" };
 
 test("on a user-defined network, a container resolves by name, alias, short ID, hostname and links", async () => {
-  const { node, start, calls, zones } = networkWorld([aLocalNetwork({ id: "local" }), back]);
+  const { node, start, calls, zones } = createNetworkFixture([
+    aLocalNetwork({ id: "local" }),
+    back,
+  ]);
   start();
   const run = async (name: string, endpoint: Partial<EndpointConfig>) => {
     const id = name.repeat(32);
@@ -185,7 +188,7 @@ test("on a user-defined network, a container resolves by name, alias, short ID, 
 });
 
 test("a running container can join a second network, which provides egress after it leaves the first", async () => {
-  const { node, start, events, ops } = networkWorld([aLocalNetwork({ id: "local" }), back]);
+  const { node, start, events, ops } = createNetworkFixture([aLocalNetwork({ id: "local" }), back]);
   start();
   const change = async (endpoints: readonly EndpointConfig[]) => {
     const { networks } = await node.containers.connect(container("a", { endpoints }));
@@ -209,7 +212,7 @@ test.each([
   [onBridge, "10.1.0.9", "supported only when connecting to networks with user configured subnets"],
   [onBack, "10.2.0.9", "no configured subnet or ip-range contain the IP address 10.2.0.9"],
 ])("rejects an invalid static address on $networkName: %s", async (endpoint, address, why) => {
-  const { node } = networkWorld([aLocalNetwork({ id: "local" }), back]);
+  const { node } = createNetworkFixture([aLocalNetwork({ id: "local" }), back]);
   await expect(node.containers.resolve([{ ...endpoint, address }])).rejects.toMatchObject({
     code: "invalid",
     message: expect.stringContaining(why),
@@ -217,7 +220,7 @@ test.each([
 });
 
 test("two containers cannot have the same static address", async () => {
-  const { node, start } = networkWorld([aLocalNetwork({ id: "local" }), back]);
+  const { node, start } = createNetworkFixture([aLocalNetwork({ id: "local" }), back]);
   start();
   const at = (address: string) => ({ endpoints: [{ ...onBack, address }] });
   await node.containers.connect(container("a", at("10.1.0.9")));
@@ -232,7 +235,7 @@ test("two containers cannot have the same static address", async () => {
 const dual = { ...back, ipv6: { subnet: "fd00::/64", gateway: "fd00::1" } };
 
 test("an IPv6 network gives each container addresses, names and ports in both families", async () => {
-  const { node, start, ops, zones } = networkWorld([aLocalNetwork({ id: "local" }), dual]);
+  const { node, start, ops, zones } = createNetworkFixture([aLocalNetwork({ id: "local" }), dual]);
   start();
   const run = async (
     id: string,
@@ -277,7 +280,7 @@ test("a container on a macvlan network publishes no ports, and its parent interf
     gateway: "10.2.0.1",
     macvlan: { parent: "eth0", mode: "bridge" },
   });
-  const world = networkWorld([aLocalNetwork({ id: "local" }), lan]);
+  const world = createNetworkFixture([aLocalNetwork({ id: "local" }), lan]);
   const { applied, events, networks, node, ops, setRefuse, start } = world;
   start();
   const onLan = { ...onBridge, networkId: "b2", networkName: "lan" };
@@ -309,7 +312,7 @@ test("a container on a macvlan network publishes no ports, and its parent interf
 });
 
 test("networks are found by name, ID and ID prefix", async () => {
-  const { node } = networkWorld();
+  const { node } = createNetworkFixture();
   const find = async (networkName: string) =>
     await node.containers.resolve([{ ...onBridge, networkId: "", networkName }]);
   for (const reference of ["bridge", "local", "loc"]) {
@@ -322,7 +325,7 @@ test("networks are found by name, ID and ID prefix", async () => {
 });
 
 test("the node picks a free port from a published range", async () => {
-  const { node, start } = networkWorld();
+  const { node, start } = createNetworkFixture();
   start();
   const { containers } = node;
   const ports = [{ ...port(80, 8000), publishedMax: 8001 }];

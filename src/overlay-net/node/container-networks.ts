@@ -26,7 +26,7 @@ import { generatedMac } from "./generated-mac.ts";
 import { noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { NetworkUsers } from "./network-users.ts";
-import { ContainerPlaces, type PlaceManagers } from "./overlay-attachments.ts";
+import { type AttachmentClient, OverlayAttachments } from "./overlay-attachments.ts";
 
 /** The length of the short container ID, which also resolves as a DNS name. */
 const shortIdDigits = 12;
@@ -36,7 +36,7 @@ export interface UserContainerNetworksOptions {
   readonly reconciler: NetworkReconciler;
   readonly users: NetworkUsers;
   readonly locals: () => readonly LocalNetwork[];
-  readonly managers: PlaceManagers;
+  readonly managers: AttachmentClient;
   readonly clock: Clock;
   readonly log: Log;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
@@ -54,7 +54,7 @@ interface NetworkInfo {
 
 export class UserContainerNetworks implements ContainerNetworks {
   readonly #options: UserContainerNetworksOptions;
-  readonly #swarmAttachments: ContainerPlaces;
+  readonly #swarmAttachments: OverlayAttachments;
   /**
    * The networks for which a connect event has been published, keyed by container ID. This ensures
    * that each change is published once.
@@ -63,7 +63,7 @@ export class UserContainerNetworks implements ContainerNetworks {
 
   constructor(options: UserContainerNetworksOptions) {
     this.#options = options;
-    this.#swarmAttachments = new ContainerPlaces({
+    this.#swarmAttachments = new OverlayAttachments({
       ...options,
       onLost: (containerId, networkId) => this.#dropNetwork(containerId, networkId),
     });
@@ -120,7 +120,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       const subnet = network?.subnet ?? "";
       if (!attachment.isGateway) found.push({ id: networkId, name, gateway, driver, subnet });
       if (network === undefined) this.#swarmAttachments.adopt(container, attachment);
-      else this.#options.users.addressesOf(network).hold(id, address, attachment.ipv6?.address);
+      else this.#options.users.getAllocator(network).hold(id, address, attachment.ipv6?.address);
       const endpoint = host.endpoints.find((item) => item.networkId === networkId);
       return { ...attachment, links: endpoint?.links ?? [] };
     });
@@ -181,7 +181,7 @@ export class UserContainerNetworks implements ContainerNetworks {
 
   async release(containerId: string): Promise<void> {
     const { reconciler, users } = this.#options;
-    if (users.remove(containerId)) reconciler.kick();
+    if (users.remove(containerId)) reconciler.requestPass();
     this.#publishChanges(containerId, []);
     await this.#swarmAttachments.leave(containerId);
   }
@@ -198,7 +198,7 @@ export class UserContainerNetworks implements ContainerNetworks {
     users.change(containerId, {
       attachments: attachments.filter((attachment) => attachment.networkId !== networkId),
     });
-    reconciler.kick();
+    reconciler.requestPass();
   }
 
   #register(
@@ -317,7 +317,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       ({ interfaceName }, index) => interfaceName ?? `eth${index}`,
     );
     const [settings] = planInterfaces([{}], spec.sysctls, names);
-    const address = users.addressesOf(need.network).take(id);
+    const address = users.getAllocator(need.network).take(id);
     return [
       withInterface(gatewayAttachment(need, address, generatedMac(id, need.network.id)), settings),
     ];
@@ -326,7 +326,7 @@ export class UserContainerNetworks implements ContainerNetworks {
   #allocateLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {
     const network = this.#findLocal(networkId);
     if (network === undefined) throw failure("not-found", `network ${networkId} not found`);
-    const allocated = this.#options.users.addressesOf(network).take(id, address, ipv6Address);
+    const allocated = this.#options.users.getAllocator(network).take(id, address, ipv6Address);
     return localAttachment(network, allocated, generatedMac(id, network.id), ipv6Address);
   }
 
@@ -358,14 +358,14 @@ export class UserContainerNetworks implements ContainerNetworks {
       );
     }
     for (;;) {
-      users.takePorts(id, requested);
+      users.reservePorts(id, requested);
       const failures = requested.length > 0 ? await reconciler.applyFor(id) : noFailures;
       const problem = users.portProblem(id, requested, failures);
       if (problem === null) return;
       if (problem === "again") continue;
       throw failure(
         "internal",
-        `driver failed programming external connectivity on endpoint ${name} (${id}): ${problem.why}`,
+        `driver failed programming external connectivity on endpoint ${name} (${id}): ${problem.reason}`,
       );
     }
   }

@@ -5,7 +5,7 @@ import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
 import { anAssigned } from "../../worker/testing/fakes.ts";
 import { unconnected } from "./networks.ts";
-import { networkWorld } from "./testing/network-world.ts";
+import { createNetworkFixture } from "./testing/network-fixture.ts";
 
 const spec = aTaskSpec({ networks: [{ target: "net", aliases: [] }] });
 const task: AssignedTask = anAssigned("t1", {
@@ -44,7 +44,7 @@ function assigned(revision: number, peers: readonly NetworkPeer[], networks = [a
 }
 
 test("a task's network is up before it is prepared, and its names resolve before it starts", async () => {
-  const { node, start, clock, networks, ops, zones, calls, applied } = networkWorld();
+  const { node, start, clock, networks, ops, zones, calls, applied } = createNetworkFixture();
   start();
   networks.assign(assigned(7, [peer(3)]));
   await clock.pass(0);
@@ -77,7 +77,7 @@ test("a task's network is up before it is prepared, and its names resolve before
 });
 
 test("a running task keeps its port after a daemon restart", async () => {
-  const { node, start, clock, networks, ops, setDump } = networkWorld();
+  const { node, start, clock, networks, ops, setDump } = createNetworkFixture();
   networks.adopt(task, { ...unconnected, running: true });
   networks.assign(assigned(1, []));
   setDump([
@@ -99,7 +99,7 @@ test("a running task keeps its port after a daemon restart", async () => {
 });
 
 test("a failed operation is reported to the affected tasks and retried", async () => {
-  const { node, start, clock, networks, applied, setRefuse } = networkWorld();
+  const { node, start, clock, networks, applied, setRefuse } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   setRefuse((op) =>
@@ -120,7 +120,7 @@ test("a failed operation is reported to the affected tasks and retried", async (
 });
 
 test("a task waits for a network that is not known yet", async () => {
-  const { node, start, clock, networks } = networkWorld();
+  const { node, start, clock, networks } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [], []));
   await expect(networks.prepare(task)).rejects.toThrow("network net is not known here yet");
@@ -131,7 +131,7 @@ test("a task waits for a network that is not known yet", async () => {
 });
 
 test("all state is compared and sent again after the core reconnects, and once a minute", async () => {
-  const { node, start, clock, networks, calls, zones, reconnect, setAway } = networkWorld();
+  const { node, start, clock, networks, calls, zones, reconnect, setAway } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [peer(3)]));
   await networks.prepare(task);
@@ -149,7 +149,7 @@ test("all state is compared and sent again after the core reconnects, and once a
 });
 
 test("all endpoints are routable, but only running ones have DNS names", async () => {
-  const { node, start, networks, ops, zones } = networkWorld();
+  const { node, start, networks, ops, zones } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [peer(3), peer(4, false)]));
   await networks.prepare(task);
@@ -169,7 +169,7 @@ const taken = (port: number) => (op: NetworkOp) =>
     : null;
 
 test("a task without networks gets its own address and egress on the default bridge", async () => {
-  const { node, start, networks, ops } = networkWorld();
+  const { node, start, networks, ops } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   const plain = (name: string) => anAssigned(name, { spec: aTaskSpec({ networks: [] }) });
@@ -185,7 +185,7 @@ test("a task without networks gets its own address and egress on the default bri
 });
 
 test("an address that a container already holds is not allocated again", async () => {
-  const { node, start, networks } = networkWorld();
+  const { node, start, networks } = createNetworkFixture();
   const before = anAssigned("a", { spec: aTaskSpec({ networks: [] }) });
   const known = {
     networkId: "local",
@@ -206,7 +206,7 @@ test("an address that a container already holds is not allocated again", async (
 });
 
 test("a task on the host network has neither networks nor ports", async () => {
-  const { node, start, networks, ops } = networkWorld();
+  const { node, start, networks, ops } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   const networksOfHost = [{ target: "host", aliases: [] }];
@@ -222,7 +222,7 @@ test("a task on the host network has neither networks nor ports", async () => {
 });
 
 test("a new session's names replace the previous session's, even if those had higher revisions", async () => {
-  const { node, start, clock, networks, zones } = networkWorld();
+  const { node, start, clock, networks, zones } = createNetworkFixture();
   start();
   networks.assign(assigned(7, [peer(3)]));
   await networks.prepare(task);
@@ -235,7 +235,7 @@ test("a new session's names replace the previous session's, even if those had hi
 });
 
 test("a port that a host process is using fails only its own task and blocks no others", async () => {
-  const { node, start, networks, applied, setRefuse } = networkWorld();
+  const { node, start, networks, applied, setRefuse } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   setRefuse(taken(80));
@@ -250,7 +250,7 @@ test("a port that a host process is using fails only its own task and blocks no 
 });
 
 test("a port without a number gets a free one", async () => {
-  const { node, start, networks, setRefuse } = networkWorld();
+  const { node, start, networks, setRefuse } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   setRefuse(taken(32_768));
@@ -261,7 +261,7 @@ test("a port without a number gets a free one", async () => {
 });
 
 test("a failure to set a container's names blocks only that container", async () => {
-  const { node, start, networks, setBadClient } = networkWorld();
+  const { node, start, networks, setBadClient } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
   setBadClient(id);
@@ -272,7 +272,7 @@ test("a failure to set a container's names blocks only that container", async ()
 });
 
 test("state that the kernel has lost is counted and repaired immediately", async () => {
-  const { node, start, clock, networks, ops, setDump, setRefuse } = networkWorld();
+  const { node, start, clock, networks, ops, setDump, setRefuse } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [peer(3)]));
   await networks.prepare(task);
@@ -297,7 +297,7 @@ test("state that the kernel has lost is counted and repaired immediately", async
 });
 
 test("the doctor reports only entries that are still wrong on a second check", async () => {
-  const { node, start, clock, setDump } = networkWorld();
+  const { node, start, clock, setDump } = createNetworkFixture();
   start();
   const stale = {
     sandbox: "ov-00ffff",

@@ -1,11 +1,14 @@
-/** Reconciles the kernel's networks and the resolver's names with what a node's tasks and containers need, one pass at a time. */
+/**
+ * Reconciles the kernel's network state and the resolver's names with what the node's tasks and
+ * containers need. Only one pass runs at a time.
+ */
 import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock, sleep } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
-import { asDumped, diffNetworks, type KernelState } from "../plan/diff.ts";
+import { diffNetworks, type KernelState, toKernelState } from "../plan/diff.ts";
 import { gatewayNetworkName } from "../plan/gateway-network.ts";
 import { forwardsIpv6, hostInterfacesOf } from "../plan/host-interfaces.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
@@ -35,16 +38,19 @@ export interface NetworkReconcilerOptions {
   readonly log: Log;
   readonly users: NetworkUsers;
   readonly firewall?: HostFirewall;
-  /** Networks that this node has for itself. */
+  /** Returns the node-local networks. */
   readonly locals: () => readonly LocalNetwork[];
-  /** Adds `docker_gwbridge` to them, outside these subnets. Absent: overlay networks use their own uplinks. */
+  /**
+   * Creates the local network `docker_gwbridge` with a subnet outside `avoid`. If absent, overlay
+   * networks use their own uplinks.
+   */
   readonly createGateway?: (avoid: readonly string[]) => Promise<void>;
-  /** Where a container's resolver asks for names that are not ours. */
+  /** Returns the upstream name servers to which the resolver forwards external names. */
   readonly upstreams: () => Promise<readonly string[]>;
 }
 
-/** The assignment of a node that is in no swarm. */
-const nothing: NetworkAssignment = {
+/** The assignment of a node that is not in a swarm. */
+const emptyAssignment: NetworkAssignment = {
   revision: 0,
   nodeId: "",
   localAddress: "",
@@ -54,12 +60,12 @@ const nothing: NetworkAssignment = {
   endpoints: [],
 };
 
-/** The result of a pass; `all` is why nothing could be done. */
+/** The result of a pass. `passError` is set if the whole pass failed. */
 type Outcome =
-  | { readonly all: string }
-  | { readonly all: null; readonly want: NetworkState; readonly failures: NetworkFailures };
+  | { readonly passError: string }
+  | { readonly passError: null; readonly want: NetworkState; readonly failures: NetworkFailures };
 interface Waiter {
-  /** The first pass that may answer it. */
+  /** The number of the first pass whose outcome may resolve this waiter. */
   readonly pass: number;
   readonly resolve: (outcome: Outcome) => void;
 }
@@ -67,42 +73,42 @@ interface Waiter {
 export class NetworkReconciler {
   readonly #options: NetworkReconcilerOptions;
   readonly #resolver: ResolverReconciler;
-  #assignment: NetworkAssignment = nothing;
-  /** Told each revision of the assignment once all of it is in force. */
+  #assignment: NetworkAssignment = emptyAssignment;
+  /** Called with each revision of the assignment once it has been fully applied. */
   #onApplied: (revision: number) => void = () => {};
   readonly #assignedListeners = new Set<() => void>();
-  /** The kernel's state as last seen; null: read it again. */
-  #have: KernelState | null = null;
-  /** The state that was in force last. */
-  #before: NetworkState | null = null;
+  /** The kernel's state as last seen. Null means that it must be read again. */
+  #kernelState: KernelState | null = null;
+  /** The last state that was applied successfully. */
+  #lastAppliedState: NetworkState | null = null;
   #planned: NetworkState | null = null;
   #waiters: Waiter[] = [];
-  #applied = -1;
+  #reportedRevision = -1;
   #started = false;
   #running = false;
-  #wanted = false;
+  #isPassRequested = false;
   #pass = 0;
   #retryMs = retryMsMin;
-  /** The next pass must read the kernel, even if the running pass stores what it has seen. */
-  #rereads = false;
-  /** The failures that were logged last, so that each is logged once. */
-  #told = "";
+  /** Whether the next pass must read the kernel's state, even if the running pass caches it. */
+  #mustReread = false;
+  /** The last failure message that was logged, so that it is not logged repeatedly. */
+  #loggedFailure = "";
   #gatewayProblem: string | null = null;
   #cancelRetry: () => void = () => {};
   #cancelReconcile: () => void = () => {};
-  #forget: () => void = () => {};
+  #unsubscribe: () => void = () => {};
 
   constructor(options: NetworkReconcilerOptions) {
     this.#options = options;
     this.#resolver = new ResolverReconciler(options.native);
   }
 
-  /** The last one of the managers. */
+  /** The latest assignment from the managers. */
   get assignment(): NetworkAssignment {
     return this.#assignment;
   }
 
-  /** The state that was planned last; null before the first pass. */
+  /** The most recently planned state, or null before the first pass. */
   get current(): NetworkState | null {
     return this.#planned;
   }
@@ -112,12 +118,15 @@ export class NetworkReconciler {
     return this.#assignment.places !== undefined || this.#assignment.networks.length > 0;
   }
 
-  /** Why `docker_gwbridge` could not be created, or null. */
+  /** The reason why `docker_gwbridge` could not be created, or null. */
   get gatewayProblem(): string | null {
     return this.#gatewayProblem;
   }
 
-  /** Creates `docker_gwbridge` if the node is in a swarm and lacks it. Never rejects: overlay networks then use their own uplinks. */
+  /**
+   * Creates `docker_gwbridge` if the node is in a swarm and lacks it. Never rejects. If the
+   * creation fails, overlay networks use their own uplinks.
+   */
   async ensureGateway(): Promise<void> {
     const { createGateway, locals, log } = this.#options;
     const { networks } = this.#assignment;
@@ -133,30 +142,33 @@ export class NetworkReconciler {
     }
   }
 
-  /** Applies a change of the node's own networks. Returns why the bridge of this network could not be created, or null. */
+  /**
+   * Applies a change to the node-local networks. Returns the reason why this network's bridge could
+   * not be created, or null.
+   */
   async applyLocal(networkId: string): Promise<string | null> {
     if (!this.#started) return null;
     const outcome = await this.#nextPass();
-    // A core that does not answer creates the bridge when it is back.
-    if (outcome.all !== null) return null;
-    const bridge = [...outcome.want.bridges.values()].find((one) => one.networkId === networkId);
+    // If the core is unavailable, the bridge is created after it reconnects.
+    if (outcome.passError !== null) return null;
+    const bridge = [...outcome.want.bridges.values()].find((item) => item.networkId === networkId);
     return outcome.failures.bridges.get(bridge?.device ?? "") ?? null;
   }
 
-  /** From now on the kernel is made to be as wanted: all that runs must be known. */
+  /** Starts reconciling. All running tasks and containers must have been adopted first. */
   start(): void {
     this.#started = true;
-    this.#forget = this.#options.native.onConnected(() => {
-      this.#have = null;
-      this.#resolver.forget();
-      this.kick();
+    this.#unsubscribe = this.#options.native.onConnected(() => {
+      this.#kernelState = null;
+      this.#resolver.invalidate();
+      this.requestPass();
     });
-    this.#reconcileLater();
+    this.#schedulePeriodicPass();
   }
 
   stop(): void {
     this.#started = false;
-    this.#forget();
+    this.#unsubscribe();
     this.#cancelRetry();
     this.#cancelReconcile();
   }
@@ -164,97 +176,110 @@ export class NetworkReconciler {
   assign(assignment: NetworkAssignment, onApplied: (revision: number) => void): void {
     this.#assignment = assignment;
     this.#onApplied = onApplied;
-    // Told again even for the same revision: a manager of a new session has not heard it.
-    this.#applied = -1;
-    this.kick();
+    // Report the revision again even if it is unchanged, because the manager of a new session has
+    // not received it.
+    this.#reportedRevision = -1;
+    this.requestPass();
     for (const listener of [...this.#assignedListeners]) listener();
   }
 
-  /** Told of each new assignment. The returned function ends it. */
+  /** Calls `listener` for each new assignment. Returns a function that unsubscribes. */
   onAssigned(listener: () => void): () => void {
     this.#assignedListeners.add(listener);
     return () => this.#assignedListeners.delete(listener);
   }
 
-  /** Resolves when a pass that knows the user has made what it needs; ports are looked at by who asked for them. Rejects with the reason that keeps it waiting. */
+  /**
+   * Runs a pass and resolves if everything that the task or container needs is in place. Otherwise
+   * rejects with the blocking reason. The caller checks the returned failures for its ports.
+   */
   async applyFor(userId: string): Promise<NetworkFailures> {
     const outcome = await this.#nextPass();
     const containerId = this.#options.users.get(userId)?.containerId ?? "";
-    const rejection = outcome.all === null ? outcome.failures.rejected.get(containerId) : undefined;
+    const rejection =
+      outcome.passError === null ? outcome.failures.rejected.get(containerId) : undefined;
     if (rejection !== undefined) throw failure("internal", rejection);
-    const why = outcome.all ?? this.#why(userId, outcome.want, outcome.failures);
-    if (why !== null) throw failure("unavailable", why);
-    return outcome.all === null ? outcome.failures : noFailures;
+    const reason =
+      outcome.passError ?? this.#findBlockingReason(userId, outcome.want, outcome.failures);
+    if (reason !== null) throw failure("unavailable", reason);
+    return outcome.passError === null ? outcome.failures : noFailures;
   }
 
-  /** How the kernel differs from what was last in force, of one network or of all. It is put right at once. */
+  /**
+   * Counts the differences between the kernel and the last applied state, for one network or for
+   * all if `networkId` is null. Any drift is repaired immediately.
+   */
   async findDrift(
     networkId: string | null,
   ): Promise<Pick<NetworkCheckReply, "missing" | "stale" | "problem">> {
     if (!this.#started) return { missing: 0, stale: 0, problem: "the node is still starting" };
-    const first = await this.#compareAnew(networkId);
+    const first = await this.#diffAgainstKernel(networkId);
     if (first.ops.length === 0) return { missing: 0, stale: 0, problem: first.problem };
-    // Tasks that come and go change the kernel while it is read: only what differs still is wrong.
+    // Starting and stopping tasks change the kernel's state while it is read, so only differences
+    // that persist count as drift.
     await sleep(this.#options.clock, driftConfirmMs);
-    const second = await this.#compareAnew(networkId);
+    const second = await this.#diffAgainstKernel(networkId);
     const seen = new Set(first.ops.map((op) => JSON.stringify(op)));
     const ops = second.ops.filter((op) => seen.has(JSON.stringify(op)));
     const stale = ops.filter(({ op }) => op.endsWith("-remove")).length;
     if (ops.length > 0) {
-      this.#have = null;
-      this.kick();
+      this.#kernelState = null;
+      this.requestPass();
     }
     return { missing: ops.length - stale, stale, problem: second.problem };
   }
 
-  /** The operations that the kernel's real state lacks, of one network or of all. */
-  async #compareAnew(
+  /**
+   * Reads the kernel's state and returns the operations needed to match the last applied state, for
+   * one network or for all.
+   */
+  async #diffAgainstKernel(
     networkId: string | null,
   ): Promise<{ readonly ops: readonly NetworkOp[]; readonly problem: string | null }> {
-    // Earlier wishes are carried out first, so that they do not count as missing.
+    // Apply pending changes first, so that they do not count as missing.
     const outcome = await this.#nextPass();
-    const want = this.#before;
-    // A failure is told by its reason, not counted.
-    const problem = outcome.all ?? (this.#told || null);
+    const want = this.#lastAppliedState;
+    // A known failure is reported with its reason instead of being counted as drift.
+    const problem = outcome.passError ?? (this.#loggedFailure || null);
     if (problem !== null || want === null) return { ops: [], problem };
-    const isAsked = (op: NetworkOp): boolean =>
+    const isInScope = (op: NetworkOp): boolean =>
       networkId === null ||
       ("sandbox" in op && want.sandboxes.get(op.sandbox ?? "")?.networkId === networkId);
     const have = await this.#options.native.call("network-dump", {});
-    return { ops: diffNetworks(have, want, want).filter(isAsked), problem };
+    return { ops: diffNetworks(have, want, want).filter(isInScope), problem };
   }
 
-  /** The outcome of the next pass that begins. */
+  /** Requests a new pass and returns its outcome. */
   async #nextPass(): Promise<Outcome> {
     return await new Promise<Outcome>((resolve) => {
       this.#waiters.push({ pass: this.#pass + 1, resolve });
-      this.kick();
+      this.requestPass();
     });
   }
 
-  #reconcileLater(): void {
+  #schedulePeriodicPass(): void {
     const { clock } = this.#options;
     this.#cancelReconcile = clock.wakeAt(after(clock.now(), networkReconcileMs), () => {
-      this.#have = null;
-      this.kick();
-      this.#reconcileLater();
+      this.#kernelState = null;
+      this.requestPass();
+      this.#schedulePeriodicPass();
     });
   }
 
   /** Reads the kernel's state again, because another program has changed it. */
   reread(): void {
-    this.#rereads = true;
-    this.kick();
+    this.#mustReread = true;
+    this.requestPass();
   }
 
-  /** Looks soon whether all is as wanted. */
-  kick(): void {
-    this.#wanted = true;
+  /** Requests a reconciliation pass without waiting for it. */
+  requestPass(): void {
+    this.#isPassRequested = true;
     if (this.#running || !this.#started) return;
     this.#running = true;
-    // One turn later, so that a burst of changes is one pass.
+    // Defer to a microtask, so that a burst of changes results in one pass.
     queueMicrotask(() => {
-      this.#passes().catch((error: unknown) => {
+      this.#runPasses().catch((error: unknown) => {
         queueMicrotask(() => {
           throw error;
         });
@@ -262,30 +287,30 @@ export class NetworkReconciler {
     });
   }
 
-  async #passes(): Promise<void> {
+  async #runPasses(): Promise<void> {
     try {
-      while (this.#wanted && this.#started) {
-        this.#wanted = false;
-        await this.#onePass();
+      while (this.#isPassRequested && this.#started) {
+        this.#isPassRequested = false;
+        await this.#runPass();
       }
     } finally {
       this.#running = false;
     }
   }
 
-  async #onePass(): Promise<void> {
+  async #runPass(): Promise<void> {
     const pass = ++this.#pass;
     const assignment = this.#assignment;
     if (!this.#options.native.connected) {
-      // Its return starts a pass of its own; waiters get this result meanwhile.
-      return this.#answer(pass, { all: "the native core does not answer" });
+      // Reconnecting triggers a new pass. Until then, waiters receive this error.
+      return this.#resolveWaiters(pass, { passError: "the native core is not responding" });
     }
     this.#cancelRetry();
     try {
       await this.ensureGateway();
-      if (this.#rereads) this.#have = null;
-      this.#rereads = false;
-      const have = this.#have ?? (await this.#options.native.call("network-dump", {}));
+      if (this.#mustReread) this.#kernelState = null;
+      this.#mustReread = false;
+      const have = this.#kernelState ?? (await this.#options.native.call("network-dump", {}));
       const users = this.#options.users.all();
       const locals = this.#options.locals();
       const want = planNetworks({ ...assignment, locals, users, existing: have });
@@ -303,19 +328,19 @@ export class NetworkReconciler {
         nameservers: await this.#options.upstreams(),
       });
       const failures = { ...kernel, names, refused: want.refused };
-      this.#answer(pass, { all: null, want, failures });
-      const missing = blockingReasons(failures);
-      if (missing.length === 0) this.#tellApplied(assignment.revision);
-      if (missing.length > 0) return this.#retryLater(missing);
+      this.#resolveWaiters(pass, { passError: null, want, failures });
+      const blocking = blockingReasons(failures);
+      if (blocking.length === 0) this.#reportApplied(assignment.revision);
+      if (blocking.length > 0) return this.#retryLater(blocking);
       this.#retryMs = retryMsMin;
-      const others = [failures.taken, failures.macvlans, failures.bridges].flatMap((one) => [
-        ...one.values(),
+      const nonBlocking = [failures.taken, failures.macvlans, failures.bridges].flatMap((item) => [
+        ...item.values(),
       ]);
-      if (others.length > 0) this.#retryLater(others, portInUseRetryMs);
-      else this.#told = "";
+      if (nonBlocking.length > 0) this.#retryLater(nonBlocking, portInUseRetryMs);
+      else this.#loggedFailure = "";
     } catch (error) {
-      this.#have = null;
-      this.#answer(pass, { all: errorMessage(error) });
+      this.#kernelState = null;
+      this.#resolveWaiters(pass, { passError: errorMessage(error) });
       this.#retryLater([errorMessage(error)]);
     }
   }
@@ -325,52 +350,62 @@ export class NetworkReconciler {
     want: NetworkState,
   ): Promise<ReturnType<typeof classifyFailures>> {
     const { native } = this.#options;
-    const ops = diffNetworks(have, want, this.#before);
-    this.#have = null;
+    const ops = diffNetworks(have, want, this.#lastAppliedState);
+    this.#kernelState = null;
     const failed: Parameters<typeof classifyFailures>[0][number][] = [];
-    for (let at = 0; at < ops.length; at += networkOpsMax) {
-      const part = ops.slice(at, at + networkOpsMax);
-      const answer = await native.call("network", { ops: part });
-      for (const [index, item] of answer.failures.entries()) {
-        const op = part[index];
+    for (let offset = 0; offset < ops.length; offset += networkOpsMax) {
+      const batch = ops.slice(offset, offset + networkOpsMax);
+      const response = await native.call("network", { ops: batch });
+      for (const [index, item] of response.failures.entries()) {
+        const op = batch[index];
         if (item !== null && op !== undefined) failed.push({ op, failure: item });
       }
     }
     if (failed.length === 0) {
-      this.#before = want;
-      // Sandboxes of somebody else stay in what we have; ours are told by what is wanted.
+      this.#lastAppliedState = want;
+      // Cache the new state: other programs' sandboxes as they were read, and Shoal's as they were
+      // just applied.
       const foreign = have.sandboxes.filter((item) => !item.sandbox.startsWith(sandboxPrefix));
-      const { sandboxes, bridges, ports, encryption } = asDumped(want);
-      this.#have = {
+      const { sandboxes, bridges, ports, encryption } = toKernelState(want);
+      this.#kernelState = {
         sandboxes: [...foreign, ...sandboxes],
         bridges,
         ports,
-        // Without secrets the kernel's stayed as they were.
+        // Without secrets, the kernel's encryption state was left unchanged.
         encryption: want.encryption === null ? undefined : (encryption ?? have.encryption),
       };
     }
     return classifyFailures(failed);
   }
 
-  #answer(pass: number, outcome: Outcome): void {
+  #resolveWaiters(pass: number, outcome: Outcome): void {
     const due = this.#waiters.filter((waiter) => waiter.pass <= pass);
     this.#waiters = this.#waiters.filter((waiter) => waiter.pass > pass);
     for (const waiter of due) waiter.resolve(outcome);
   }
 
-  /** Why the user cannot go on; null when all that it needs is there. */
-  #why(userId: string, want: NetworkState, failures: NetworkFailures): string | null {
+  /**
+   * Returns the reason why the task or container cannot proceed, or null if everything it needs is
+   * in place.
+   */
+  #findBlockingReason(
+    userId: string,
+    want: NetworkState,
+    failures: NetworkFailures,
+  ): string | null {
     const user = this.#options.users.get(userId);
     if (user === null) return "it was released";
     for (const { networkId } of user.attachments) {
-      const why = this.#networkProblem(networkId, want, failures);
-      if (why !== null) return why;
+      const reason = this.#networkProblem(networkId, want, failures);
+      if (reason !== null) return reason;
     }
     const { containerId } = user;
     if (containerId === null) return null;
     const { endpoints, macvlans, names } = failures;
-    const told = [endpoints, macvlans, names].map((reasons) => reasons.get(containerId));
-    return told.find((why) => why !== undefined) ?? null;
+    const containerReasons = [endpoints, macvlans, names].map((reasons) =>
+      reasons.get(containerId),
+    );
+    return containerReasons.find((reason) => reason !== undefined) ?? null;
   }
 
   #networkProblem(id: string, want: NetworkState, failures: NetworkFailures): string | null {
@@ -392,19 +427,20 @@ export class NetworkReconciler {
     return failed === undefined ? null : `network ${name}: ${failed}`;
   }
 
-  #tellApplied(revision: number): void {
-    if (revision === this.#applied) return;
-    this.#applied = revision;
+  #reportApplied(revision: number): void {
+    if (revision === this.#reportedRevision) return;
+    this.#reportedRevision = revision;
     this.#onApplied(revision);
   }
 
   #retryLater(reasons: readonly string[], afterMs: number = this.#retryMs): void {
     const { clock, log } = this.#options;
-    const why = reasons.join("; ");
-    // Told once, however long it lasts.
-    if (why !== this.#told) log.warn({ error: why }, "networks are not as wanted yet");
-    this.#told = why;
-    this.#cancelRetry = clock.wakeAt(after(clock.now(), afterMs), () => this.kick());
+    const reason = reasons.join("; ");
+    // Log each failure only once, however long it lasts.
+    if (reason !== this.#loggedFailure)
+      log.warn({ error: reason }, "failed to reconcile networks; retrying");
+    this.#loggedFailure = reason;
+    this.#cancelRetry = clock.wakeAt(after(clock.now(), afterMs), () => this.requestPass());
     this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
   }
 }

@@ -1,4 +1,7 @@
-/** Users of a node's networks, tasks and containers alike, with the addresses and the ports that the node gave them. */
+/**
+ * Tracks the users of a node's networks, which are tasks and containers, with the addresses and
+ * ports that the node allocated to them.
+ */
 import type { PublishedPort } from "../../model/port.ts";
 import { portKey } from "../../model/port.ts";
 import type { ContainerSpec } from "../../model/task.ts";
@@ -8,107 +11,128 @@ import { OpenPorts } from "../plan/published-ports.ts";
 import { assignHostPorts, LocalAddresses } from "./local-addresses.ts";
 import type { NetworkFailures } from "./network-failures.ts";
 
-export interface KnownUser extends NetworkUser {
-  /** As its spec has it. */
+export interface RegisteredUser extends NetworkUser {
+  /** The DNS settings from the container spec. */
   readonly dns: ContainerSpec["dns"];
-  /** Names that others know it by on networks of this node alone, its own first. Of a task: none, the managers tell them. */
+  /**
+   * The DNS names on node-local networks, starting with the container's name. Empty for a task,
+   * whose names come from the managers.
+   */
   readonly names: readonly string[];
 }
-/** Why a user cannot have its ports. `isFinal`: it never will, as somebody else has one. */
+/**
+ * The reason why a user cannot have its ports. `isFinal` is true if a port is already in use, so
+ * that a retry will not help.
+ */
 export interface PortProblem {
-  readonly why: string;
+  readonly reason: string;
   readonly isFinal: boolean;
 }
 
 export class NetworkUsers {
-  readonly #users = new Map<string, KnownUser>();
+  readonly #users = new Map<string, RegisteredUser>();
   readonly #addresses = new Map<string, LocalAddresses>();
-  /** The port that was chosen last; the search goes on behind it. */
+  /** The most recently assigned host port. The next search starts after it. */
   #lastPort = 0;
 
-  get(id: string): KnownUser | null {
+  get(id: string): RegisteredUser | null {
     return this.#users.get(id) ?? null;
   }
 
-  all(): readonly KnownUser[] {
+  all(): readonly RegisteredUser[] {
     return [...this.#users.values()];
   }
 
-  /** It has no longer an address on networks that it is not attached to. */
-  put(user: KnownUser): void {
+  /**
+   * Adds or replaces a user, and releases its addresses on networks that it is no longer attached
+   * to.
+   */
+  put(user: RegisteredUser): void {
     this.#users.set(user.id, user);
     for (const [networkId, addresses] of this.#addresses) {
-      const isOn = user.attachments.some((attachment) => attachment.networkId === networkId);
-      if (!isOn) addresses.release(user.id);
+      const isAttached = user.attachments.some((attachment) => attachment.networkId === networkId);
+      if (!isAttached) addresses.release(user.id);
     }
   }
 
-  change(id: string, change: Partial<KnownUser>): void {
+  change(id: string, change: Partial<RegisteredUser>): void {
     const user = this.#users.get(id);
     if (user !== undefined) this.#users.set(id, { ...user, ...change });
   }
 
-  /** Its addresses and ports are free again. False when nobody knew it. */
+  /** Removes a user and frees its addresses and ports. Returns false if the user was unknown. */
   remove(id: string): boolean {
     for (const addresses of this.#addresses.values()) addresses.release(id);
     return this.#users.delete(id);
   }
 
-  /** Those attached to a network. */
-  on(networkId: string): readonly KnownUser[] {
+  /** Returns the users that are attached to a network. */
+  attachedTo(networkId: string): readonly RegisteredUser[] {
     return this.all().filter(({ attachments }) =>
       attachments.some((attachment) => attachment.networkId === networkId),
     );
   }
 
-  /** Addresses of a network that this node has for itself. */
-  addressesOf(network: LocalNetwork): LocalAddresses {
-    const known = this.#addresses.get(network.id) ?? new LocalAddresses(network);
-    this.#addresses.set(network.id, known);
-    return known;
+  /** Returns the address allocator of a node-local network. */
+  getAllocator(network: LocalNetwork): LocalAddresses {
+    const allocator = this.#addresses.get(network.id) ?? new LocalAddresses(network);
+    this.#addresses.set(network.id, allocator);
+    return allocator;
   }
 
-  /** Takes the ports for a user, with numbers where it asks for none; it keeps those that it has. */
-  takePorts(id: string, asked: readonly PublishedPort[]): void {
+  /**
+   * Reserves the requested ports for a user, and assigns host ports where none are specified. Does
+   * nothing if the user already has ports.
+   */
+  reservePorts(id: string, requested: readonly PublishedPort[]): void {
     const user = this.get(id);
     if (user === null || user.hostPorts.length > 0) return;
     const taken = new OpenPorts(this.all().flatMap(({ hostPorts }) => hostPorts));
-    const hostPorts = assignHostPorts(asked, taken, this.#lastPort);
-    this.#lastPort = chosen(asked, hostPorts).at(-1)?.published ?? this.#lastPort;
+    const hostPorts = assignHostPorts(requested, taken, this.#lastPort);
+    this.#lastPort = autoAssignedPorts(requested, hostPorts).at(-1)?.published ?? this.#lastPort;
     this.change(id, { hostPorts });
   }
 
-  /** The reason why the user cannot have its ports, as the last pass found; it has none then. "again": only numbers that were chosen for it are taken. */
+  /**
+   * Returns the problem that the last pass found with the user's ports, or null. If a port is in
+   * use, the user's ports are released. "again" means that the port was assigned automatically, so
+   * the caller should try another one.
+   */
   portProblem(
     id: string,
-    asked: readonly PublishedPort[],
+    requested: readonly PublishedPort[],
     failures: NetworkFailures,
   ): PortProblem | "again" | null {
     for (const port of this.get(id)?.hostPorts ?? []) {
       const key = portKey(port);
       const refused = failures.refused.get(id);
       const isRefused = refused !== undefined && portKey(refused) === key;
-      const waits = failures.ports.get(key);
-      if (waits !== undefined) return { why: `port ${key}: ${waits}`, isFinal: false };
+      const openError = failures.ports.get(key);
+      if (openError !== undefined) return { reason: `port ${key}: ${openError}`, isFinal: false };
       if (!isRefused && !failures.taken.has(key)) continue;
       this.change(id, { hostPorts: [] });
-      if (chosen(asked, [port]).length > 0) return "again";
+      if (autoAssignedPorts(requested, [port]).length > 0) return "again";
       const address = `${port.hostAddress ?? "0.0.0.0"}:${port.published}`;
-      const why = isRefused
+      const reason = isRefused
         ? `Bind for ${address} failed: port is already allocated`
         : `listen ${port.protocol}4 ${address}: bind: address already in use`;
-      return { why, isFinal: true };
+      return { reason, isFinal: true };
     }
     return null;
   }
 }
 
-/** Those of `ports` whose number the node chose: that container port was asked for without one. */
-function chosen(
-  asked: readonly PublishedPort[],
+/**
+ * Returns the ports in `ports` whose host port the node assigned because the request did not
+ * specify one.
+ */
+function autoAssignedPorts(
+  requested: readonly PublishedPort[],
   ports: readonly PublishedPort[],
 ): readonly PublishedPort[] {
-  const askedKeys = new Set(asked.map(portKey));
-  const unnumbered = new Set(asked.filter((one) => one.published === 0).map((one) => one.target));
-  return ports.filter((port) => !askedKeys.has(portKey(port)) && unnumbered.has(port.target));
+  const requestedKeys = new Set(requested.map(portKey));
+  const unnumbered = new Set(
+    requested.filter((port) => port.published === 0).map((port) => port.target),
+  );
+  return ports.filter((port) => !requestedKeys.has(portKey(port)) && unnumbered.has(port.target));
 }

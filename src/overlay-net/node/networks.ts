@@ -1,4 +1,7 @@
-/** The contract that makes a worker's networks: network-reconciler.ts in the kernel, the simulator in memory. */
+/**
+ * The interface that sets up a worker's networks. network-reconciler.ts implements it in the
+ * kernel, and the simulator implements it in memory.
+ */
 import type { Container } from "../../model/container.ts";
 import type { NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
@@ -8,53 +11,71 @@ import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/sess
 export interface NetworkAssignment {
   readonly revision: number;
   readonly nodeId: string;
-  /** VTEP of this node. */
+  /** The address of this node's VXLAN tunnel endpoint (VTEP). */
   readonly localAddress: string;
-  /** No interface has `localAddress`, as behind 1:1 NAT. */
+  /** True if no local interface has `localAddress`, for example behind 1:1 NAT. */
   readonly isExternal?: boolean;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
   readonly endpoints: readonly ServiceEndpoint[];
-  /** For encrypted networks; absent: no manager has told them since this process began. */
+  /**
+   * The secrets for encrypted networks. Absent until a manager sends them after the daemon starts.
+   */
   readonly secrets?: NetworkSecrets;
-  /** Places on cluster networks that managers hold for users' containers of this node; absent: none has told them since this process began. */
-  readonly places?: readonly HeldPlace[];
+  /**
+   * The swarm network attachments that the managers hold for this node's standalone containers.
+   * Absent until a manager sends them after the daemon starts.
+   */
+  readonly places?: readonly HeldAttachment[];
 }
-export interface HeldPlace {
+export interface HeldAttachment {
   readonly taskId: string;
   readonly containerId: string;
   readonly networkId: string;
 }
 
-/** How a container is connected. */
+/** The networks and ports of a container. */
 export interface Networking {
-  /** True: it has no network namespace of its own, and neither networks nor ports. */
+  /**
+   * If true, the container uses the host's network namespace and has neither networks nor ports.
+   */
   readonly host: boolean;
-  /** In the order of its interfaces. */
+  /** The container's networks, in the order of its interfaces. */
   readonly networks: Container["networks"];
-  /** Ports of this machine that lead to it, each with its number. */
+  /** The host ports that are published to the container, with their allocated numbers. */
   readonly ports: readonly PublishedPort[];
 }
 export const unconnected: Networking = { host: false, networks: [], ports: [] };
 
-/** Rejections are ShoalErrors; "unavailable": not now, try again. */
+/**
+ * The methods reject with ShoalErrors. The code "unavailable" means that the call can be retried.
+ */
 export interface Networks {
-  /** Takes over a task whose container was there before this process; `running`: its interfaces are, too. Before `start`. */
+  /**
+   * Takes over a task whose container existed before the daemon started. `running` means that its
+   * interfaces also exist. Must be called before `start`.
+   */
   adopt(task: AssignedTask, container: Networking & { readonly running: boolean }): void;
-  /** From now on the kernel is made to be as assigned. */
+  /** Starts applying assignments to the kernel. */
   start(): void;
   stop(): void;
-  /** The newest assignment; applied soon. */
+  /** Sets the latest assignment, which is applied asynchronously. */
   assign(assignment: NetworkAssignment): void;
-  /** Resolves when every network of the task is up with all peers that are known now. */
+  /** Resolves when every network of the task is up with all currently known peers. */
   prepare(task: AssignedTask): Promise<void>;
-  /** Gives the task what its node chooses: an address on the local network, and its host ports. Rejects for good when a port is taken. */
+  /**
+   * Allocates the task's node-level resources: an address on a local network, and its host ports.
+   * Fails permanently if a port is in use.
+   */
   connect(task: AssignedTask): Promise<Networking>;
-  /** Resolves when the container has its interfaces, and names that are known now answer in it. After `connect`. */
+  /**
+   * Resolves when the container has its interfaces and can resolve all currently known names. Must
+   * be called after `connect`.
+   */
   attach(task: AssignedTask, containerId: string): Promise<void>;
-  /** The task needs its networks no more. */
+  /** Releases the task's networks. */
   release(taskId: string): void;
-  /** Told each revision once all of it is in force. */
+  /** Calls `listener` with each revision once it has been fully applied. */
   onApplied(listener: (revision: number) => void): void;
 }

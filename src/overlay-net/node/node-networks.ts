@@ -1,4 +1,7 @@
-/** All networks of one node, for as long as its daemon lives: those of its tasks, and those of the containers that users make. */
+/**
+ * The networking of one node for the lifetime of its daemon, covering both tasks and standalone
+ * containers.
+ */
 import type { ContainerNetworks } from "../../engine/containers/networks.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -13,33 +16,42 @@ import { hostGatewayAddress, ingressUserId, layoutWarnings } from "./network-lay
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
-import type { PlaceManagers } from "./overlay-attachments.ts";
+import type { AttachmentClient } from "./overlay-attachments.ts";
 import { TaskNetworks } from "./task-networks.ts";
 
 export interface NodeNetworks {
   readonly containers: ContainerNetworks;
-  /** Ids of the tasks and containers that are attached to a network. */
-  usersOf(networkId: string): readonly string[];
-  /** Applies the creation or removal of a local network. Returns why its bridge could not be created, or null. */
+  /** Returns the IDs of the tasks and containers that are attached to a network. */
+  attachedIds(networkId: string): readonly string[];
+  /**
+   * Applies the creation or removal of a local network. Returns the reason why its bridge could not
+   * be created, or null.
+   */
   applyLocal(networkId: string): Promise<string | null>;
   /** Returns the address at which containers reach the host. */
   hostGateway(): string;
   /** Returns warnings for `docker info`. */
   warnings(): readonly string[];
-  /** Tries the ways to other nodes; `connects` tells whether a cluster port is open. */
+  /** Tests connectivity to other nodes. `connects` reports whether a cluster port is reachable. */
   check(
     request: NetworkCheckRequest,
     connects: (address: string) => Promise<boolean>,
   ): Promise<NetworkCheckReply>;
-  /** For the agent of a swarm that this node is in. It takes the place of the one before. */
-  ofTasks(): Networks;
-  /** Containers of users give back their places on networks of the cluster, which this node is about to leave. */
+  /**
+   * Creates the Networks instance for the node's swarm agent, and releases the tasks of the
+   * previous instance.
+   */
+  createTaskNetworks(): Networks;
+  /**
+   * Releases the swarm network attachments of standalone containers before this node leaves the
+   * swarm.
+   */
   leaveCluster(): Promise<void>;
-  /** From now on the kernel is made to be as wanted: tasks and containers that run already have been adopted. */
+  /** Starts reconciling. All running tasks and containers must have been adopted first. */
   start(): void;
   /** Reads the kernel's state again, because another program has changed it. */
   reread(): void;
-  /** The kernel stays as it is: containers go on. */
+  /** Stops reconciling. The kernel's state is left unchanged, so containers keep running. */
   stop(): void;
 }
 export interface NodeNetworksOptions {
@@ -47,14 +59,14 @@ export interface NodeNetworksOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly firewall?: HostFirewall;
-  /** Networks that this node has for itself; the first one is for all that name none. */
+  /** Returns the node-local networks. The first one is the default network. */
   readonly locals: () => readonly LocalNetwork[];
-  /** Adds `docker_gwbridge` to them, outside these subnets. */
+  /** Creates the local network `docker_gwbridge` with a subnet outside `avoid`. */
   readonly createGateway?: (avoid: readonly string[]) => Promise<void>;
-  /** For places of users' containers on networks of the cluster. */
-  readonly managers: PlaceManagers;
+  /** The client that attaches standalone containers to swarm networks. */
+  readonly managers: AttachmentClient;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
-  /** The node's name servers, for names that are not ours. */
+  /** Returns the node's name servers, to which external names are forwarded. */
   readonly upstreams: () => Promise<readonly string[]>;
 }
 
@@ -68,15 +80,20 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
     leaveCluster: () => containers.leaveCluster(),
     check: (request, connects) =>
       checkNetworks({ native: options.native, reconciler, connects }, request),
-    usersOf(networkId) {
-      const isGateway = options.locals().some((one) => one.id === networkId && one.isGateway);
+    attachedIds(networkId) {
+      const isGateway = options
+        .locals()
+        .some((network) => network.id === networkId && network.isGateway);
       const hasIngress = isGateway && reconciler.isInSwarm;
-      return [...users.on(networkId).map(({ id }) => id), ...(hasIngress ? [ingressUserId] : [])];
+      return [
+        ...users.attachedTo(networkId).map(({ id }) => id),
+        ...(hasIngress ? [ingressUserId] : []),
+      ];
     },
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
     hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
     warnings: () => layoutWarnings(options.locals(), reconciler),
-    ofTasks() {
+    createTaskNetworks() {
       tasks?.releaseAll();
       tasks = new TaskNetworks(reconciler, users, options.locals);
       return tasks;

@@ -1,4 +1,7 @@
-/** Goal: a container has its place on a network of the cluster exactly while it runs. How: managers in memory that assign what they are asked for. */
+/**
+ * Tests that a container holds its attachment to a swarm network exactly while it runs. In-memory
+ * managers grant every request.
+ */
 import { expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -7,9 +10,9 @@ import { aNetwork } from "../../model/testing/rows.ts";
 import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { noManagers } from "../../worker/testing/fakes.ts";
 import { attachmentReleaseTimeoutMs, attachmentRetryMs } from "./limits.ts";
-import type { HeldPlace } from "./networks.ts";
-import type { PlaceManagers } from "./overlay-attachments.ts";
-import { networkWorld } from "./testing/network-world.ts";
+import type { HeldAttachment } from "./networks.ts";
+import type { AttachmentClient } from "./overlay-attachments.ts";
+import { createNetworkFixture } from "./testing/network-fixture.ts";
 
 const front: EndpointConfig = {
   networkId: "front",
@@ -34,10 +37,10 @@ function container(id: string, endpoints = [front], over: Partial<Container> = {
   return { ...known, host, ...over } as unknown as Container;
 }
 
-/** A node in a swarm whose managers give the addresses 10.0.0.10, 10.0.0.11 and so on. */
+/** Sets up a swarm node whose managers allocate the addresses 10.0.0.10, 10.0.0.11 and so on. */
 function setUp() {
   const asked: AttachRequest[] = [];
-  const held = new Map<string, HeldPlace>();
+  const held = new Map<string, HeldAttachment>();
   let problem: Error | null = null;
   let silent = false;
   const answer = async <T>(decide: () => T): Promise<T> => {
@@ -45,7 +48,7 @@ function setUp() {
     if (problem !== null) throw problem;
     return decide();
   };
-  const managers: PlaceManagers = {
+  const managers: AttachmentClient = {
     ...noManagers,
     attach: (request): Promise<AttachReply> =>
       answer(() => {
@@ -68,7 +71,7 @@ function setUp() {
         tell();
       }),
   };
-  const world = networkWorld(undefined, managers);
+  const world = createNetworkFixture(undefined, managers);
   let revision = 0;
   function tell(): void {
     world.networks.assign({
@@ -97,7 +100,7 @@ function setUp() {
   };
 }
 
-test("a container joins before it starts, and leaves with its end", async () => {
+test("a container is attached before it starts and detached when it exits", async () => {
   const { asked, containers, events, held, node, ops, start, tell } = setUp();
   start();
   tell();
@@ -122,7 +125,7 @@ test("a container joins before it starts, and leaves with its end", async () => 
   node.stop();
 });
 
-test("a place that no container here needs is given back, also when managers were away", async () => {
+test("an attachment that no container needs is released, even if the managers were unavailable at first", async () => {
   const { clock, containers, held, node, setProblem, start, tell } = setUp();
   start();
   tell();
@@ -133,7 +136,7 @@ test("a place that no container here needs is given back, also when managers wer
   setProblem(null);
   await clock.pass(attachmentRetryMs);
   expect(held.size).toBe(0);
-  // Its container ended while this process was away.
+  // This attachment's container exited while the daemon was down.
   held.set("t9", { taskId: "t9", containerId: "gone", networkId: "front" });
   tell();
   await clock.pass(0);
@@ -141,7 +144,7 @@ test("a place that no container here needs is given back, also when managers wer
   node.stop();
 });
 
-test("managers that say nothing do not keep a container from ending", async () => {
+test("unresponsive managers do not block a container's exit", async () => {
   const { clock, containers, fallSilent, node, start, tell } = setUp();
   start();
   tell();
@@ -153,7 +156,7 @@ test("managers that say nothing do not keep a container from ending", async () =
   node.stop();
 });
 
-test("what ran before this process keeps its place, and gets it back when managers had given it up", async () => {
+test("an adopted container keeps its attachment, and regains it if the managers released it", async () => {
   const { asked, clock, containers, held, node, setProblem, start, tell } = setUp();
   const attachment = {
     networkId: "front",
@@ -179,22 +182,22 @@ test("what ran before this process keeps its place, and gets it back when manage
   setProblem(failure("failed-precondition", "Address already in use"));
   tell();
   await clock.pass(0);
-  expect(node.usersOf("front")).toEqual([]);
+  expect(node.attachedIds("front")).toEqual([]);
   node.stop();
 });
 
-test("a node that leaves the swarm gives all places back, and its containers run on", async () => {
+test("a node that leaves the swarm releases all attachments, and its containers keep running", async () => {
   const { containers, held, node, start, tell } = setUp();
   start();
   tell();
   for (const id of ["a", "b"]) await containers.connect(container(id));
   expect(held.size).toBe(2);
   await node.leaveCluster();
-  expect([held.size, node.usersOf("front")]).toEqual([0, []]);
+  expect([held.size, node.attachedIds("front")]).toEqual([0, []]);
   node.stop();
 });
 
-test("a renamed container answers to its new name", async () => {
+test("a renamed container resolves under its new name", async () => {
   const { asked, containers, node, start, tell } = setUp();
   start();
   tell();

@@ -1,4 +1,8 @@
-/** Places of users' containers on networks of the cluster: asked of a manager before a container starts, given back after its end, and compared with what managers hold each time they say that. */
+/**
+ * Manages the attachments of standalone containers to swarm networks. An attachment is requested
+ * from a manager before the container starts and released after it exits. Every new assignment from
+ * the managers is reconciled with the attachments that containers need.
+ */
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -13,198 +17,235 @@ import {
   attachmentRetryMs,
 } from "./limits.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
-import type { HeldPlace } from "./networks.ts";
+import type { HeldAttachment } from "./networks.ts";
 
-/** The managers as containers' places need them. Rejects in docker's words; "unavailable": none can be asked now. */
-export interface PlaceManagers {
-  /** The network of the cluster that `reference` names, if users' containers may join it. */
+/**
+ * The client for attachment requests to the managers. The methods reject with Docker's error
+ * messages, or with "unavailable" if no manager is reachable.
+ */
+export interface AttachmentClient {
+  /** Returns the swarm network that `reference` names, provided that it is attachable. */
   find(reference: string): Promise<AttachableNetwork>;
-  /** `name` of the network is for messages. */
+  /** Requests an attachment. `name` is the network's name, for use in error messages. */
   attach(request: AttachRequest, name: string): Promise<AttachReply>;
   detach(taskIds: readonly string[]): Promise<void>;
 }
-export interface ContainerPlacesOptions {
-  readonly managers: PlaceManagers;
+export interface OverlayAttachmentsOptions {
+  readonly managers: AttachmentClient;
   readonly reconciler: NetworkReconciler;
   readonly clock: Clock;
   readonly log: Log;
-  /** The container runs on, but another one has its address by now. */
+  /**
+   * Called when a running container has lost its attachment, so that its address may be given to
+   * another container.
+   */
   readonly onLost: (containerId: string, networkId: string) => void;
 }
 
-interface Place {
-  /** As it was asked for; the address is the one that was given. */
+interface AttachmentState {
+  /** The original request, with the address that was allocated. */
   readonly request: AttachRequest;
   readonly networkName: string;
-  /** A manager is asked for it. */
-  readonly isAsked: boolean;
+  /** Whether a request for this attachment is in flight. */
+  readonly isPending: boolean;
 }
 
-export class ContainerPlaces {
-  readonly #options: ContainerPlacesOptions;
-  /** By container and network. */
-  readonly #places = new Map<string, Place>();
-  /** Tasks whose places a manager is asked to free, or has freed. */
-  readonly #freed = new Set<string>();
+export class OverlayAttachments {
+  readonly #options: OverlayAttachmentsOptions;
+  /** The attachments, keyed by container and network. */
+  readonly #attachments = new Map<string, AttachmentState>();
+  /** The IDs of the attachment tasks whose release is in flight or complete. */
+  readonly #releasedTaskIds = new Set<string>();
   #cancelRetry: () => void = () => {};
 
-  constructor(options: ContainerPlacesOptions) {
+  constructor(options: OverlayAttachmentsOptions) {
     this.#options = options;
-    options.reconciler.onAssigned(() => void this.#compare());
+    options.reconciler.onAssigned(() => void this.#reconcile());
   }
 
-  /** The container has run with this place since before this process did. */
+  /** Records an attachment that a running container already had before the daemon started. */
   adopt(container: Container, { networkName, ...attachment }: Container["networks"][number]): void {
     const { address, aliases, mac, networkId } = attachment;
-    const request = requestOf(container, { address, aliases, mac, networkId }, attachment);
-    this.#places.set(keyOf(container.id, networkId), { request, networkName, isAsked: false });
+    const request = buildAttachRequest(container, { address, aliases, mac, networkId }, attachment);
+    this.#attachments.set(attachmentKey(container.id, networkId), {
+      request,
+      networkName,
+      isPending: false,
+    });
   }
 
-  /** True when managers know the container's place on this network under the names that it has now. */
+  /** Returns true if the container is attached to this network under its current name. */
   isCurrent({ id, name }: Container, networkId: string): boolean {
-    return this.#places.get(keyOf(id, networkId))?.request.container.name === name;
+    return this.#attachments.get(attachmentKey(id, networkId))?.request.container.name === name;
   }
 
-  /** Resolves when the container has a place on the network, and this node knows who else is there. */
+  /**
+   * Attaches the container to a network. Resolves when this node has received the attachment and
+   * the network's peers.
+   */
   async join(container: Container, endpoint: EndpointConfig): Promise<Attachment> {
     const { managers } = this.#options;
     const { networkId, networkName } = endpoint;
-    const key = keyOf(container.id, networkId);
-    const before = this.#places.get(key);
+    const key = attachmentKey(container.id, networkId);
+    const before = this.#attachments.get(key);
     const [settings = {}] = planInterfaces([endpoint.driverOptions], container.spec.sysctls);
-    const request = requestOf(container, endpoint, settings);
-    // Known before a manager says that it holds the place: what nobody here wants is given back.
-    this.#places.set(key, { request, networkName, isAsked: true });
+    const request = buildAttachRequest(container, endpoint, settings);
+    // Record the attachment before requesting it, because reconciliation releases any attachment
+    // that is not recorded here.
+    this.#attachments.set(key, { request, networkName, isPending: true });
     try {
       const { attachment, taskId } = await managers.attach(request, networkName);
-      await this.#untilTold(taskId, networkName);
+      await this.#untilAssigned(taskId, networkName);
       const { address } = attachment;
-      this.#places.set(key, { request: { ...request, address }, networkName, isAsked: false });
+      this.#attachments.set(key, {
+        request: { ...request, address },
+        networkName,
+        isPending: false,
+      });
       return attachment;
     } catch (error) {
-      if (before === undefined) this.#places.delete(key);
-      else this.#places.set(key, before);
-      void this.#compare();
+      if (before === undefined) this.#attachments.delete(key);
+      else this.#attachments.set(key, before);
+      void this.#reconcile();
       throw error;
     }
   }
 
-  /** Gives back the container's places but those on `kept` networks. Resolves when they are free, or after a bounded wait. */
+  /**
+   * Releases the container's attachments, except on the `kept` networks. Resolves when they are
+   * released or after a timeout.
+   */
   async leave(containerId: string, kept: readonly string[] = []): Promise<void> {
-    const left = [...this.#places].filter(
+    const leaving = [...this.#attachments].filter(
       ([key, { request }]) =>
-        request.container.id === containerId && !kept.some((id) => key === keyOf(containerId, id)),
+        request.container.id === containerId &&
+        !kept.some((id) => key === attachmentKey(containerId, id)),
     );
-    if (left.length === 0) return;
-    for (const [key] of left) this.#places.delete(key);
+    if (leaving.length === 0) return;
+    for (const [key] of leaving) this.#attachments.delete(key);
     const { clock } = this.#options;
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), attachmentReleaseTimeoutMs), resolve);
-      void this.#compare().finally(() => {
+      void this.#reconcile().finally(() => {
         cancel();
         resolve();
       });
     });
   }
 
-  /** This node leaves the swarm: its containers run on without these networks. */
+  /**
+   * Releases all attachments when this node leaves the swarm. Its containers keep running without
+   * these networks.
+   */
   async leaveAll(): Promise<void> {
     const containers = new Set(
-      [...this.#places.values()].map(({ request }) => request.container.id),
+      [...this.#attachments.values()].map(({ request }) => request.container.id),
     );
-    for (const { request } of this.#places.values()) {
+    for (const { request } of this.#attachments.values()) {
       this.#options.onLost(request.container.id, request.network);
     }
     await Promise.all([...containers].map((id) => this.leave(id)));
   }
 
-  /** Makes what managers hold and what containers here need the same. */
-  async #compare(): Promise<void> {
+  /**
+   * Reconciles the attachments that the managers hold with those that this node's containers need.
+   */
+  async #reconcile(): Promise<void> {
     const { places: held } = this.#options.reconciler.assignment;
     if (held === undefined) return;
     const taskIds = new Set(held.map(({ taskId }) => taskId));
-    for (const id of this.#freed) if (!taskIds.has(id)) this.#freed.delete(id);
+    for (const id of this.#releasedTaskIds) if (!taskIds.has(id)) this.#releasedTaskIds.delete(id);
     const unwanted = held.filter(
-      (place) => !this.#places.has(keyOfHeld(place)) && !this.#freed.has(place.taskId),
+      (entry) =>
+        !this.#attachments.has(heldAttachmentKey(entry)) &&
+        !this.#releasedTaskIds.has(entry.taskId),
     );
-    const known = new Set(held.map(keyOfHeld));
-    const lost = [...this.#places].filter(([key, { isAsked }]) => !isAsked && !known.has(key));
+    const heldKeys = new Set(held.map(heldAttachmentKey));
+    const lost = [...this.#attachments].filter(
+      ([key, { isPending: isAsked }]) => !isAsked && !heldKeys.has(key),
+    );
     await Promise.all([
-      unwanted.length > 0 && this.#free(unwanted.map(({ taskId }) => taskId)),
-      ...lost.map(([key, place]) => this.#rejoin(key, place)),
+      unwanted.length > 0 && this.#release(unwanted.map(({ taskId }) => taskId)),
+      ...lost.map(([key, entry]) => this.#rejoin(key, entry)),
     ]);
   }
 
-  async #free(taskIds: readonly string[]): Promise<void> {
+  async #release(taskIds: readonly string[]): Promise<void> {
     const { log, managers } = this.#options;
-    for (const id of taskIds) this.#freed.add(id);
+    for (const id of taskIds) this.#releasedTaskIds.add(id);
     try {
       await managers.detach(taskIds);
     } catch (error) {
-      log.warn({ error: errorMessage(error) }, "giving back containers' addresses is tried again");
-      for (const id of taskIds) this.#freed.delete(id);
-      this.#compareLater();
+      log.warn({ error: errorMessage(error) }, "failed to release network attachments; retrying");
+      for (const id of taskIds) this.#releasedTaskIds.delete(id);
+      this.#reconcileLater();
     }
   }
 
-  /** Managers took the place away while they could not reach this node, whose container ran on. */
-  async #rejoin(key: string, place: Place): Promise<void> {
+  /**
+   * Requests an attachment again after the managers released it. That happens if they cannot reach
+   * this node while the container keeps running.
+   */
+  async #rejoin(key: string, entry: AttachmentState): Promise<void> {
     const { log, managers, onLost } = this.#options;
-    const { container, network } = place.request;
-    this.#places.set(key, { ...place, isAsked: true });
-    const isWanted = () => this.#places.get(key)?.request === place.request;
+    const { container, network } = entry.request;
+    this.#attachments.set(key, { ...entry, isPending: true });
+    const isWanted = () => this.#attachments.get(key)?.request === entry.request;
     try {
-      const { taskId } = await managers.attach(place.request, place.networkName);
-      await this.#untilTold(taskId, place.networkName);
-      if (isWanted()) this.#places.set(key, place);
+      const { taskId } = await managers.attach(entry.request, entry.networkName);
+      await this.#untilAssigned(taskId, entry.networkName);
+      if (isWanted()) this.#attachments.set(key, entry);
     } catch (error) {
       if (!isWanted()) return;
       if (error instanceof ShoalError && error.code === "unavailable") {
-        this.#places.set(key, place);
-        return this.#compareLater();
+        this.#attachments.set(key, entry);
+        return this.#reconcileLater();
       }
-      this.#places.delete(key);
-      const why = `container ${container.name} has lost its place on network ${place.networkName}; restart it`;
-      log.warn({ id: container.id, error: errorMessage(error) }, why);
+      this.#attachments.delete(key);
+      const message = `container ${container.name} has lost its attachment to network ${entry.networkName}; restart it`;
+      log.warn({ id: container.id, error: errorMessage(error) }, message);
       onLost(container.id, network);
     }
   }
 
-  #compareLater(): void {
+  #reconcileLater(): void {
     const { clock } = this.#options;
     this.#cancelRetry();
     this.#cancelRetry = clock.wakeAt(
       after(clock.now(), attachmentRetryMs),
-      () => void this.#compare(),
+      () => void this.#reconcile(),
     );
   }
 
-  /** Resolves when the node was told that the place is there, and with it the network and all who are on it. */
-  async #untilTold(taskId: string, networkName: string): Promise<void> {
+  /**
+   * Resolves when an assignment contains the attachment. That assignment also contains the network
+   * and its peers.
+   */
+  async #untilAssigned(taskId: string, networkName: string): Promise<void> {
     const { clock, reconciler } = this.#options;
-    const isTold = () =>
-      reconciler.assignment.places?.some((place) => place.taskId === taskId) === true;
-    if (isTold()) return;
+    const isAssigned = () =>
+      reconciler.assignment.places?.some((entry) => entry.taskId === taskId) === true;
+    if (isAssigned()) return;
     await new Promise<void>((resolve, reject) => {
-      const end = () => {
+      const cleanUp = () => {
         cancel();
-        forget();
+        unsubscribe();
       };
       const cancel = clock.wakeAt(after(clock.now(), attachmentAssignedTimeoutMs), () => {
-        end();
-        const why = `no manager has told this node of its address in ${attachmentAssignedTimeoutMs} ms`;
-        reject(failure("unavailable", `Could not attach to network ${networkName}: ${why}`));
+        cleanUp();
+        const message = `this node did not receive the attachment from a manager within ${attachmentAssignedTimeoutMs} ms`;
+        reject(failure("unavailable", `Could not attach to network ${networkName}: ${message}`));
       });
-      const forget = reconciler.onAssigned(() => {
-        if (!isTold()) return;
-        end();
+      const unsubscribe = reconciler.onAssigned(() => {
+        if (!isAssigned()) return;
+        cleanUp();
         resolve();
       });
     });
   }
 }
 
-function requestOf(
+function buildAttachRequest(
   { hostname, id, name }: Container,
   {
     address,
@@ -224,10 +265,10 @@ function requestOf(
   };
 }
 
-function keyOf(containerId: string, networkId: string): string {
+function attachmentKey(containerId: string, networkId: string): string {
   return `${containerId}/${networkId}`;
 }
 
-function keyOfHeld({ containerId, networkId }: HeldPlace): string {
-  return keyOf(containerId, networkId);
+function heldAttachmentKey({ containerId, networkId }: HeldAttachment): string {
+  return attachmentKey(containerId, networkId);
 }

@@ -1,4 +1,7 @@
-/** Keeps the containers' resolver as assigned: the names of each network in use, and who may ask for them. */
+/**
+ * Keeps the embedded DNS resolver up to date with the names on each network in use, and with the
+ * containers that may query them.
+ */
 
 import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { NativeArguments, NativeCore } from "../../engine/native-core.ts";
@@ -9,19 +12,19 @@ import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { linkZoneOf, localZoneOf, zoneOf } from "../plan/names.ts";
 import { gatewaysOf, wayOut } from "../plan/network-user.ts";
-import type { KnownUser } from "./network-users.ts";
+import type { RegisteredUser } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
 
-/** Digits of a container's id that answer as its name. */
+/** The length of the short container ID, which also resolves as a DNS name. */
 const shortIdDigits = 12;
 
 export interface ResolverInput {
   readonly assignment: NetworkAssignment;
-  /** Networks that this node has for itself. */
+  /** The node-local networks. */
   readonly locals: readonly LocalNetwork[];
-  /** Networks that are up on this node. */
+  /** The IDs of the networks that are up on this node. */
   readonly networkIds: ReadonlySet<string>;
-  readonly users: readonly KnownUser[];
+  readonly users: readonly RegisteredUser[];
   /** The node's own name servers. */
   readonly nameservers: readonly string[];
 }
@@ -39,64 +42,73 @@ const noUpdate: Update = {
 
 export class ResolverReconciler {
   readonly #native: NativeCore;
-  /** Zones and clients that the resolver has, as text, by id; null: unknown, send all. */
-  #told: ResolverState | null = null;
+  /**
+   * The zones and clients that the resolver has, as JSON keyed by ID. Null means that its state is
+   * unknown, so everything is sent again.
+   */
+  #sent: ResolverState | null = null;
 
   constructor(native: NativeCore) {
     this.#native = native;
   }
 
-  /** The resolver may have forgotten. */
-  forget(): void {
-    this.#told = null;
+  /** Discards the cached state, because the resolver may have lost it. */
+  invalidate(): void {
+    this.#sent = null;
   }
 
-  /** Tells what the resolver does not have yet. Answers why something was refused, by network or container id. */
+  /**
+   * Sends the changes to the resolver. Returns the errors for rejected entries, keyed by network or
+   * container ID.
+   */
   async apply(input: ResolverInput): Promise<ReadonlyMap<string, string>> {
-    const zones = new Map(zonesOf(input).map((zone) => [zone.networkId, zone]));
-    const clients = new Map(clientsOf(input).map((client) => [client.containerId, client]));
-    const known = this.#told ?? { zones: new Map(), clients: new Map() };
+    const zones = new Map(buildZones(input).map((zone) => [zone.networkId, zone]));
+    const clients = new Map(buildClients(input).map((client) => [client.containerId, client]));
+    const sent = this.#sent ?? { zones: new Map(), clients: new Map() };
     const update = {
       zones: [...zones.values()].filter(
-        (zone) => known.zones.get(zone.networkId) !== JSON.stringify(zone),
+        (zone) => sent.zones.get(zone.networkId) !== JSON.stringify(zone),
       ),
       clients: [...clients.values()].filter(
-        (client) => known.clients.get(client.containerId) !== JSON.stringify(client),
+        (client) => sent.clients.get(client.containerId) !== JSON.stringify(client),
       ),
-      removeZones: [...known.zones.keys()].filter((id) => !zones.has(id)),
-      removeClients: [...known.clients.keys()].filter((id) => !clients.has(id)),
+      removeZones: [...sent.zones.keys()].filter((id) => !zones.has(id)),
+      removeClients: [...sent.clients.keys()].filter((id) => !clients.has(id)),
     };
     if (Object.values(update).every((list) => list.length === 0)) return new Map();
-    this.#told = null;
-    const refused = await this.#tell(update);
+    this.#sent = null;
+    const refused = await this.#send(update);
     for (const id of refused.keys()) {
       zones.delete(id);
       clients.delete(id);
     }
-    this.#told = {
+    this.#sent = {
       zones: new Map([...zones].map(([id, zone]) => [id, JSON.stringify(zone)])),
       clients: new Map([...clients].map(([id, client]) => [id, JSON.stringify(client)])),
     };
     return refused;
   }
 
-  /** All at once; when that is refused one by one, so that a bad one does not keep the others out. */
-  async #tell(update: Update): Promise<ReadonlyMap<string, string>> {
+  /**
+   * Sends the whole update. If that is rejected, sends the entries one by one, so that an invalid
+   * entry does not block the others.
+   */
+  async #send(update: Update): Promise<ReadonlyMap<string, string>> {
     const refused = new Map<string, string>();
-    if (await this.#accepts(update, "", refused)) return new Map();
+    if (await this.#trySend(update, "", refused)) return new Map();
     refused.clear();
     const { zones, clients, ...removals } = update;
-    await this.#accepts({ ...noUpdate, ...removals }, "", refused);
+    await this.#trySend({ ...noUpdate, ...removals }, "", refused);
     for (const zone of zones) {
-      await this.#accepts({ ...noUpdate, zones: [zone] }, zone.networkId, refused);
+      await this.#trySend({ ...noUpdate, zones: [zone] }, zone.networkId, refused);
     }
     for (const client of clients) {
-      await this.#accepts({ ...noUpdate, clients: [client] }, client.containerId, refused);
+      await this.#trySend({ ...noUpdate, clients: [client] }, client.containerId, refused);
     }
     return refused;
   }
 
-  async #accepts(update: Update, id: string, refused: Map<string, string>): Promise<boolean> {
+  async #trySend(update: Update, id: string, refused: Map<string, string>): Promise<boolean> {
     try {
       await this.#native.call("resolver", update);
       return true;
@@ -108,70 +120,77 @@ export class ResolverReconciler {
   }
 }
 
-function zonesOf({
+function buildZones({
   assignment,
   locals,
   networkIds,
   users,
 }: ResolverInput): readonly ResolverZone[] {
   const { endpoints, networks, peers } = assignment;
-  const shortIdOf = (taskId: string) => taskContainerId(taskId).slice(0, shortIdDigits);
+  const shortContainerId = (taskId: string) => taskContainerId(taskId).slice(0, shortIdDigits);
   const attached = users.filter(({ containerId }) => containerId !== null);
   return [
-    // Services find each other on networks that they share by choice: the ingress network is none.
+    // The ingress network has no zone, because services discover each other only on networks that
+    // they joined explicitly.
     ...networks
       .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
-      .map((network) => zoneOf(network, peers, endpoints, shortIdOf)),
+      .map((network) => zoneOf(network, peers, endpoints, shortContainerId)),
     ...locals
       .filter((network) => networkIds.has(network.id) && hasNames(network))
       .map((network) => localZoneOf(network, attached)),
     ...attached
       .filter(hasLinks)
-      .map(({ attachments, id }) => linkZoneOf(linkZone(id), attachments, attached)),
+      .map(({ attachments, id }) => linkZoneOf(linkZoneId(id), attachments, attached)),
   ];
 }
 
-/** As docker has it, containers on `bridge` and `docker_gwbridge` do not find each other by name. */
+/** As in Docker, containers on `bridge` and `docker_gwbridge` cannot resolve each other by name. */
 function hasNames({ isGateway, number }: LocalNetwork): boolean {
   return number !== 0 && !isGateway;
 }
 
-function hasLinks({ attachments }: KnownUser): boolean {
+function hasLinks({ attachments }: RegisteredUser): boolean {
   return attachments.some(({ links = [] }) => links.length > 0);
 }
 
-function linkZone(containerId: string): string {
+function linkZoneId(containerId: string): string {
   return `links-${containerId}`;
 }
 
-function clientsOf(input: ResolverInput): readonly ResolverClient[] {
+function buildClients(input: ResolverInput): readonly ResolverClient[] {
   const { assignment, locals, nameservers, users } = input;
   const gateways = gatewaysOf(assignment.networks, locals);
-  const named = new Set([
+  const networksWithDns = new Set([
     ...assignment.networks.filter(({ spec }) => !spec.ingress).map(({ id }) => id),
     ...locals.filter(hasNames).map(({ id }) => id),
   ]);
   return users.flatMap((user) => {
     const { attachments, containerId, dns, id } = user;
     if (containerId === null || attachments.length === 0) return [];
-    const isAsked = dns !== null && dns.nameservers.length > 0;
+    const hasCustomServers = dns !== null && dns.nameservers.length > 0;
     const internal = wayOut(user, gateways) === null;
     return [
       {
         containerId,
         networkIds: [
-          ...attachments.map(({ networkId }) => networkId).filter((one) => named.has(one)),
-          ...(hasLinks(user) ? [linkZone(id)] : []),
+          ...attachments
+            .map(({ networkId }) => networkId)
+            .filter((networkId) => networksWithDns.has(networkId)),
+          ...(hasLinks(user) ? [linkZoneId(id)] : []),
         ],
-        // Servers that the spec names may live on the container's networks; those of the node may be on its loopback.
-        upstreams: (isAsked ? dns.nameservers : internal ? [] : nameservers).filter(isServer),
-        inside: isAsked,
+        // Name servers from the spec are queried from inside the container, because they may be on
+        // its networks. The node's are queried from the host, because they may be on its loopback
+        // interface.
+        upstreams: (hasCustomServers ? dns.nameservers : internal ? [] : nameservers).filter(
+          isIpAddress,
+        ),
+        inside: hasCustomServers,
       },
     ];
   });
 }
 
 /** Entries of the host's resolv.conf that are not plain IP addresses are skipped. */
-function isServer(text: string): boolean {
+function isIpAddress(text: string): boolean {
   return parseIpv4(text) !== null || parseIpv6(text) !== null;
 }

@@ -1,4 +1,7 @@
-/** Networks of a node's tasks: the attachments that the managers gave, and those that the node adds. */
+/**
+ * Connects a node's tasks to networks, combining the attachments from the managers with those that
+ * the node adds.
+ */
 
 import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -18,13 +21,13 @@ import type { NetworkAssignment, Networking, Networks } from "./networks.ts";
 export class TaskNetworks implements Networks {
   readonly #reconciler: NetworkReconciler;
   readonly #users: NetworkUsers;
-  /** The network of tasks that have no other way out. */
+  /** The default bridge network, for tasks that have no other egress. */
   readonly #bridge: LocalNetwork;
   readonly #locals: () => readonly LocalNetwork[];
-  /** The tasks whose interfaces are final. */
+  /** The IDs of the tasks whose set of interfaces is final. */
   readonly #connected = new Set<string>();
   readonly #taskIds = new Set<string>();
-  /** Null before the first one. */
+  /** The latest assignment, or null before the first one. */
   #assignment: NetworkAssignment | null = null;
   #listeners: ((revision: number) => void)[] = [];
   #started = false;
@@ -44,12 +47,12 @@ export class TaskNetworks implements Networks {
     const local = container.networks.flatMap(({ address, ipv6, isGateway, mac, networkId }) => {
       const network = this.#locals().find(({ id }) => id === networkId);
       if (network === undefined) return [];
-      this.#users.addressesOf(network).hold(task.id, address);
+      this.#users.getAllocator(network).hold(task.id, address);
       return isGateway
         ? gatewayAttachment({ network, hasIpv6: ipv6 !== undefined }, address, mac)
         : localAttachment(network, address, mac);
     });
-    this.#put(task, [...(container.host ? [] : task.attachments), ...local]);
+    this.#register(task, [...(container.host ? [] : task.attachments), ...local]);
     this.#connected.add(task.id);
     this.#users.change(task.id, {
       containerId: container.running ? taskContainerId(task.id) : null,
@@ -62,7 +65,10 @@ export class TaskNetworks implements Networks {
     if (this.#assignment !== null) this.assign(this.#assignment);
   }
 
-  /** The kernel stays as it is: its containers go on, or the node has left and was assigned nothing. */
+  /**
+   * Stops passing on assignments. The kernel's state is left unchanged, because either the
+   * containers keep running or the node has left and received an empty assignment.
+   */
   stop(): void {
     this.#started = false;
     this.#listeners = [];
@@ -77,32 +83,32 @@ export class TaskNetworks implements Networks {
   }
 
   async prepare(task: AssignedTask): Promise<void> {
-    this.#use(task);
+    this.#ensureRegistered(task);
     await this.#applyFor(task);
   }
 
   async connect(task: AssignedTask): Promise<Networking> {
     await this.#reconciler.ensureGateway();
-    this.#use(task);
-    if (!this.#connected.has(task.id)) this.#put(task, this.#withEgress(task));
+    this.#ensureRegistered(task);
+    if (!this.#connected.has(task.id)) this.#register(task, this.#withEgress(task));
     this.#connected.add(task.id);
-    const asked = usesHost(task) ? [] : this.#hostPortsOf(task);
+    const requested = usesHostNetwork(task) ? [] : this.#requestedHostPorts(task);
     for (;;) {
-      this.#users.takePorts(task.id, asked);
-      const failures = asked.length > 0 ? await this.#applyFor(task) : noFailures;
-      const problem = this.#users.portProblem(task.id, asked, failures);
+      this.#users.reservePorts(task.id, requested);
+      const failures = requested.length > 0 ? await this.#applyFor(task) : noFailures;
+      const problem = this.#users.portProblem(task.id, requested, failures);
       if (problem === "again") continue;
-      if (problem === null) return this.#networkingOf(task);
-      if (!problem.isFinal) throw failure("unavailable", `waiting for ${problem.why}`);
+      if (problem === null) return this.#describeNetworking(task);
+      if (!problem.isFinal) throw failure("unavailable", `waiting for ${problem.reason}`);
       throw failure(
         "conflict",
-        `starting container failed: driver failed programming external connectivity on endpoint ${taskName(task)} (${taskContainerId(task.id)}): ${problem.why}`,
+        `starting container failed: driver failed programming external connectivity on endpoint ${taskName(task)} (${taskContainerId(task.id)}): ${problem.reason}`,
       );
     }
   }
 
   async attach(task: AssignedTask, containerId: string): Promise<void> {
-    this.#use(task);
+    this.#ensureRegistered(task);
     this.#users.change(task.id, { containerId });
     await this.#applyFor(task);
   }
@@ -110,10 +116,10 @@ export class TaskNetworks implements Networks {
   release(taskId: string): void {
     this.#taskIds.delete(taskId);
     this.#connected.delete(taskId);
-    if (this.#users.remove(taskId)) this.#reconciler.kick();
+    if (this.#users.remove(taskId)) this.#reconciler.requestPass();
   }
 
-  /** The tasks of an agent that is no more. */
+  /** Releases all tasks after their agent has stopped. */
   releaseAll(): void {
     for (const taskId of [...this.#taskIds]) this.release(taskId);
   }
@@ -122,8 +128,11 @@ export class TaskNetworks implements Networks {
     this.#listeners.push(listener);
   }
 
-  /** Ports that are published through the default bridge network are bound to its configured host address. */
-  #hostPortsOf(task: AssignedTask): AssignedTask["hostPorts"] {
+  /**
+   * Returns the task's host ports. Ports that are published through the default bridge network are
+   * bound to its configured host address.
+   */
+  #requestedHostPorts(task: AssignedTask): AssignedTask["hostPorts"] {
     const { id, portAddress } = this.#bridge;
     if (portAddress === null) return task.hostPorts;
     const attachments = this.#users.get(task.id)?.attachments ?? [];
@@ -146,51 +155,66 @@ export class TaskNetworks implements Networks {
     }
   }
 
-  /** From now on the task's networks are needed. */
-  #use(task: AssignedTask): void {
-    if (this.#users.get(task.id) === null) this.#put(task, this.#attachments(task));
+  /** Registers the task as a user of its networks, unless it is already registered. */
+  #ensureRegistered(task: AssignedTask): void {
+    if (this.#users.get(task.id) === null) this.#register(task, this.#attachments(task));
   }
 
-  #put(task: AssignedTask, given: readonly UserAttachment[]): void {
+  #register(task: AssignedTask, baseAttachments: readonly UserAttachment[]): void {
     const { dns, sysctls } = task.spec.container;
-    const options = given.map(({ networkId }) => {
+    const options = baseAttachments.map(({ networkId }) => {
       const name = networkId === this.#bridge.id ? this.#bridge.name : networkId;
       return task.spec.networks.find(({ target }) => target === name)?.driverOptions ?? {};
     });
     const interfaces = planInterfaces(options, sysctls);
-    const attachments = given.map((attachment, at) => withInterface(attachment, interfaces[at]));
+    const attachments = baseAttachments.map((attachment, index) =>
+      withInterface(attachment, interfaces[index]),
+    );
     this.#taskIds.add(task.id);
     this.#users.put({ id: task.id, containerId: null, attachments, hostPorts: [], dns, names: [] });
   }
 
-  /** Returns the task's overlay networks, and `bridge` if it asks for that or has no other network. */
+  /**
+   * Returns the task's overlay attachments, plus `bridge` if the task requests it or has no other
+   * network.
+   */
   #attachments(task: AssignedTask): readonly UserAttachment[] {
-    if (usesHost(task)) return [];
-    const asksForLocal = task.spec.networks.some(({ target }) => target === this.#bridge.name);
-    const hasNone = task.attachments.length === 0 && task.spec.networks.length === 0;
-    return asksForLocal || hasNone ? [...task.attachments, this.#onBridge(task)] : task.attachments;
+    if (usesHostNetwork(task)) return [];
+    const requestsBridge = task.spec.networks.some(({ target }) => target === this.#bridge.name);
+    const hasNoNetworks = task.attachments.length === 0 && task.spec.networks.length === 0;
+    return requestsBridge || hasNoNetworks
+      ? [...task.attachments, this.#bridgeAttachment(task)]
+      : task.attachments;
   }
 
-  /** Adds the interface for the default route, which depends on networks that are known only after `prepare`. */
+  /**
+   * Returns the attachments with an interface for the default route. That interface depends on
+   * networks that are known only after `prepare`.
+   */
   #withEgress(task: AssignedTask): readonly UserAttachment[] {
-    const given = this.#attachments(task);
-    const current = this.#users.get(task.id)?.attachments ?? given;
+    const baseAttachments = this.#attachments(task);
+    const current = this.#users.get(task.id)?.attachments ?? baseAttachments;
     const need = gatewayNeedOf(current, this.#reconciler.assignment.networks, this.#locals());
     if (need !== null) {
-      const address = this.#users.addressesOf(need.network).take(task.id);
-      return [...given, gatewayAttachment(need, address, generatedMac(task.id, need.network.id))];
+      const address = this.#users.getAllocator(need.network).take(task.id);
+      return [
+        ...baseAttachments,
+        gatewayAttachment(need, address, generatedMac(task.id, need.network.id)),
+      ];
     }
     const hasOnlyIngress = task.spec.networks.length === 0 && task.attachments.length > 0;
-    return hasOnlyIngress ? [...given, this.#onBridge(task)] : given;
+    return hasOnlyIngress ? [...baseAttachments, this.#bridgeAttachment(task)] : baseAttachments;
   }
 
-  #onBridge({ id }: AssignedTask): UserAttachment {
-    const address = this.#users.addressesOf(this.#bridge).take(id);
+  #bridgeAttachment({ id }: AssignedTask): UserAttachment {
+    const address = this.#users.getAllocator(this.#bridge).take(id);
     return localAttachment(this.#bridge, address, generatedMac(id, this.#bridge.id));
   }
 
-  /** Throws when ports are published that nobody could reach. */
-  #networkingOf(task: AssignedTask): Networking {
+  /**
+   * Returns the task's networks and ports. Throws if it publishes ports that would be unreachable.
+   */
+  #describeNetworking(task: AssignedTask): Networking {
     const { networks } = this.#reconciler.assignment;
     const { attachments = [], hostPorts: ports = [] } = this.#users.get(task.id) ?? {};
     if (
@@ -204,7 +228,7 @@ export class TaskNetworks implements Networks {
     }
     const rows = new Map(networks.map((network) => [network.id, network]));
     return {
-      host: usesHost(task),
+      host: usesHostNetwork(task),
       ports,
       networks: attachments.map(({ networkId, ...attachment }) => {
         const local = this.#locals().find(({ id }) => id === networkId);
@@ -230,7 +254,7 @@ export class TaskNetworks implements Networks {
   }
 }
 
-/** True for a task that runs in its node's own network namespace. */
-function usesHost(task: Pick<AssignedTask, "spec">): boolean {
+/** Returns true if the task runs in the host's network namespace. */
+function usesHostNetwork(task: Pick<AssignedTask, "spec">): boolean {
   return task.spec.networks.some(({ target }) => target === "host");
 }

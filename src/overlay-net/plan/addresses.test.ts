@@ -1,4 +1,6 @@
-/** Next-fit and first-free against plain searches. */
+/**
+ * Tests next-fit address allocation and first-free subnet allocation against brute-force searches.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
@@ -9,7 +11,7 @@ import {
   parseCidr,
   parseIpv4,
 } from "../../lib/ipv4.ts";
-import { AddressPool, defaultGateway, firstFreeSubnet, macOf } from "./addresses.ts";
+import { AddressPool, defaultGateway, firstFreeSubnet, macForAddress } from "./addresses.ts";
 
 function cidr(text: string): Cidr {
   const parsed = parseCidr(text);
@@ -27,12 +29,12 @@ function applyComplete(pool: AddressPool): string[] {
   return taken;
 }
 
-test("a hardware address is 02:42 and the address", () => {
-  expect(macOf(ip("10.0.1.254"))).toBe("02:42:0a:00:01:fe");
+test("a MAC address is 02:42 followed by the IP address", () => {
+  expect(macForAddress(ip("10.0.1.254"))).toBe("02:42:0a:00:01:fe");
 });
 
-describe("a pool", () => {
-  test("goes on behind the last address, round, and past what is used", () => {
+describe("an address pool", () => {
+  test("continues after the last address, wraps around and skips used addresses", () => {
     const subnet = cidr("10.0.0.8/29");
     const pool = new AddressPool(subnet, ip("10.0.0.9"), ip("10.0.0.12"), [ip("10.0.0.11")]);
     expect(pool.capacity).toBe(5);
@@ -41,7 +43,7 @@ describe("a pool", () => {
     expect(formatIpv4(pool.cursor)).toBe("10.0.0.12");
   });
 
-  test("of a /24 has 253 addresses beside its gateway", () => {
+  test("has 253 addresses besides the gateway in a /24", () => {
     const subnet = cidr("10.0.1.0/24");
     const pool = new AddressPool(subnet, defaultGateway(subnet), defaultGateway(subnet), []);
     const all = applyComplete(pool);
@@ -49,7 +51,7 @@ describe("a pool", () => {
     expect([all[0], all.at(-1)]).toEqual(["10.0.1.2", "10.0.1.254"]);
   });
 
-  test("counts no address that is not its own", () => {
+  test("ignores used addresses that are outside the pool", () => {
     const subnet = cidr("10.0.1.0/29");
     const strange = ["10.0.1.0", "10.0.1.1", "10.0.1.7", "10.9.9.9"].map(ip);
     const pool = new AddressPool(subnet, ip("10.0.1.1"), ip("10.9.9.9"), strange);
@@ -57,7 +59,7 @@ describe("a pool", () => {
     expect(applyComplete(pool)).toHaveLength(5);
   });
 
-  test("gives each free address once, whatever is used and wherever it starts", () => {
+  test("allocates each free address exactly once, for any used set and cursor", () => {
     const inputs = fc.record({
       length: fc.integer({ min: 24, max: 29 }),
       used: fc.array(fc.nat(255), { maxLength: 80 }),
@@ -111,7 +113,7 @@ describe("the first free subnet", () => {
     expect(found === null ? null : formatCidr(found)).toBe(expected);
   });
 
-  test("is the one that a plain search finds", () => {
+  test("matches the result of a brute-force search", () => {
     const block = fc
       .tuple(fc.nat(0xffff), fc.integer({ min: 17, max: 30 }))
       .map(([offset, length]) => cidr(`${formatIpv4(0x0a000000 + offset)}/${length}`));

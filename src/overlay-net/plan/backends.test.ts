@@ -15,7 +15,7 @@ test.each([
     ["n1", "n2"],
     ["n1", "n2"],
   ],
-])("with the suspects %j, a service's backends are on %j", (suspects, nodes) => {
+])("with the suspect nodes %j, a service's backends are on %j", (suspects, nodes) => {
   const backends = backendsByService(markSuspects(peers, new Set(suspects)));
   expect(backends.get("web")?.map(({ nodeId }) => nodeId)).toEqual(nodes);
 });

@@ -1,15 +1,20 @@
-/** The tasks to which a service's virtual address and published ports lead. */
+/** Selects the tasks that receive the traffic for a service's virtual IP and published ports. */
 import type { NetworkPeer } from "../../wire/session.ts";
 import { groupBy } from "./group-by.ts";
 
-/** The serving peers by service ID. Peers on suspect nodes are left out if the service has others. */
+/**
+ * Returns the serving peers by service ID. Peers on suspect nodes are omitted if the service has
+ * other peers.
+ */
 export function backendsByService(
   peers: readonly NetworkPeer[],
 ): ReadonlyMap<string, readonly NetworkPeer[]> {
   const serving = peers.filter((peer) => peer.named);
-  const withOthers = new Set(serving.filter((peer) => !peer.suspect).map((peer) => peer.serviceId));
+  const servicesWithHealthyPeers = new Set(
+    serving.filter((peer) => !peer.suspect).map((peer) => peer.serviceId),
+  );
   return groupBy(
-    serving.filter((peer) => !peer.suspect || !withOthers.has(peer.serviceId)),
+    serving.filter((peer) => !peer.suspect || !servicesWithHealthyPeers.has(peer.serviceId)),
     (peer) => peer.serviceId,
   );
 }

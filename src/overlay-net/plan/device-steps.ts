@@ -9,21 +9,26 @@ export interface DeviceSteps {
   readonly isNewVxlan: boolean;
 }
 
-/** Recreating a sandbox disconnects its containers, so an overlay network's MTU and source address are changed in place. */
+/**
+ * Returns the operations for a sandbox's devices. Recreating a sandbox disconnects its containers,
+ * so an overlay network's MTU and source address are changed in place.
+ */
 export function deviceSteps(want: WantedSandbox, have: NativeSandbox | null): DeviceSteps {
   if (have === null || !isSameNetwork(have, want)) return recreate(want, have);
   const { sandbox, vxlan } = want;
   if (vxlan === null) return { ops: [], kept: have, isNewVxlan: false };
   const ops: NetworkOp[] = [];
   const oldMtu = have.vxlan?.mtu ?? have.bridge?.mtu ?? vxlan.mtu;
-  // The core replaces the device. It keeps the old MTU, which shows that mtu-set has not completed.
+  // The core replaces the device. The new device gets the old MTU, so that an incomplete `mtu-set`
+  // is still detected.
   const isNewVxlan = have.vxlan?.local !== vxlan.local;
   if (isNewVxlan) ops.push({ op: "vxlan-add", sandbox, ...vxlan, mtu: oldMtu });
   if (oldMtu !== vxlan.mtu || have.bridge?.mtu !== vxlan.mtu) {
     const ports = want.ports.map(({ port, containerId }) => ({ port, containerId }));
     ops.push({ op: "mtu-set", sandbox, mtu: vxlan.mtu, ports });
   }
-  // A replaced device loses its entries. One that is reported as absent has none, or is only down.
+  // A replaced device loses its entries. A device that is reported as absent either has no entries
+  // or is only down.
   const isReplaced = isNewVxlan && have.vxlan !== null;
   return { ops, kept: isReplaced ? { ...have, fdb: [], neighbours: [] } : have, isNewVxlan };
 }

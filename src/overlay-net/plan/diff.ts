@@ -1,4 +1,7 @@
-/** The steps from the networks and ports the kernel has to those that are wanted: in an order that never leads to a wrong place. */
+/**
+ * Computes the operations that take the kernel's networks and ports to the desired state, in an
+ * order that never misroutes traffic.
+ */
 import { portKey } from "../../model/port.ts";
 import type {
   NativeEncryption,
@@ -15,19 +18,21 @@ import { type NetworkState, sandboxPrefix, type WantedSandbox } from "./plan.ts"
 import { publishedPort } from "./published-ports.ts";
 import type { WantedPort } from "./wanted-port.ts";
 
-/** The kernel's state (the answer to `network-dump`). */
+/** The kernel's network state, as returned by `network-dump`. */
 export interface KernelState {
   readonly sandboxes: readonly NativeSandbox[];
   readonly bridges: readonly NativeHostBridge[];
   readonly ports: readonly NativePort[];
-  /** Absent: nothing is encrypted. */
+  /** The encryption state. Absent if nothing is encrypted. */
   readonly encryption?: NativeEncryption | undefined;
 }
 
 /**
- * Operations that make `want` of `have`; none when they are the same. Sandboxes that are not ours are left alone.
- * `before` was in force last: it tells where default routes led, which the kernel's state does not.
- * New paths come first, then what leads to them, and the paths that nothing leads to any more go last.
+ * Returns the operations that turn `have` into `want`. Sandboxes that do not belong to Shoal are
+ * left alone. `before` is the last applied state. It records the previous default routes, which the
+ * kernel's state does not include.
+ *
+ * New paths are added first, then the entries that route to them. Unused paths are removed last.
  */
 export function diffNetworks(
   have: KernelState,
@@ -37,7 +42,7 @@ export function diffNetworks(
   const encryption = encryptionSteps(have.encryption, want.encryption);
   const first: NetworkOp[] = [...encryption.first];
   const last: NetworkOp[] = [];
-  const there = new Map(have.sandboxes.map((item) => [item.sandbox, item]));
+  const existing = new Map(have.sandboxes.map((item) => [item.sandbox, item]));
   for (const { sandbox } of have.sandboxes) {
     if (sandbox.startsWith(sandboxPrefix) && !want.sandboxes.has(sandbox)) {
       first.push({ op: "sandbox-remove", sandbox });
@@ -45,9 +50,9 @@ export function diffNetworks(
   }
   first.push(...bridgeSteps(have.bridges, want.bridges, before));
   for (const wanted of want.sandboxes.values()) {
-    const known = there.get(wanted.sandbox) ?? null;
+    const current = existing.get(wanted.sandbox) ?? null;
     const { sandbox } = wanted;
-    const { ops, kept, isNewVxlan } = deviceSteps(wanted, known);
+    const { ops, kept, isNewVxlan } = deviceSteps(wanted, current);
     first.push(...ops);
     const uplink = uplinkSteps(wanted, kept);
     first.push(...uplink);
@@ -61,23 +66,26 @@ export function diffNetworks(
     first.push(...serviceSteps(wanted, kept));
     last.push(...paths.last);
   }
-  // A port leads nowhere once the way into its sandbox has been taken away, also when there is another at once.
-  const cut = first.some(({ op }) => op === "sandbox-remove" || op === "uplink-remove");
+  // Removing a sandbox or an uplink breaks the ports that route through it, even if it is recreated
+  // immediately.
+  const mustRewritePorts = first.some(
+    ({ op }) => op === "sandbox-remove" || op === "uplink-remove",
+  );
   return [
     ...first,
-    ...publicationSteps(have.ports, want.published, cut),
+    ...publicationSteps(have.ports, want.published, mustRewritePorts),
     ...last,
     ...encryption.last,
   ];
 }
 
-/** The kernel's state once `want` is in force. */
-export function asDumped(want: NetworkState): KernelState {
+/** Returns the state that the kernel reports after `want` has been applied. */
+export function toKernelState(want: NetworkState): KernelState {
   return {
     sandboxes: [...want.sandboxes.values()].map((item) => ({
       sandbox: item.sandbox,
       bridge: item.bridge && { address: item.bridge.address, mtu: item.bridge.mtu },
-      vxlan: item.vxlan && deviceOf(item.vxlan),
+      vxlan: item.vxlan && toVxlanDevice(item.vxlan),
       ports: item.ports.map((port) => port.port),
       fdb: [...item.fdb].map(([mac, remote]) => ({ mac, remote })),
       neighbours: [...item.neighbours].map(([address, mac]) => ({ address, mac })),
@@ -91,13 +99,13 @@ export function asDumped(want: NetworkState): KernelState {
       ports: ports.map(({ port }) => port),
     })),
     ports: [...want.published.values()].map(
-      ({ sandbox: _, userId: __, direct: ___, ...port }) => port,
+      ({ sandbox: _sandbox, userId: _userId, direct: _direct, ...port }) => port,
     ),
     encryption: asKnown(want.encryption),
   };
 }
 
-function deviceOf({
+function toVxlanDevice({
   encrypted: _,
   ...device
 }: NonNullable<WantedSandbox["vxlan"]>): NativeSandbox["vxlan"] {
@@ -108,41 +116,46 @@ function uplinkSteps(
   { sandbox, uplink: want }: WantedSandbox,
   have: NativeSandbox | null,
 ): readonly NetworkOp[] {
-  const known = have?.uplink ?? null;
+  const current = have?.uplink ?? null;
   if (
-    known?.device === want?.device &&
-    known?.address === want?.address &&
-    known?.subnet === want?.subnet &&
-    known?.masquerade === want?.masquerade &&
-    known?.routed === want?.routed &&
-    known?.bridge === want?.bridge
+    current?.device === want?.device &&
+    current?.address === want?.address &&
+    current?.subnet === want?.subnet &&
+    current?.masquerade === want?.masquerade &&
+    current?.routed === want?.routed &&
+    current?.bridge === want?.bridge
   ) {
     return [];
   }
   return [
-    ...(known === null ? [] : [{ op: "uplink-remove", sandbox, device: known.device } as const]),
+    ...(current === null
+      ? []
+      : [{ op: "uplink-remove", sandbox, device: current.device } as const]),
     ...(want === null ? [] : [{ op: "uplink-add", sandbox, ...want } as const]),
   ];
 }
 
-/** Bridges are changed in place, so their containers keep their interfaces. */
+/**
+ * Returns the operations for host bridges. Bridges are changed in place, so their containers keep
+ * their interfaces.
+ */
 function bridgeSteps(
   have: readonly NativeHostBridge[],
   want: NetworkState["bridges"],
   before: NetworkState | null,
 ): readonly NetworkOp[] {
-  const there = new Map(have.map((bridge) => [bridge.device, bridge]));
+  const existing = new Map(have.map((bridge) => [bridge.device, bridge]));
   const ops: NetworkOp[] = have
     .filter(({ device }) => !want.has(device))
     .map(({ device }) => ({ op: "host-bridge-remove", device }));
   for (const wanted of want.values()) {
     const { device, localRoute, settings } = wanted;
-    const known = there.get(device);
-    if (!hasSettings(known, wanted)) {
+    const current = existing.get(device);
+    if (!hasSettings(current, wanted)) {
       ops.push({ op: "host-bridge-add", device, ...settings, ...(localRoute && { localRoute }) });
     }
     const previous = before === null ? null : (before.bridges.get(device)?.ports ?? []);
-    const { added, removed } = portChanges(wanted.ports, known?.ports, previous, false);
+    const { added, removed } = portChanges(wanted.ports, current?.ports, previous, false);
     for (const port of removed) ops.push({ op: "host-endpoint-remove", bridge: device, port });
     for (const port of added) ops.push({ op: "host-endpoint-add", bridge: device, ...port });
   }
@@ -159,7 +172,8 @@ function endpointSteps(
   have: NativeSandbox | null,
   before: readonly WantedPort[] | null,
 ): readonly NetworkOp[] {
-  // A task's default route moves to the ingress network when its service keeps client addresses, which may have changed while the daemon was stopped.
+  // A task's default route moves to the ingress network if its service preserves client addresses.
+  // That setting may have changed while the daemon was stopped.
   const { added, removed } = portChanges(ports, have?.ports, before, uplink?.masquerade === true);
   return [
     ...removed.map((port) => ({ op: "endpoint-remove", sandbox, port }) as const),
@@ -168,8 +182,9 @@ function endpointSteps(
 }
 
 /**
- * Returns the ports to remove and those to add. An existing port is added again if a default route has moved to it since `before`.
- * Without `before`, `assumeMoved` decides.
+ * Returns the ports to remove and those to add. An existing port is added again if a default route
+ * has moved to it since `before`. If `before` is null, `assumeMoved` says whether to assume such a
+ * move.
  */
 function portChanges(
   want: readonly WantedPort[],
@@ -177,22 +192,22 @@ function portChanges(
   before: readonly WantedPort[] | null,
   assumeMoved: boolean,
 ): { readonly added: readonly WantedPort[]; readonly removed: readonly string[] } {
-  const routesOf = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
-  const routes = new Map(before?.map((port) => [port.port, routesOf(port)]));
+  const routeKey = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
+  const routes = new Map(before?.map((port) => [port.port, routeKey(port)]));
   const isRerouted = (port: WantedPort) =>
     (port.gateway !== null || (port.ipv6?.gateway ?? null) !== null) &&
     (before === null
       ? assumeMoved
-      : routes.has(port.port) && routes.get(port.port) !== routesOf(port));
-  const known = new Set(have);
+      : routes.has(port.port) && routes.get(port.port) !== routeKey(port));
+  const current = new Set(have);
   const wanted = new Set(want.map(({ port }) => port));
   return {
-    added: want.filter((port) => !known.has(port.port) || isRerouted(port)),
-    removed: [...known].filter((port) => !wanted.has(port)),
+    added: want.filter((port) => !current.has(port.port) || isRerouted(port)),
+    removed: [...current].filter((port) => !wanted.has(port)),
   };
 }
 
-/** Where remote endpoints are. */
+/** Returns the operations for the FDB and neighbor entries that locate remote endpoints. */
 function pathSteps(
   want: WantedSandbox,
   have: NativeSandbox | null,
@@ -204,7 +219,8 @@ function pathSteps(
   for (const { mac, remote } of have?.fdb ?? []) {
     const wanted = want.fdb.get(mac);
     if (wanted === remote) fdb.set(mac, remote);
-    // A stale entry for a MAC must be gone before the new one, or it would take it along.
+    // A stale entry for a MAC address must be removed before the new one is added, or the removal
+    // would delete the new entry too.
     else (wanted === undefined ? last : first).push({ op: "fdb-remove", sandbox, mac, remote });
   }
   const neighbours = new Map<string, string>();
@@ -226,13 +242,13 @@ function pathSteps(
 function serviceSteps(want: WantedSandbox, have: NativeSandbox | null): readonly NetworkOp[] {
   const { sandbox } = want;
   const ops: NetworkOp[] = [];
-  const known = new Map((have?.services ?? []).map((item) => [item.address, item.backends]));
-  for (const address of known.keys()) {
+  const current = new Map((have?.services ?? []).map((item) => [item.address, item.backends]));
+  for (const address of current.keys()) {
     if (!want.services.has(address)) ops.push({ op: "service-remove", sandbox, address });
   }
   for (const [address, backends] of want.services) {
-    const there = known.get(address);
-    if (there === undefined || !sameList(there, backends)) {
+    const existing = current.get(address);
+    if (existing === undefined || !haveSameItems(existing, backends)) {
       ops.push({ op: "service-put", sandbox, address, backends });
     }
   }
@@ -242,32 +258,36 @@ function serviceSteps(want: WantedSandbox, have: NativeSandbox | null): readonly
 function publicationSteps(
   have: readonly NativePort[],
   want: NetworkState["published"],
-  cut: boolean,
+  mustRewritePorts: boolean,
 ): readonly NetworkOp[] {
   const ops: NetworkOp[] = [];
-  const known = new Map(have.map((item) => [portKey(publishedPort(item)), item] as const));
-  for (const [key, { targets: _, keepsClient: __, ...port }] of known) {
+  const current = new Map(have.map((item) => [portKey(publishedPort(item)), item] as const));
+  for (const [key, { targets: _targets, keepsClient: _keepsClient, ...port }] of current) {
     if (!want.has(key)) ops.push({ op: "port-remove", ...port });
   }
   for (const [key, { userId: _, ...port }] of want) {
-    if (cut || !leadsSameWay(known.get(key), port)) ops.push({ op: "port-put", ...port });
+    if (mustRewritePorts || !hasSameTargets(current.get(key), port))
+      ops.push({ op: "port-put", ...port });
   }
   return ops;
 }
 
-function leadsSameWay(have: NativePort | undefined, want: NativePort): boolean {
-  if (have === undefined || !sameList(have.targets.map(textOf), want.targets.map(textOf))) {
+function hasSameTargets(have: NativePort | undefined, want: NativePort): boolean {
+  if (
+    have === undefined ||
+    !haveSameItems(have.targets.map(formatTarget), want.targets.map(formatTarget))
+  ) {
     return false;
   }
-  // Without targets the kernel has no rule that could tell.
+  // Without targets the kernel has no rule that shows the `keepsClient` setting.
   return want.targets.length === 0 || have.keepsClient === want.keepsClient;
 }
 
-function textOf({ address, port }: NativeTarget): string {
+function formatTarget({ address, port }: NativeTarget): string {
   return `${address}:${port}`;
 }
 
-/** The same items, in whatever order. */
-function sameList(a: readonly string[], b: readonly string[]): boolean {
+/** Returns true if both lists have the same items in any order. */
+function haveSameItems(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.toSorted().join() === b.toSorted().join();
 }

@@ -24,7 +24,7 @@ function node(id: string, reply: Partial<NetworkCheckReply> | string, routes: st
   return known;
 }
 const networks = [aNetwork("net", { subnet: "10.0.1.0/24" })];
-/** Failures on the first of two nodes, each with the advice. */
+/** Returns the failures on the first of two nodes, each with its advice. */
 function problems(first: CheckedNode) {
   const found = diagnose([first, node("w", {})], networks, {
     dataPathPort: 4789,
@@ -35,7 +35,7 @@ function problems(first: CheckedNode) {
   );
 }
 
-test("all is well: each check is told, none with a problem", () => {
+test("a healthy network reports every check without a problem", () => {
   const found = diagnose([node("m", { peers: [fine] }), node("w", {})], networks, {
     dataPathPort: 4789,
     ingressMtu: 1450,
@@ -79,7 +79,7 @@ test.each([
     node("m", {}, ["0.0.0.0/0", "10.0.0.0/16"]),
     [/^- addresses: network net has 10.0.1.0\/24, .* route to 10.0.0.0\/16; make net anew/],
   ],
-])("%#: what is wrong, and what to do", (first, wanted) => {
+])("%#: reports the problem and the advice", (first, wanted) => {
   const found = problems(first);
   expect(found).toHaveLength(wanted.length);
   for (const [at, pattern] of wanted.entries()) expect(found[at]).toMatch(pattern);

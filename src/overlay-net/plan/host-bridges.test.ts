@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
-import { asDumped, diffNetworks } from "./diff.ts";
+import { diffNetworks, toKernelState } from "./diff.ts";
 import { asGatewayNetwork, gatewayAttachment, gatewayNeedOf } from "./gateway-network.ts";
 import { freeBridgeName, hostPortName, overlapsHost } from "./host-bridges.ts";
 import { hostInterfacesOf } from "./host-interfaces.ts";
@@ -128,7 +128,7 @@ test("docker_gwbridge has IPv6 only while a container needs it", () => {
 describe("an upgrade from the layout with uplinks", () => {
   const [container, task] = [user("a", on("bridge")), user("b", on("front"))];
   const earlier = plan({ locals: [{ ...bridge, overlapsHost: true }], users: [container, task] });
-  const existing = asDumped(earlier);
+  const existing = toKernelState(earlier);
 
   test("changes nothing that running containers use", () => {
     const ops = diffNetworks(existing, plan({ users: [container, task], existing }), earlier);

@@ -3,7 +3,7 @@ import type { PublishedPort } from "../../model/port.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
 import type { NativeSandbox, NetworkOp } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { asDumped, diffNetworks, type KernelState } from "./diff.ts";
+import { diffNetworks, type KernelState, toKernelState } from "./diff.ts";
 import { localAttachment } from "./local-network.ts";
 import type { NetworkUser } from "./network-user.ts";
 import { type NetworkState, type PlanInput, planNetworks, portName } from "./plan.ts";
@@ -242,10 +242,10 @@ describe("plan", () => {
       [keep, nat, "10.0.1.1"],
       [null, keep, "10.0.0.9"],
     ] as const) {
-      const ops = diffNetworks(asDumped(from ?? keep), to, from);
+      const ops = diffNetworks(toKernelState(from ?? keep), to, from);
       const moved = ops.flatMap((op) => (op.op === "endpoint-add" ? [op.gateway] : []));
       expect(moved).toEqual([by]);
-      expect(diffNetworks(asDumped(to), to, to)).toEqual([]);
+      expect(diffNetworks(toKernelState(to), to, to)).toEqual([]);
     }
   });
 
@@ -432,8 +432,8 @@ describe("diff", () => {
   test("from any state to any state, and then nothing is left to do", () => {
     for (const from of states) {
       for (const to of states) {
-        const ops = diffNetworks(asDumped(from), to);
-        const after = apply(asDumped(from), ops);
+        const ops = diffNetworks(toKernelState(from), to);
+        const after = apply(toKernelState(from), ops);
         expect(diffNetworks(after, to)).toEqual([]);
         expect(after.sandboxes.map((item) => item.sandbox).sort()).toEqual(
           [...to.sandboxes.keys()].sort(),
@@ -451,19 +451,19 @@ describe("diff", () => {
     ],
   ])("%s is applied without disconnecting containers", (_, change, expected) => {
     const peers = [peer(3, "n2")];
-    const ops = diffNetworks(asDumped(plan({ peers })), plan({ peers, ...change }));
+    const ops = diffNetworks(toKernelState(plan({ peers })), plan({ peers, ...change }));
     expect(ops).toMatchObject(expected);
   });
 
   test("a moved endpoint: the old path goes before the new one comes", () => {
     const at = (node: string) => plan({ peers: [peer(3, node)] });
-    const ops = diffNetworks(asDumped(at("n2")), at("n3"));
+    const ops = diffNetworks(toKernelState(at("n2")), at("n3"));
     expect(ops.map((op) => op.op)).toEqual(["fdb-remove", "fdb-put"]);
   });
 
   test("a replaced task: its successor's path, then the address leads there, then the old path goes", () => {
     const at = (digit: number) => plan({ peers: [peer(digit, "n2")], endpoints: [web] });
-    const ops = diffNetworks(asDumped(at(3)), at(4));
+    const ops = diffNetworks(toKernelState(at(3)), at(4));
     expect(ops.map((op) => op.op)).toEqual([
       "fdb-put",
       "neighbour-put",
@@ -474,8 +474,8 @@ describe("diff", () => {
   });
 
   test("another owner's sandboxes are left alone, half-made ones finished", () => {
-    expect(diffNetworks({ ...asDumped(empty), sandboxes: [bare("mine")] }, empty)).toEqual([]);
-    const ops = diffNetworks({ ...asDumped(empty), sandboxes: [bare("ov-001001")] }, plan());
+    expect(diffNetworks({ ...toKernelState(empty), sandboxes: [bare("mine")] }, empty)).toEqual([]);
+    const ops = diffNetworks({ ...toKernelState(empty), sandboxes: [bare("ov-001001")] }, plan());
     expect(ops.map((op) => op.op)).toEqual([
       "sandbox-add",
       "bridge-add",

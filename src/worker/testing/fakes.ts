@@ -13,7 +13,7 @@ import {
   type Networks,
   unconnected,
 } from "../../overlay-net/node/networks.ts";
-import type { PlaceManagers } from "../../overlay-net/node/overlay-attachments.ts";
+import type { AttachmentClient } from "../../overlay-net/node/overlay-attachments.ts";
 import type {
   AssignedTask,
   NetworkPeer,
@@ -317,7 +317,7 @@ export class FakeManager {
 }
 
 /** The managers of a node that is in no swarm. */
-export const noManagers: PlaceManagers = {
+export const noManagers: AttachmentClient = {
   find: (reference) => Promise.reject(failure("not-found", `network ${reference} not found`)),
   attach: (_, name) => Promise.reject(failure("not-found", `network ${name} not found`)),
   detach: () => Promise.resolve(),

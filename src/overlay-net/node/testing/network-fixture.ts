@@ -1,4 +1,7 @@
-/** The networks of a node over a core that only keeps what it is told. */
+/**
+ * A test fixture that runs a node's networking on a fake core, which only records the calls that it
+ * receives.
+ */
 import { type NativeCore, NativeError } from "../../../engine/native-core.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
@@ -16,7 +19,7 @@ import type { LocalNetwork } from "../../plan/local-network.ts";
 import { aLocalNetwork } from "../../plan/testing/local-networks.ts";
 import type { Networks } from "../networks.ts";
 import { createNodeNetworks, type NodeNetworks } from "../node-networks.ts";
-import type { PlaceManagers } from "../overlay-attachments.ts";
+import type { AttachmentClient } from "../overlay-attachments.ts";
 
 const bridge = aLocalNetwork({ id: "local" });
 
@@ -27,15 +30,18 @@ const bridges = [hostBridgeOf(bridge, [])].map(({ device, settings }) => ({
   ports: [],
 }));
 
-export interface NetworkWorld {
+export interface NetworkFixture {
   readonly clock: FakeClock;
   readonly node: NodeNetworks;
   readonly networks: Networks;
-  /** As the agent and then the daemon do. */
+  /**
+   * Starts the task networks and then the node's networks, in the same order as the agent and the
+   * daemon.
+   */
   readonly start: () => void;
   readonly calls: readonly { readonly call: string; readonly fields: Record<string, unknown> }[];
   readonly applied: readonly number[];
-  /** `connect bridge`. */
+  /** The published events, each as action and network name, such as `connect bridge`. */
   readonly events: readonly string[];
   readonly ops: () => readonly NetworkOp[];
   readonly zones: () => readonly ResolverZone[];
@@ -46,37 +52,37 @@ export interface NetworkWorld {
   readonly reconnect: () => void;
 }
 
-export function networkWorld(
+export function createNetworkFixture(
   locals: readonly LocalNetwork[] = [bridge],
-  managers: PlaceManagers = noManagers,
-): NetworkWorld {
+  managers: AttachmentClient = noManagers,
+): NetworkFixture {
   const clock = new FakeClock();
   const calls: { readonly call: string; readonly fields: Record<string, unknown> }[] = [];
   let dump: readonly NativeSandbox[] = [];
   let refuse: (op: NetworkOp) => NativeFailure | null = () => null;
-  let away = false;
+  let isDisconnected = false;
   let badClient = "";
   const connectedListeners: (() => void)[] = [];
   const native = {
     get connected() {
-      return !away;
+      return !isDisconnected;
     },
     call(call: string, fields: Record<string, unknown>) {
       calls.push({ call, fields });
-      if (away) return Promise.reject(failure("unavailable", "the core is away"));
+      if (isDisconnected) return Promise.reject(failure("unavailable", "the core is disconnected"));
       if (call === "network-dump") return Promise.resolve({ sandboxes: dump, bridges, ports: [] });
       if (call === "network") {
         return Promise.resolve({ failures: (fields["ops"] as NetworkOp[]).map(refuse) });
       }
       const clients = fields["clients"] as ResolverClient[];
       if (clients.some((client) => client.containerId === badClient)) {
-        const why = {
+        const details = {
           code: "invalid",
           errno: null,
           message: "no",
-          doing: "telling names",
+          doing: "updating names",
         } as const;
-        return Promise.reject(new NativeError("resolver", why));
+        return Promise.reject(new NativeError("resolver", details));
       }
       return Promise.resolve({});
     },
@@ -97,7 +103,7 @@ export function networkWorld(
     publish: ({ action, attributes }) => events.push(`${action} ${attributes["name"]}`),
     upstreams: () => Promise.resolve(["fd00::53", "192.0.2.53"]),
   });
-  const networks = node.ofTasks();
+  const networks = node.createTaskNetworks();
   const applied: number[] = [];
   networks.onApplied((revision) => applied.push(revision));
   const ops = () =>
@@ -131,7 +137,7 @@ export function networkWorld(
       badClient = value;
     },
     setAway: (value: boolean) => {
-      away = value;
+      isDisconnected = value;
     },
     reconnect: () => {
       for (const listener of connectedListeners) listener();
