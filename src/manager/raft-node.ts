@@ -20,7 +20,7 @@ import type {
 } from "../raft/types.ts";
 import { saveInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import { decodeBody, decodeStore, decodingStore, encodingStore } from "../wire/codec.ts";
+import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
 import { requireTables } from "./feature-levels.ts";
 import { diskLookMs, diskReserveBytes, snapshotBytesAtOnceMax, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
@@ -228,7 +228,7 @@ class StoreRaftNode implements RaftNode {
     if (snapshot.data.byteLength <= snapshotBytesAtOnceMax) return null;
     const { store, clock } = this.#options;
     const steps = (function* () {
-      return yield* store.prepareLoad(yield* decodingStore(snapshot.data));
+      return yield* store.prepareLoad(yield* decodeStoreInSteps(snapshot.data));
     })();
     return (async () => {
       while (this.#driver.running) {
@@ -285,7 +285,7 @@ class StoreRaftNode implements RaftNode {
     const term = this.#appliedTerm;
     this.#lastSnapshotIndex = applied;
     const slices = (function* () {
-      return yield* encodingStore(yield* saveInSteps(store));
+      return yield* encodeStoreInSteps(yield* saveInSteps(store));
     })();
     const encodeSlice = (): void => {
       const { done, value: data } = slices.next();

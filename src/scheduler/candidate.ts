@@ -28,7 +28,7 @@ export interface Candidate {
   readonly failures: number;
   readonly hostPorts: ReadonlySet<string>;
   readonly services: ReadonlySet<string>;
-  readonly shunned: ReadonlySet<string>;
+  readonly excludedServices: ReadonlySet<string>;
 }
 
 /**
@@ -52,7 +52,7 @@ export function createCandidate(
     ),
     hostPorts: view.hostPorts,
     services: view.services,
-    shunned: view.shunned,
+    excludedServices: view.excludedServices,
   };
 }
 

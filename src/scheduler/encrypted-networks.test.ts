@@ -33,7 +33,7 @@ test("a task of an encrypted network waits for a node that can encrypt", () => {
   ]);
   expect(explainNodes(task, nodes).map(({ reason }) => reason)).toEqual([
     "it has an encrypted network, and it has no ESP",
-    "it has an encrypted network, and the node is of an earlier release",
+    "it has an encrypted network, and the node runs an earlier release",
   ]);
   const other = aTask("u", { status, serviceId: "other" });
   expect(schedule([task, other], [...nodes, viewOf(able)]).placements).toMatchObject([

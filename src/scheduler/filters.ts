@@ -129,7 +129,7 @@ const maxReplicas: NodeFilter = {
 
 const affinity: NodeFilter = {
   name: "affinity",
-  admits: ({ affinity: { near, apart }, serviceName }, { services, shunned }) =>
+  admits: ({ affinity: { near, apart }, serviceName }, { services, excludedServices: shunned }) =>
     near.every((name) => services.has(name)) &&
     !apart.some((name) => services.has(name)) &&
     !shunned.has(serviceName),

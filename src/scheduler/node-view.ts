@@ -27,7 +27,7 @@ export interface NodeView {
   /** The lower-case names of the services that have active tasks on the node. */
   readonly services: ReadonlySet<string>;
   /** The names of the services with which the active tasks have anti-affinity. */
-  readonly shunned: ReadonlySet<string>;
+  readonly excludedServices: ReadonlySet<string>;
   /**
    * The number of tasks that failed or were rejected on the node within `failureMemoryMs`, by
    * `groupKey`.
@@ -55,7 +55,7 @@ const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric"> = {
   activeTasks: 0,
   tasksByService: new Map(),
   services: new Set(),
-  shunned: new Set(),
+  excludedServices: new Set(),
   failuresByGroup: new Map(),
   hostPorts: new Set(),
   validUntil: null,
@@ -78,7 +78,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
   const failuresByGroup = new Map<string, number>();
   const hostPorts = new Set<string>();
   const services = new Set<string>();
-  const shunned = new Set<string>();
+  const excludedServices = new Set<string>();
   let validUntil: InstantMs | null = null;
   for (const task of rows) {
     if (task.attached !== undefined) continue;
@@ -92,7 +92,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
         activeTasks++;
         incrementCount(tasksByService, task.serviceId);
         services.add(task.serviceName.toLowerCase());
-        for (const name of parseAffinityRules(task.serviceLabels).apart) shunned.add(name);
+        for (const name of parseAffinityRules(task.serviceLabels).apart) excludedServices.add(name);
       }
     } else if (isFailure(task)) {
       const expiresAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
@@ -108,7 +108,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
     activeTasks,
     tasksByService,
     services,
-    shunned,
+    excludedServices,
     failuresByGroup,
     hostPorts,
     validUntil,

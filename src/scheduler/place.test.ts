@@ -115,7 +115,7 @@ describe("a rejected node", () => {
         [],
         placed({ constraints: ["rack.unit!=b"] }),
         "scheduling constraints not satisfied on 1 node",
-        "rack.unit!=b names no property of a node",
+        "rack.unit!=b refers to an unknown node property",
       ],
       [
         "asked in broken words",

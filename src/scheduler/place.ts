@@ -101,7 +101,7 @@ function servicesInAffinityRules(
   nodes: readonly NodeView[],
 ): ReadonlySet<string> {
   const names = new Set<string>();
-  for (const { shunned } of nodes) for (const name of shunned) names.add(name);
+  for (const { excludedServices: shunned } of nodes) for (const name of shunned) names.add(name);
   for (const { serviceLabels } of tasks) {
     const { near, apart } = parseAffinityRules(serviceLabels);
     for (const name of near) names.add(name);
@@ -255,14 +255,14 @@ class Plan implements ScheduleResult {
    * Returns the node's updated affinity data. It tracks only the services that appear in a rule.
    */
   #updatedAffinity(
-    { services, shunned }: NodeView,
+    { services, excludedServices: shunned }: NodeView,
     { serviceName, affinity: { apart } }: TaskRequirements,
-  ): Pick<NodeView, "services" | "shunned"> {
+  ): Partial<NodeView> {
     return {
       services: this.#servicesInRules.has(serviceName)
         ? new Set([...services, serviceName])
         : services,
-      shunned: apart.length > 0 ? new Set([...shunned, ...apart]) : shunned,
+      excludedServices: apart.length > 0 ? new Set([...shunned, ...apart]) : shunned,
     };
   }
 }

@@ -7,7 +7,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { specVersionOfThisWrite } from "../model/service.ts";
 import type { Meta, Stored } from "../model/stored.ts";
 import { withSharedSpec } from "./shared-spec.ts";
-import { completeRow, type TableSet, tableOf } from "./tables.ts";
+import { completeRow, genericTable, type TableSet } from "./tables.ts";
 import type { Action, ActionGroup, Change, EntryBody, GroupResult, TableName } from "./types.ts";
 
 export interface Applied {
@@ -52,7 +52,7 @@ function applyGroup(
 ): GroupResult {
   for (const action of group) {
     const id = action.kind === "put" ? action.row.id : action.id;
-    const table = tableOf(tables, action.table);
+    const table = genericTable(tables, action.table);
     const before = table.get(id);
     const refused = (reason: Refusal): GroupResult => ({
       ok: false,
@@ -68,7 +68,7 @@ function applyGroup(
       action.kind === "put"
         ? withSharedSpec(tables, action.table, withMeta(action, before, index, at))
         : undefined;
-    const indexConflict = after === undefined ? null : table.clashOf(after);
+    const indexConflict = after === undefined ? null : table.findUniqueConflict(after);
     if (indexConflict !== null) return refused(indexConflict);
     table.replace(before, after);
     steps.push({ table: action.table, before, after });
@@ -123,7 +123,7 @@ function undo(tables: TableSet, steps: Step[], keep: number): void {
   while (steps.length > keep) {
     const step = steps.pop();
     assert(step !== undefined, "there is a step to undo");
-    tableOf(tables, step.table).replace(step.after, step.before);
+    genericTable(tables, step.table).replace(step.after, step.before);
   }
 }
 

@@ -13,128 +13,145 @@ import { slotKey, type Task } from "../model/task.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {
-  /** Not null: at most one row may hold a value of it, and this is what a second one is told. */
+  /**
+   * If not null, the index is unique, and this is the error for a write that would duplicate a
+   * value.
+   */
   readonly unique: "name-taken" | "stale" | null;
-  /** The values under which `row` is found; none: it is not in this index. */
-  valuesOf(row: R): readonly string[];
+  /** Returns the values under which `row` is indexed. An empty list leaves it out of the index. */
+  indexValues(row: R): readonly string[];
 }
 
 export type TableIndexes = {
   readonly [T in TableName]: { readonly [I in Indexes[T]]: IndexDefinition<Tables[T]> };
 };
 
-/** Names are unique whatever their case (swarmkit manager/state/store/services.go); hostnames are not unique at all. */
+/**
+ * Names are unique and case-insensitive (swarmkit manager/state/store/services.go). Hostnames need
+ * not be unique.
+ */
 export const tableIndexes: TableIndexes = {
   clusters: {
-    name: { unique: "name-taken", valuesOf: (row: Cluster) => [row.spec.name.toLowerCase()] },
+    name: { unique: "name-taken", indexValues: (row: Cluster) => [row.spec.name.toLowerCase()] },
   },
   nodes: {
     hostname: {
       unique: null,
-      valuesOf: (row: Node) =>
+      indexValues: (row: Node) =>
         row.description === null ? [] : [row.description.hostname.toLowerCase()],
     },
-    // One value, "yes": every join and every session asks for the managers.
-    manager: { unique: null, valuesOf: (row: Node) => (row.manager === null ? [] : ["yes"]) },
-    // "yes" or "no": every join asks for both.
+    // The only value is "yes". Every join and every session looks up the managers.
+    manager: { unique: null, indexValues: (row: Node) => (row.manager === null ? [] : ["yes"]) },
+    // The value is "yes" or "no". Every join looks up both.
     "has-ingress-address": {
       unique: null,
-      valuesOf: (row: Node) => [row.ingressAddress === null ? "no" : "yes"],
+      indexValues: (row: Node) => [row.ingressAddress === null ? "no" : "yes"],
     },
   },
   services: {
-    name: { unique: "name-taken", valuesOf: (row: Service) => [row.spec.name.toLowerCase()] },
-    mode: { unique: null, valuesOf: (row: Service) => [row.spec.mode.kind] },
-    // Also those on which only the service itself has an address.
-    network: { unique: null, valuesOf: networksOfService },
-    secret: { unique: null, valuesOf: (row: Service) => idsOf(row.spec.task.container.secrets) },
-    config: { unique: null, valuesOf: (row: Service) => idsOf(row.spec.task.container.configs) },
-    // Two services that were given one port from one view: the later one is to be given another.
-    published: { unique: "stale", valuesOf: ingressPortsOf },
-    // Names of services that its tasks wait for.
+    name: { unique: "name-taken", indexValues: (row: Service) => [row.spec.name.toLowerCase()] },
+    mode: { unique: null, indexValues: (row: Service) => [row.spec.mode.kind] },
+    // This includes networks on which the service has only a virtual IP.
+    network: { unique: null, indexValues: serviceNetworkIds },
+    secret: {
+      unique: null,
+      indexValues: (row: Service) => uniqueIds(row.spec.task.container.secrets),
+    },
+    config: {
+      unique: null,
+      indexValues: (row: Service) => uniqueIds(row.spec.task.container.configs),
+    },
+    // If two services were allocated the same port from the same view, the second allocation is
+    // retried.
+    published: { unique: "stale", indexValues: ingressPortKeys },
+    // The names of the services that this service depends on.
     dependency: {
       unique: null,
-      valuesOf: (row: Service) => [
+      indexValues: (row: Service) => [
         ...new Set(parseDependencies(row.spec.labels).flatMap(({ serviceNames }) => serviceNames)),
       ],
     },
-    // One value, "yes": who gives endpoints must not look at every service.
+    // The only value is "yes". It saves the allocator from scanning all services.
     "lacks-endpoint": {
       unique: null,
-      valuesOf: (row: Service) => (needsEndpointAllocation(row) ? ["yes"] : []),
+      indexValues: (row: Service) => (needsEndpointAllocation(row) ? ["yes"] : []),
     },
-    // One value, "yes": asked for by a user, or always by a label.
+    // The only value is "yes", for services that a user or a label has asked to rebalance.
     rebalances: {
       unique: null,
-      valuesOf: (row: Service) =>
+      indexValues: (row: Service) =>
         row.isRebalancing === true || rebalanceMode(row.spec) === "auto" ? ["yes"] : [],
     },
   },
   tasks: {
-    service: { unique: null, valuesOf: (row: Task) => [row.serviceId] },
-    node: { unique: null, valuesOf: (row: Task) => (row.nodeId === null ? [] : [row.nodeId]) },
-    network: { unique: null, valuesOf: networksOf },
-    slot: { unique: null, valuesOf: (row: Task) => [`${row.serviceId}/${slotKey(row)}`] },
+    service: { unique: null, indexValues: (row: Task) => [row.serviceId] },
+    node: { unique: null, indexValues: (row: Task) => (row.nodeId === null ? [] : [row.nodeId]) },
+    network: { unique: null, indexValues: taskNetworkIds },
+    slot: { unique: null, indexValues: (row: Task) => [`${row.serviceId}/${slotKey(row)}`] },
     "waits-for": {
       unique: null,
-      valuesOf: (row: Task) => (row.waitsFor === null ? [] : [row.waitsFor]),
+      indexValues: (row: Task) => (row.waitsFor === null ? [] : [row.waitsFor]),
     },
-    // The observed state: who looks for what waits (new, pending) must not scan what runs.
-    state: { unique: null, valuesOf: (row: Task) => [row.status.state] },
+    // The observed state, which lets controllers find new and pending tasks without scanning
+    // running ones.
+    state: { unique: null, indexValues: (row: Task) => [row.status.state] },
   },
   networks: {
     name: {
       unique: "name-taken",
-      valuesOf: (row: Network) => (row.removed ? [] : [row.spec.name.toLowerCase()]),
+      indexValues: (row: Network) => (row.removed ? [] : [row.spec.name.toLowerCase()]),
     },
-    // Two networks that were planned from one view chose the same numbers: the later one is to be planned again.
-    vni: { unique: "stale", valuesOf: (row: Network) => [String(row.vni)] },
-    subnet: { unique: "stale", valuesOf: (row: Network) => [row.subnet] },
-    // One value, "yes": the cluster has one ingress network at most.
+    // If two networks were allocated the same VNI or subnet from the same view, the second
+    // allocation is retried.
+    vni: { unique: "stale", indexValues: (row: Network) => [String(row.vni)] },
+    subnet: { unique: "stale", indexValues: (row: Network) => [row.subnet] },
+    // The only value is "yes", so the cluster has at most one ingress network.
     ingress: {
       unique: "stale",
-      valuesOf: (row: Network) => (row.spec.ingress && !row.removed ? ["yes"] : []),
+      indexValues: (row: Network) => (row.spec.ingress && !row.removed ? ["yes"] : []),
     },
   },
   secrets: {
-    name: { unique: "name-taken", valuesOf: (row: Secret) => [row.spec.name.toLowerCase()] },
+    name: { unique: "name-taken", indexValues: (row: Secret) => [row.spec.name.toLowerCase()] },
   },
   configs: {
-    name: { unique: "name-taken", valuesOf: (row: Config) => [row.spec.name.toLowerCase()] },
+    name: { unique: "name-taken", indexValues: (row: Config) => [row.spec.name.toLowerCase()] },
   },
   hostedManifests: {
-    repository: { unique: null, valuesOf: (row: HostedManifest) => [row.repository] },
-    // Two pushes of one tag at the same time: the later one is to take it from the other.
+    repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },
+    // If the same tag is pushed twice concurrently, the second write is retried and takes the tag
+    // over.
     tag: {
       unique: "stale",
-      valuesOf: ({ repository, tags }: HostedManifest) => tags.map((tag) => `${repository}:${tag}`),
+      indexValues: ({ repository, tags }: HostedManifest) =>
+        tags.map((tag) => `${repository}:${tag}`),
     },
   },
 };
 
-function networksOfService({ spec, endpoint }: Service): readonly string[] {
-  const own = endpoint?.virtualAddresses.map(({ networkId }) => networkId) ?? [];
-  return [...new Set([...spec.task.networks.map(targetOf), ...own])];
+function serviceNetworkIds({ spec, endpoint }: Service): readonly string[] {
+  const vipNetworkIds = endpoint?.virtualAddresses.map(({ networkId }) => networkId) ?? [];
+  return [...new Set([...spec.task.networks.map(getTarget), ...vipNetworkIds])];
 }
 
-/** Networks that a task holds an address on or wants one of. */
-function networksOf(task: Task): readonly string[] {
+/** Returns the networks on which a task has or needs an address. */
+function taskNetworkIds(task: Task): readonly string[] {
   return [
-    ...task.spec.networks.map(targetOf),
+    ...task.spec.networks.map(getTarget),
     ...task.attachments.map((attachment) => attachment.networkId),
   ];
 }
 
-function idsOf(references: readonly { readonly id: string }[]): readonly string[] {
+function uniqueIds(references: readonly { readonly id: string }[]): readonly string[] {
   return [...new Set(references.map(({ id }) => id))];
 }
 
-/** Ingress ports that the service holds on every node. */
-function ingressPortsOf(service: Service): readonly string[] {
+/** Returns the ingress ports that are allocated to the service. */
+function ingressPortKeys(service: Service): readonly string[] {
   const ports = service.endpoint?.ports ?? [];
   return ports.filter((port) => port.mode === "ingress" && port.published > 0).map(portKey);
 }
 
-function targetOf(attachment: { readonly target: string }): string {
+function getTarget(attachment: { readonly target: string }): string {
   return attachment.target;
 }

@@ -3,7 +3,10 @@ import { mapInSteps, type Steps } from "../lib/steps.ts";
 import { tableNames } from "./definitions.ts";
 import type { Store, StoreSnapshot, View } from "./types.ts";
 
-/** Runs `read` on a view that stays at the index of the first step. The steps must be run to their end, or closed. */
+/**
+ * Runs `read` on a view that is pinned at the first step. The caller must run the generator to
+ * completion or close it.
+ */
 export function* readPinned<T>(store: Store, read: (view: View) => Steps<T>): Steps<T> {
   const { view, release } = store.pin();
   try {
@@ -13,7 +16,7 @@ export function* readPinned<T>(store: Store, read: (view: View) => Steps<T>): St
   }
 }
 
-/** Returns what `Store.save` returns. */
+/** Performs `Store.save` in steps. */
 export function saveInSteps(store: Store): Steps<StoreSnapshot> {
   return readPinned(store, function* (view) {
     const tables: Record<string, unknown> = {};

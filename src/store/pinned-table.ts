@@ -8,7 +8,7 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
   /** Stops recording. The table must not be read afterwards. */
   readonly release: () => void;
   readonly #live: Table<R>;
-  /** Ids of the rows that were created, changed or removed since the pin. */
+  /** The IDs of the rows that were created, changed or removed since the table was pinned. */
   readonly #changed = new Set<string>();
   /** The old versions of those rows; null until the first change. */
   #old: Table<R> | null = null;

@@ -1,4 +1,7 @@
-/** Goal: many rows stay small and quick to read. How: they share their spec, and V8's hidden class. */
+/**
+ * Checks that rows share their specs and V8 hidden classes, which keeps large tables small and
+ * fast.
+ */
 import { setFlagsFromString } from "node:v8";
 import { runInThisContext } from "node:vm";
 import { expect, test } from "vitest";
@@ -20,14 +23,14 @@ function filled() {
   return store;
 }
 
-test("rows of one form have one hidden class", () => {
+test("rows with the same shape share a hidden class", () => {
   setFlagsFromString("--allow-natives-syntax");
   const haveSameClass = runInThisContext("(a, b) => %HaveSameMap(a, b)");
   const tasks = filled().view().table("tasks");
   expect(haveSameClass(tasks.get("t198"), tasks.get("t199"))).toBe(true);
 });
 
-test("tasks share the spec of their service where it is the same, also from a snapshot", () => {
+test("tasks share their service's spec object if it is equal, even after loading a snapshot", () => {
   const loaded = createStore();
   loaded.load(copy(filled().save()));
   for (const view of [filled().view(), loaded.view()]) {

@@ -1,10 +1,13 @@
-/** One spec in memory for all tasks of a service: each is decoded with a copy, which is most of its size. */
+/**
+ * Shares one spec object among all tasks of a service. Each task is decoded with its own copy,
+ * which makes up most of its size.
+ */
 import type { Stored } from "../model/stored.ts";
 import type { Task, TaskSpec } from "../model/task.ts";
 import type { TableSet } from "./tables.ts";
 import type { TableName } from "./types.ts";
 
-const texts = new WeakMap<TaskSpec, string>();
+const specJsonCache = new WeakMap<TaskSpec, string>();
 
 /** Returns a row equal to `row`. A task shares the spec object of its service or of its previous version if that is equal. */
 export function withSharedSpec(tables: TableSet, name: TableName, row: Stored): Stored {
@@ -15,8 +18,8 @@ export function withSharedSpec(tables: TableSet, name: TableName, row: Stored): 
   const text = JSON.stringify(task.spec);
   for (const spec of [current, tables.tasks.get(task.id)?.spec]) {
     if (spec === undefined) continue;
-    if (!texts.has(spec)) texts.set(spec, JSON.stringify(spec));
-    if (texts.get(spec) === text) return Object.assign({}, task, { spec });
+    if (!specJsonCache.has(spec)) specJsonCache.set(spec, JSON.stringify(spec));
+    if (specJsonCache.get(spec) === text) return Object.assign({}, task, { spec });
   }
   return row;
 }

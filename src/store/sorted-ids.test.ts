@@ -1,9 +1,9 @@
-/** SortedIds against a plain sorted set, with reads at any time. */
+/** Compares SortedIds with a plain sorted set, with reads at arbitrary times. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SortedIds } from "./sorted-ids.ts";
 
-test("ids are read in order, however many came or went since the last reading", () => {
+test("IDs are read in order after any number of additions and removals", () => {
   const batch = fc.record({
     add: fc.uniqueArray(fc.nat(200), { maxLength: 60 }),
     remove: fc.uniqueArray(fc.nat(200), { maxLength: 30 }),
@@ -27,7 +27,7 @@ test("ids are read in order, however many came or went since the last reading", 
   );
 });
 
-test("taking out an id that is not there is a bug", () => {
+test("deleting a missing ID fails an assertion", () => {
   const ids = new SortedIds();
   ids.add("a");
   expect(() => ids.delete("b")).toThrow("id b is in the set");

@@ -1,24 +1,30 @@
-/** A set of ids that is read in order: writes are cheap, and the sorting waits until somebody reads. */
+/** A sorted set of IDs. Writes are cheap because sorting is deferred until the next read. */
 import { assert } from "../lib/assert.ts";
 
-/** From so many waiting ids on, one pass over all is cheaper than one insertion or removal each. */
-const changeEachMax = 16;
-/** The most ids that wait to be sorted. */
-const waitingMax = 8_192;
+/**
+ * Above this many pending changes, one pass over the array is cheaper than applying them
+ * individually.
+ */
+const individualChangesMax = 16;
+/** The maximum number of added IDs that are not sorted yet. */
+const pendingMax = 8_192;
 
 export class SortedIds {
-  /** In order, without what waits in `#added`, and still with what waits in `#removed`. */
+  /** The sorted IDs, before the pending changes in `#added` and `#removed`. */
   #sorted: string[] = [];
-  /** Not in `#sorted` yet, in the order they came. Null while empty: most sets hold one id, and there is one for each slot. */
+  /**
+   * IDs that are not in `#sorted` yet. It is null when empty to save memory, because there is a set
+   * for each slot and most have one ID.
+   */
   #added: Set<string> | null = null;
-  /** Still in `#sorted`. Null while empty. */
+  /** Deleted IDs that are still in `#sorted`. It is null when empty. */
   #removed: Set<string> | null = null;
 
   get size(): number {
     return this.#sorted.length - (this.#removed?.size ?? 0) + (this.#added?.size ?? 0);
   }
 
-  /** Adds an id that is not in the set. */
+  /** Adds an ID, which must not be in the set. */
   add(id: string): void {
     if (this.#removed?.delete(id) === true) return;
     if (this.#sorted.length === 0 && this.#added === null) {
@@ -28,27 +34,30 @@ export class SortedIds {
     this.#added ??= new Set();
     this.#added.add(id);
     // This limits the work of the next read.
-    if (this.#added.size >= waitingMax) this.read();
+    if (this.#added.size >= pendingMax) this.read();
   }
 
-  /** Takes out an id that is in the set. */
+  /** Deletes an ID, which must be in the set. */
   delete(id: string): void {
     if (this.#added?.delete(id) === true) return;
     this.#removed ??= new Set();
-    const isThere = this.#sorted[lowerBound(this.#sorted, id)] === id && !this.#removed.has(id);
-    assert(isThere, `id ${id} is in the set it leaves`);
+    const isPresent = this.#sorted[lowerBound(this.#sorted, id)] === id && !this.#removed.has(id);
+    assert(isPresent, `id ${id} is in the set it leaves`);
     this.#removed.add(id);
   }
 
-  /** All ids in order. The array is the set's own: it changes with the next write. */
+  /**
+   * Returns all IDs in order. The result is the set's internal array, which is valid only until the
+   * next write.
+   */
   read(): readonly string[] {
-    if (this.#removed !== null) this.#takeOut(this.#removed);
-    if (this.#added !== null) this.#putIn(this.#added);
+    if (this.#removed !== null) this.#applyRemovals(this.#removed);
+    if (this.#added !== null) this.#applyAdditions(this.#added);
     return this.#sorted;
   }
 
-  #takeOut(removed: ReadonlySet<string>): void {
-    if (removed.size <= changeEachMax) {
+  #applyRemovals(removed: ReadonlySet<string>): void {
+    if (removed.size <= individualChangesMax) {
       for (const id of removed) this.#sorted.splice(lowerBound(this.#sorted, id), 1);
     } else {
       this.#sorted = this.#sorted.filter((id) => !removed.has(id));
@@ -56,8 +65,8 @@ export class SortedIds {
     this.#removed = null;
   }
 
-  #putIn(added: ReadonlySet<string>): void {
-    if (added.size <= changeEachMax) {
+  #applyAdditions(added: ReadonlySet<string>): void {
+    if (added.size <= individualChangesMax) {
       for (const id of added) this.#sorted.splice(lowerBound(this.#sorted, id), 0, id);
     } else {
       this.#sorted = mergeIds(this.#sorted, [...added].sort());
@@ -66,7 +75,7 @@ export class SortedIds {
   }
 }
 
-/** Position of the first id that is not before `id`. */
+/** Returns the position of the first ID that is greater than or equal to `id`. */
 export function lowerBound(ids: readonly string[], id: string): number {
   let low = 0;
   let high = ids.length;

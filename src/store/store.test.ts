@@ -1,4 +1,4 @@
-/** The store's promises: versions, groups, unique names, order, watching, snapshots; each on a small history. */
+/** Tests the store's versions, action groups, unique names, ordering, watchers and snapshots. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Stored } from "../model/stored.ts";
@@ -34,7 +34,7 @@ function ids(rows: Iterable<{ readonly id: string }>): string[] {
 }
 
 describe("versions", () => {
-  test("a row carries the index and the time of its write, and keeps when it was created", () => {
+  test("a row has the index and time of its last write, and keeps its creation time", () => {
     const store = createStore();
     store.apply(3, body([putTask("t", null)]));
     store.apply(9, { ...body([putTask("t", 3)]), at: instant(2000) });
@@ -82,7 +82,7 @@ describe("versions", () => {
     expect(ids(store.view().table("tasks").all())).toEqual(["new", "t"]);
   });
 
-  test("a later group of an entry sees what an earlier one did", () => {
+  test("a group sees the effects of earlier groups in the same entry", () => {
     const store = createStore();
     store.apply(1, body([putTask("t", null)]));
     const { results } = store.apply(
@@ -92,7 +92,7 @@ describe("versions", () => {
     expect(results).toMatchObject([{ ok: true }, { ok: false, reason: "stale" }, { ok: true }]);
   });
 
-  test("a service put with spec version -1 gets the index; another put keeps what it says", () => {
+  test("a spec version of -1 is replaced with the entry's index, and other values are kept", () => {
     const store = createStore();
     store.apply(5, body([putService("s", "web", null)]));
     const made = store.view().table("services").get("s");
@@ -109,7 +109,7 @@ describe("versions", () => {
 });
 
 describe("names", () => {
-  test("are unique whatever their case, within an entry too", () => {
+  test("are unique regardless of case, even within one entry", () => {
     const store = createStore();
     const { results } = store.apply(
       1,
@@ -129,7 +129,7 @@ describe("names", () => {
     expect(ids(store.view().table("networks").by("name", "web"))).toEqual(["n"]);
   });
 
-  test("are free again once their row is gone, and a row may keep its own", () => {
+  test("are released when their row is removed, and a row may keep its own name", () => {
     const store = createStore();
     store.apply(1, body([putService("a", "web", null)]));
     expect(store.apply(2, body([putService("a", "WEB", 1)])).results).toEqual([{ ok: true }]);
@@ -137,7 +137,7 @@ describe("names", () => {
     expect(store.apply(4, body([putService("b", "web", null)])).results).toEqual([{ ok: true }]);
   });
 
-  test("of networks aside, two with one VNI or one subnet were planned from one view: the second is stale", () => {
+  test("a second network with the same VNI or subnet is rejected as stale", () => {
     const store = createStore();
     const put = (id: string, vni: number, subnet: string): ActionGroup => [
       { table: "networks", kind: "put", row: aNetwork(id, { vni, subnet }), expect: null },
@@ -159,7 +159,7 @@ describe("names", () => {
     ]);
   });
 
-  test("of nodes may repeat", () => {
+  test("of nodes need not be unique", () => {
     const store = createStore();
     const groups = ["a", "b"].map((id): ActionGroup => {
       const row = aNode(id, { description: { ...aNode("Same").description } as never });
@@ -197,7 +197,7 @@ describe("views", () => {
     expect(ids(store.view().table("tasks").by("network", "net"))).toEqual([]);
   });
 
-  test("assert when they are read after the next apply, even half way", () => {
+  test("fail an assertion if they are read after the next apply, even during an iteration", () => {
     const store = createStore();
     store.apply(1, body([putTask("a", null), putTask("b", null)]));
     const view = store.view();
@@ -211,7 +211,7 @@ describe("views", () => {
     expect(store.view().table("tasks").size).toBe(2);
   });
 
-  test("stamp the rows of a value: the same as long as none came, went or changed", () => {
+  test("return the same stamp until a matching row is added, removed or changed", () => {
     const store = createStore();
     const stamp = (node: string): object => store.view().table("tasks").stamp("node", node);
     store.apply(
@@ -230,14 +230,14 @@ describe("views", () => {
     expect(stamp("z")).not.toBe(z);
   });
 
-  test("assert on an index that the table does not have", () => {
+  test("fail an assertion for an unknown index", () => {
     const tasks = createStore().view().table("tasks");
     expect(() => tasks.by("hostname" as never, "x")).toThrow("index hostname");
   });
 });
 
 describe("watchers", () => {
-  test("hear every commit in order, with one change a row, and see the tables behind it", () => {
+  test("receive every commit in order, with one change per row, and see the updated tables", () => {
     const store = createStore();
     const heard: string[] = [];
     const stop = store.watch((committed) => {
@@ -257,10 +257,10 @@ describe("watchers", () => {
     expect(heard).toEqual(["1: +a@1 +b@1", "2: -b@1"]);
   });
 
-  test("may not apply from within", () => {
+  test("cannot apply entries from their callback", () => {
     const store = createStore();
     store.watch(() => store.apply(2, body()));
-    expect(() => store.apply(1, body())).toThrow("index 2 is applied when");
+    expect(() => store.apply(1, body())).toThrow("index 2 is applied only after");
   });
 });
 
@@ -270,7 +270,7 @@ function changeText(change: Change): string {
   return `${sign}${row.id}@${row.meta.version}`;
 }
 
-test("indexes rise", () => {
+test("log indexes must increase", () => {
   const store = createStore();
   store.apply(4, body());
   expect(() => store.apply(4, body())).toThrow("index 4 comes after 4");
@@ -278,7 +278,7 @@ test("indexes rise", () => {
 });
 
 describe("snapshots", () => {
-  test("carry everything; a store that loads one tells its watchers the difference", () => {
+  test("contain all rows, and loading one notifies watchers of the differences", () => {
     const source = createStore();
     source.apply(1, body([putTask("a", null), putTask("b", null), putService("s", "web", null)]));
     const behind = createStore();
@@ -296,7 +296,7 @@ describe("snapshots", () => {
     expect(() => behind.load({ ...source.save(), index: 2 })).toThrow("snapshot 2");
   });
 
-  test("do not change when the store goes on", () => {
+  test("are not affected by later writes", () => {
     const store = createStore();
     store.apply(1, body([putTask("a", null)]));
     const saved = store.save();
@@ -306,7 +306,7 @@ describe("snapshots", () => {
 });
 
 describe("digest", () => {
-  test("does not depend on the order of keys or of arrival, and sees every field", () => {
+  test("is independent of key order and insertion order, and covers every field", () => {
     const one = createStore();
     const two = createStore();
     const a = aTask("a");
@@ -324,8 +324,11 @@ describe("digest", () => {
   });
 });
 
-/** Random histories on random rows, against a model of a plain map: equal rows, and indexes that agree with a full scan. */
-test("any history leaves rows, indexes and digests as a scan of a plain map says", () => {
+/**
+ * Applies random histories to the store and to a plain map. The rows must be equal, and the indexes
+ * must agree with a full scan.
+ */
+test("rows, indexes and digests match a plain map after any history", () => {
   const step = fc.record({
     id: fc.constantFrom("a", "b", "c", "d", "e"),
     kind: fc.constantFrom("put", "remove", "check" as const),

@@ -1,4 +1,7 @@
-/** The replicated store: tables that change by log entries alone, and tell whoever watches. */
+/**
+ * The replicated store. Its tables change only through log entries, and it notifies watchers of
+ * each change.
+ */
 
 import { assert } from "../lib/assert.ts";
 import { eachInSteps, finish, type Steps } from "../lib/steps.ts";
@@ -8,7 +11,7 @@ import { mapTables, tableNames } from "./definitions.ts";
 import { RowDigest } from "./digest.ts";
 import { PinnedTable } from "./pinned-table.ts";
 import { withSharedSpec } from "./shared-spec.ts";
-import { completeRow, emptyTables, type TableSet, tableOf } from "./tables.ts";
+import { completeRow, emptyTables, genericTable, type TableSet } from "./tables.ts";
 import type {
   Change,
   Committed,
@@ -22,7 +25,9 @@ import type {
 } from "./types.ts";
 import { createView } from "./view.ts";
 
-/** An empty store at index 0. Rows that go in are its own from then on: nobody may change them. */
+/**
+ * Creates an empty store at index 0. Rows must not be modified after they are passed to the store.
+ */
 export function createStore(): Store {
   return new ReplicatedStore();
 }
@@ -41,7 +46,7 @@ class ReplicatedStore implements Store {
 
   pin(): PinnedView {
     const pinned = mapTables<Record<TableName, PinnedTable<Stored>>>(
-      (name) => new PinnedTable(tableOf(this.#tables, name)),
+      (name) => new PinnedTable(genericTable(this.#tables, name)),
     );
     let isHeld = true;
     return {
@@ -66,13 +71,13 @@ class ReplicatedStore implements Store {
   }
 
   skip(index: number): void {
-    assert(!this.#applying, `index ${index} is skipped when the one before it is through`);
+    assert(!this.#applying, `index ${index} is skipped only after the previous apply has finished`);
     assert(index > this.#index, `index ${index} comes after ${this.#index}`);
     this.#advance(index);
   }
 
   watch(observe: (committed: Committed) => void): () => void {
-    // A function of its own, so that one observer may watch twice.
+    // Wrap the callback, so that the same function can be registered twice.
     const observer = (committed: Committed): void => observe(committed);
     this.#observers.add(observer);
     return () => {
@@ -92,7 +97,7 @@ class ReplicatedStore implements Store {
   }
 
   *prepareLoad(snapshot: StoreSnapshot): Steps<() => void> {
-    const tables = yield* tablesOf(snapshot);
+    const tables = yield* loadTables(snapshot);
     return () => this.#replaceTables(snapshot.index, tables);
   }
 
@@ -101,7 +106,7 @@ class ReplicatedStore implements Store {
     this.#change(index, () => {
       const before = this.#tables;
       this.#tables = tables;
-      const changes = this.#observers.size === 0 ? [] : difference(before, tables);
+      const changes = this.#observers.size === 0 ? [] : diffTables(before, tables);
       return { index, proposalId: "", results: [], changes };
     });
   }
@@ -109,19 +114,19 @@ class ReplicatedStore implements Store {
   digest(): string {
     const digest = new RowDigest();
     for (const name of tableNames) {
-      const table = tableOf(this.#tables, name);
-      for (const id of table.ids()) digest.add(name, rowOf(table.get(id), id));
+      const table = genericTable(this.#tables, name);
+      for (const id of table.ids()) digest.add(name, requireRow(table.get(id), id));
     }
     return digest.text();
   }
 
-  /** Makes a change and tells it, before any other may follow. */
-  #change(index: number, make: () => Committed): Committed {
-    assert(!this.#applying, `index ${index} is applied when the one before it is through`);
+  /** Applies a change and notifies the watchers. No other change may start until they return. */
+  #change(index: number, mutate: () => Committed): Committed {
+    assert(!this.#applying, `index ${index} is applied only after the previous apply has finished`);
     this.#applying = true;
     try {
       this.#advance(index);
-      const committed = make();
+      const committed = mutate();
       for (const observe of [...this.#observers]) {
         if (this.#observers.has(observe)) observe(committed);
       }
@@ -138,7 +143,7 @@ class ReplicatedStore implements Store {
 
   #createView(): View {
     const view = createView(
-      (name) => tableOf(this.#tables, name),
+      (name) => genericTable(this.#tables, name),
       this.#index,
       () => this.#view === view,
     );
@@ -147,19 +152,19 @@ class ReplicatedStore implements Store {
 
   #rows<T extends TableName>(name: T): readonly Tables[T][] {
     const table = this.#tables[name];
-    return table.ids().map((id) => rowOf<Tables[T]>(table.get(id), id));
+    return table.ids().map((id) => requireRow<Tables[T]>(table.get(id), id));
   }
 }
 
-function rowOf<R extends Stored>(row: R | undefined, id: string): R {
+function requireRow<R extends Stored>(row: R | undefined, id: string): R {
   assert(row !== undefined, `row ${id} is in its table`);
   return row;
 }
 
-function* tablesOf(snapshot: StoreSnapshot): Steps<TableSet> {
+function* loadTables(snapshot: StoreSnapshot): Steps<TableSet> {
   const tables = emptyTables();
   for (const name of tableNames) {
-    const table = tableOf(tables, name);
+    const table = genericTable(tables, name);
     yield* eachInSteps<Stored>(snapshot.tables[name] ?? [], (row) => {
       assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
       table.replace(undefined, withSharedSpec(tables, name, completeRow<Stored>(name, row)));
@@ -168,24 +173,27 @@ function* tablesOf(snapshot: StoreSnapshot): Steps<TableSet> {
   return tables;
 }
 
-/** The differences between two sets of tables of one cluster: there, equal versions of a row mean equal content. */
-function difference(before: TableSet, after: TableSet): readonly Change[] {
+/**
+ * Returns the differences between two states of the same cluster, in which rows with equal versions
+ * have equal content.
+ */
+function diffTables(before: TableSet, after: TableSet): readonly Change[] {
   const changes: { table: TableName; before: Stored | null; after: Stored | null }[] = [];
   for (const name of tableNames) {
-    const old = tableOf(before, name);
-    const now = tableOf(after, name);
+    const old = genericTable(before, name);
+    const current = genericTable(after, name);
     for (const id of old.ids()) {
-      if (now.get(id) === undefined) {
-        changes.push({ table: name, before: rowOf(old.get(id), id), after: null });
+      if (current.get(id) === undefined) {
+        changes.push({ table: name, before: requireRow(old.get(id), id), after: null });
       }
     }
-    for (const id of now.ids()) {
-      const row = rowOf(now.get(id), id);
+    for (const id of current.ids()) {
+      const row = requireRow(current.get(id), id);
       const earlier = old.get(id);
       if (earlier?.meta.version === row.meta.version) continue;
       changes.push({ table: name, before: earlier ?? null, after: row });
     }
   }
-  // Each pair came out of the two tables that it names.
+  // The cast is safe because each pair of rows comes from the table that it names.
   return changes as unknown as readonly Change[];
 }

@@ -1,4 +1,6 @@
-/** One table: its rows by id, its indexes, and the order in which both are read. */
+/**
+ * A table, which stores rows by ID and maintains their indexes. IDs are returned in sorted order.
+ */
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import type { IndexDefinition } from "./indexes.ts";
@@ -36,29 +38,38 @@ export class Table<R extends Stored> {
     return this.#rows.get(id);
   }
 
-  /** Ids in order; the array is the table's own and good until the next write. */
+  /** Returns all IDs in order. The array is valid only until the next write. */
   ids(): readonly string[] {
     return this.#ids.read();
   }
 
-  /** Ids of the rows with this value, in order; good until the next write. */
+  /**
+   * Returns the sorted IDs of the rows with this index value. The array is valid only until the
+   * next write.
+   */
   idsBy(index: string, value: string): readonly string[] {
     return this.#bucket(index, value)?.ids.read() ?? [];
   }
 
-  /** The same object for as long as no row with this value came, went or changed. */
+  /**
+   * Returns a token that stays the same until a row with this index value is added, removed or
+   * changed.
+   */
   stampBy(index: string, value: string): object {
     const bucket = this.#bucket(index, value);
-    if (bucket === undefined) return stampOfNothing;
+    if (bucket === undefined) return emptyStamp;
     bucket.stamp ??= {};
     return bucket.stamp;
   }
 
-  /** Why `row` may not be put: another row holds a value that must be unique. Null when it may. */
-  clashOf(row: R): "name-taken" | "stale" | null {
+  /**
+   * Returns the error for writing `row` if another row has one of its unique index values, and null
+   * otherwise.
+   */
+  findUniqueConflict(row: R): "name-taken" | "stale" | null {
     for (const { definition, buckets } of this.#indexes.values()) {
       if (definition.unique === null) continue;
-      for (const value of definition.valuesOf(row)) {
+      for (const value of definition.indexValues(row)) {
         const holders = buckets.get(value)?.ids.read() ?? [];
         if (holders.some((id) => id !== row.id)) return definition.unique;
       }
@@ -77,7 +88,10 @@ export class Table<R extends Stored> {
     return () => void this.#observers.delete(observe);
   }
 
-  /** Puts `after` where `before` was; either may be absent. */
+  /**
+   * Replaces the row `before` with `after`. An undefined `before` is an insert, and an undefined
+   * `after` is a delete.
+   */
   replace(before: R | undefined, after: R | undefined): void {
     for (const observe of this.#observers) observe(before?.id ?? after?.id ?? "", before);
     for (const index of this.#indexes.values()) reindex(index, before, after);
@@ -93,26 +107,29 @@ export class Table<R extends Stored> {
 
   #bucket(index: string, value: string): Bucket | undefined {
     const found = this.#indexes.get(index);
-    assert(found !== undefined, `index ${index} is one of the table's`);
+    assert(found !== undefined, `index ${index} exists in the table`);
     return found.buckets.get(value);
   }
 }
 
-/** No rows are the same no rows everywhere. */
-const stampOfNothing: object = {};
+/** The stamp that all empty results share. */
+const emptyStamp: object = {};
 
 interface Index<R> {
   readonly definition: IndexDefinition<R>;
   readonly buckets: Map<string, Bucket>;
 }
-/** The rows with one value. */
+/** The rows that have one index value. */
 interface Bucket {
   readonly ids: SortedIds;
-  /** Made when somebody asks for it, forgotten when a row changes. */
+  /** The stamp is created on demand and reset when a row changes. */
   stamp: object | null;
 }
 
-/** Most rows have one value in an index, but a service can have thousands of ports. */
+/**
+ * Returns a membership test. It builds a set only for several values, such as the thousands of
+ * ports that a service can have.
+ */
 function memberTest(values: readonly string[]): (value: string) => boolean {
   if (values.length <= 1) return (value) => value === values[0];
   const set = new Set(values);
@@ -124,18 +141,18 @@ function reindex<R extends Stored>(
   before: R | undefined,
   after: R | undefined,
 ): void {
-  const old = before === undefined ? [] : definition.valuesOf(before);
-  const wanted = after === undefined ? [] : definition.valuesOf(after);
+  const old = before === undefined ? [] : definition.indexValues(before);
+  const next = after === undefined ? [] : definition.indexValues(after);
   const id = before?.id ?? after?.id;
   assert(id !== undefined, "a replacement names a row");
-  const [isOld, isWanted] = [memberTest(old), memberTest(wanted)];
-  for (const value of new Set([...old, ...wanted])) {
+  const [isOld, isNext] = [memberTest(old), memberTest(next)];
+  for (const value of new Set([...old, ...next])) {
     const bucket = buckets.get(value) ?? { ids: new SortedIds(), stamp: null };
     bucket.stamp = null;
-    const wasThere = isOld(value);
-    const staysThere = isWanted(value);
-    if (wasThere && !staysThere) bucket.ids.delete(id);
-    if (!wasThere && staysThere) bucket.ids.add(id);
+    const wasIndexed = isOld(value);
+    const isIndexed = isNext(value);
+    if (wasIndexed && !isIndexed) bucket.ids.delete(id);
+    if (!wasIndexed && isIndexed) bucket.ids.add(id);
     if (bucket.ids.size === 0) buckets.delete(value);
     else buckets.set(value, bucket);
   }

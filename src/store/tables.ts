@@ -1,4 +1,4 @@
-/** All tables of the cluster, empty. */
+/** The set of all tables, and helpers that work on any table. */
 import type { Stored } from "../model/stored.ts";
 import { mapTables, tableDefinitions } from "./definitions.ts";
 import { Table } from "./table.ts";
@@ -10,12 +10,12 @@ export function emptyTables(): TableSet {
   return mapTables((name) => new Table<never>(tableDefinitions[name].indexes));
 }
 
-/** A table seen as rows that have an id and a version, for code that is alike for every table. */
-export function tableOf(tables: TableSet, name: TableName): Table<Stored> {
+/** Returns a table with a generic row type, for code that handles all tables in the same way. */
+export function genericTable(tables: TableSet, name: TableName): Table<Stored> {
   return tables[name] as unknown as Table<Stored>;
 }
 
-/** A row as this release has it, whichever release wrote it. */
+/** Upgrades a row from any release to the current format. */
 export function completeRow<R extends Pick<Stored, "id">>(name: TableName, row: R): R {
   const { complete } = tableDefinitions[name];
   return complete === undefined ? row : (complete(row as never) as unknown as R);

@@ -1,4 +1,4 @@
-/** The replicated tables as everybody sees them: rows, actions, changes, views. */
+/** The public types of the replicated store: rows, actions, changes and views. */
 
 import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
@@ -23,7 +23,10 @@ export interface Tables {
 }
 export type TableName = keyof Tables;
 
-/** One row change. `expect` is the version the writer saw (null: there must be no such row); a stale action rejects its whole group, on every manager alike. */
+/**
+ * One row operation. `expect` is the version that the writer read, or null if the row must not
+ * exist. A stale action fails its whole group, on every manager.
+ */
 export type Action = {
   [T in TableName]:
     | {
@@ -33,16 +36,19 @@ export type Action = {
         readonly expect: number | null;
       }
     | { readonly table: T; readonly kind: "remove"; readonly id: string; readonly expect: number }
-    /** The writer decided on what this row said, and does not change it. */
+    /** Only checks the version of a row that the writer's decision depends on. */
     | { readonly table: T; readonly kind: "check"; readonly id: string; readonly expect: number };
 }[TableName];
 
-/** Actions that hold together: all or none. */
+/** Actions that are applied atomically. */
 export type ActionGroup = readonly Action[];
 
-/** The payload of one log entry. `at` is the proposer's clock: apply reads no clock. */
+/**
+ * The payload of one log entry. `at` is the proposer's time, because applying an entry must not
+ * read a clock.
+ */
 export interface EntryBody {
-  /** Names the proposal to whoever waits for it. */
+  /** Identifies the proposal, so that the proposer can wait for its result. */
   readonly proposalId: string;
   readonly at: InstantMs;
   readonly groups: readonly ActionGroup[];
@@ -56,7 +62,7 @@ export type Change = {
   };
 }[TableName];
 
-/** Named indexes of each table; `by` of any other name is a bug. */
+/** The index names of each table. Passing any other name to `by` is a bug. */
 export interface Indexes {
   clusters: "name";
   nodes: "hostname" | "manager" | "has-ingress-address";
@@ -79,16 +85,25 @@ export interface Indexes {
 export interface TableView<T extends TableName> {
   readonly size: number;
   get(id: string): Tables[T] | undefined;
-  /** In id order. */
+  /** Returns all rows in ID order. */
   all(): IterableIterator<Tables[T]>;
-  /** Rows whose id begins with `prefix`, in id order. */
+  /** Returns the rows whose ID starts with `prefix`, in ID order. */
   withIdPrefix(prefix: string): IterableIterator<Tables[T]>;
-  /** Rows whose named index holds this value, in id order. Names are lower-cased; a task's slot is `serviceId/slotKey`. */
+  /**
+   * Returns the rows with this index value, in ID order. Names are indexed in lower case, and a
+   * task's slot as `serviceId/slotKey`.
+   */
   by(index: Indexes[T], value: string): IterableIterator<Tables[T]>;
-  /** Stands for exactly the rows that `by` gives: the same object as long as they are the same rows. A key for what is worked out from them. */
+  /**
+   * Returns a token that stays the same while `by` returns the same rows. Use it as a cache key for
+   * values derived from them.
+   */
   stamp(index: Indexes[T], value: string): object;
 }
-/** The cluster at one index. Good until the next apply: read it in one go; reading a stale one is a bug that asserts. */
+/**
+ * The cluster state at one log index. A view is valid only until the next apply, and reading it
+ * later fails an assertion.
+ */
 export interface View {
   readonly index: number;
   table<T extends TableName>(name: T): TableView<T>;
@@ -108,39 +123,51 @@ export interface Committed {
   readonly results: readonly GroupResult[];
   readonly changes: readonly Change[];
 }
-/** All rows, as plain data; wire/ encodes it. */
+/** All rows as plain data. The code in wire/ encodes it. */
 export interface StoreSnapshot {
   readonly index: number;
-  /** A snapshot of an earlier release lacks the tables of later levels. */
+  /** A snapshot from an earlier release lacks the tables that later feature levels added. */
   readonly tables: { readonly [T in TableName]?: readonly Tables[T][] };
 }
 /** A view that stays at its index while later entries are applied. */
 export interface PinnedView {
   readonly view: View;
-  /** Must be called: until then the store keeps the old version of every row that changes. */
+  /** Releases the view. Until then, the store keeps the old version of every row that changes. */
   release(): void;
 }
 export interface Store {
   view(): View;
-  /** Returns the current view for work that runs in slices. */
+  /** Returns a pinned view of the current state, for work that runs in time slices. */
   pin(): PinnedView;
-  /** Deterministic; called by the raft driver for each committed entry on every manager, with rising indexes. */
+  /**
+   * Applies a committed entry deterministically. The Raft driver calls it on every manager, with
+   * increasing indexes.
+   */
   apply(index: number, body: EntryBody): Committed;
-  /** An index without rows (an empty or membership entry). */
+  /** Advances the index for an entry that changes no rows, such as an empty or membership entry. */
   skip(index: number): void;
-  /** Called after each apply, in order, before the next one. */
+  /**
+   * Registers a callback that runs after each apply and before the next one. Returns a function
+   * that unregisters it.
+   */
   watch(observe: (committed: Committed) => void): () => void;
   save(): StoreSnapshot;
-  /** Replaces everything; watchers get one Committed with the difference. */
+  /** Replaces all rows. Watchers receive one Committed with the differences. */
   load(snapshot: StoreSnapshot): void;
-  /** Does most of the work of `load` in steps, without changing the store. The result, called once, does the rest. */
+  /**
+   * Prepares a `load` in steps, without changing the store. Call the returned function once to
+   * complete it.
+   */
   prepareLoad(snapshot: StoreSnapshot): Steps<() => void>;
-  /** A hash of all rows, alike on every manager at the same index. */
+  /** Returns a hash of all rows. It is the same on every manager at the same index. */
   digest(): string;
 }
 
-/** Resolves when the groups are committed and applied here. */
+/** Proposes changes to the store. */
 export interface Proposer {
-  /** Rejects with ShoalError("unavailable") when there is no leader or no answer in time. */
+  /**
+   * Resolves when the groups are committed and applied locally. Rejects with
+   * ShoalError("unavailable") if there is no leader or the proposal times out.
+   */
   propose(groups: readonly ActionGroup[]): Promise<Committed>;
 }

@@ -1,4 +1,4 @@
-/** A live reader of the tables that notices when it is used after its time. */
+/** A view that reads the live tables and detects when it has become stale. */
 
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
@@ -7,21 +7,24 @@ import { lowerBound } from "./sorted-ids.ts";
 import type { TableReader } from "./table.ts";
 import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
 
-/** Reads the tables as they are at `index`; `isCurrent` says whether they still are. */
+/**
+ * Creates a view of the tables at `index`. `isCurrent` returns whether they are still at that
+ * index.
+ */
 export function createView(
-  readerOf: (name: TableName) => TableReader<Stored>,
+  getReader: (name: TableName) => TableReader<Stored>,
   index: number,
   isCurrent: () => boolean,
 ): View {
-  const fresh = (): void =>
+  const assertCurrent = (): void =>
     assert(isCurrent(), `the view of index ${index} is read before the next entry is applied`);
   const views = mapTables<{ readonly [T in TableName]: TableView<T> }>((name) =>
-    createTableView(readerOf(name) as TableReader<Tables[TableName]>, fresh),
+    createTableView(getReader(name) as TableReader<Tables[TableName]>, assertCurrent),
   );
   return {
     index,
     table<T extends TableName>(name: T): TableView<T> {
-      fresh();
+      assertCurrent();
       return views[name];
     },
   };
@@ -29,45 +32,45 @@ export function createView(
 
 function createTableView<T extends TableName>(
   table: TableReader<Tables[T]>,
-  fresh: () => void,
+  assertCurrent: () => void,
 ): TableView<T> {
   return {
     get size(): number {
-      fresh();
+      assertCurrent();
       return table.size;
     },
     get(id: string): Tables[T] | undefined {
-      fresh();
+      assertCurrent();
       return table.get(id);
     },
     all(): IterableIterator<Tables[T]> {
-      fresh();
-      return rowsOf(table, table.ids(), fresh);
+      assertCurrent();
+      return iterateRows(table, table.ids(), assertCurrent);
     },
     withIdPrefix(prefix: string): IterableIterator<Tables[T]> {
-      fresh();
+      assertCurrent();
       const ids = table.ids();
       const matching = ids.slice(lowerBound(ids, prefix), lowerBound(ids, `${prefix}\uffff`));
-      return rowsOf(table, matching, fresh);
+      return iterateRows(table, matching, assertCurrent);
     },
     by(index: Indexes[T], value: string): IterableIterator<Tables[T]> {
-      fresh();
-      return rowsOf(table, table.idsBy(index, value), fresh);
+      assertCurrent();
+      return iterateRows(table, table.idsBy(index, value), assertCurrent);
     },
     stamp(index: Indexes[T], value: string): object {
-      fresh();
+      assertCurrent();
       return table.stampBy(index, value);
     },
   };
 }
 
-function* rowsOf<R extends Stored>(
+function* iterateRows<R extends Stored>(
   table: TableReader<R>,
   ids: readonly string[],
-  fresh: () => void,
+  assertCurrent: () => void,
 ): Generator<R, void, undefined> {
   for (const id of ids) {
-    fresh();
+    assertCurrent();
     const row = table.get(id);
     assert(row !== undefined, `row ${id} of an index is in its table`);
     yield row;

@@ -1,83 +1,95 @@
-/** Bytes written and read one field after another: big-endian, every length checked before it is believed. */
+/** Writes and reads big-endian binary fields. Every length is validated before it is used. */
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
 
-/** Blocks from this size on travel as they are; smaller ones are copied into one piece with what surrounds them. */
+/**
+ * Blocks of this size or larger are passed by reference. Smaller ones are copied into the scratch
+ * buffer.
+ */
 const blockCopyBytesMax: number = 32 * 1024;
 const scratchBytesMin: number = 4 * 1024;
-/** A scratch that grew beyond this for one large value is given back. */
+/** A scratch buffer that has grown beyond this size is released after use. */
 const scratchBytesKept: number = 1024 * 1024;
 const highWord = 0x1_0000_0000;
 
-/** Collects fields; `finish` gives them as pieces that nobody writes to again. One is used for many frames, one after another. */
+/**
+ * Collects fields, which `finish` returns as a list of buffers. A writer can be reused for the next
+ * frame.
+ */
 export class ByteWriter {
   #scratch: Buffer = Buffer.allocUnsafeSlow(scratchBytesMin);
-  #at = 0;
-  /** Blocks that stand between bytes of the scratch, each before the byte at `before`. */
+  #offset = 0;
+  /** The large blocks. Each one belongs before the scratch buffer's byte at the offset `before`. */
   #blocks: { readonly before: number; readonly block: Uint8Array }[] = [];
   #blockBytes = 0;
 
-  /** Bytes so far. */
+  /** The number of bytes written so far. */
   get length(): number {
-    return this.#at + this.#blockBytes;
+    return this.#offset + this.#blockBytes;
   }
 
   u8(value: number): void {
-    this.#room(1);
-    this.#scratch[this.#at] = value;
-    this.#at += 1;
+    this.#ensureCapacity(1);
+    this.#scratch[this.#offset] = value;
+    this.#offset += 1;
   }
 
   u16(value: number): void {
-    this.#room(2);
-    this.#at = this.#scratch.writeUInt16BE(value, this.#at);
+    this.#ensureCapacity(2);
+    this.#offset = this.#scratch.writeUInt16BE(value, this.#offset);
   }
 
   u32(value: number): void {
-    this.#room(4);
-    this.#at = this.#scratch.writeUInt32BE(value, this.#at);
+    this.#ensureCapacity(4);
+    this.#offset = this.#scratch.writeUInt32BE(value, this.#offset);
   }
 
-  /** A whole number from 0 to 2^53-1, in eight bytes. */
+  /** Writes an integer from 0 to 2^53-1 in eight bytes. */
   u53(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, "only a safe whole number goes on the wire");
-    this.#room(8);
-    this.#at = writeU53(this.#scratch, value, this.#at);
+    assert(Number.isSafeInteger(value) && value >= 0, "the value is a non-negative safe integer");
+    this.#ensureCapacity(8);
+    this.#offset = writeU53(this.#scratch, value, this.#offset);
   }
 
-  /** At most 255 bytes of UTF-8. */
+  /** Writes a length-prefixed string of at most 255 bytes of UTF-8. */
   text(value: string): void {
-    this.#room(1 + 3 * value.length);
-    const bytes = this.#scratch.write(value, this.#at + 1, "utf8");
+    this.#ensureCapacity(1 + 3 * value.length);
+    const bytes = this.#scratch.write(value, this.#offset + 1, "utf8");
     assert(bytes <= 255, "a text on the wire has at most 255 bytes");
-    this.#scratch[this.#at] = bytes;
-    this.#at += 1 + bytes;
+    this.#scratch[this.#offset] = bytes;
+    this.#offset += 1 + bytes;
   }
 
-  /** Bytes as they are, without their length. They are read until `finish`, and later when the block is large: nobody may change them. */
+  /**
+   * Writes raw bytes without a length prefix. A large block is not copied, so the caller must not
+   * modify it afterward.
+   */
   block(bytes: Uint8Array): void {
     if (bytes.byteLength < blockCopyBytesMax) {
-      this.#room(bytes.byteLength);
-      this.#scratch.set(bytes, this.#at);
-      this.#at += bytes.byteLength;
+      this.#ensureCapacity(bytes.byteLength);
+      this.#scratch.set(bytes, this.#offset);
+      this.#offset += bytes.byteLength;
       return;
     }
-    this.#blocks.push({ before: this.#at, block: bytes });
+    this.#blocks.push({ before: this.#offset, block: bytes });
     this.#blockBytes += bytes.byteLength;
   }
 
-  /** Leaves four bytes to be filled by `endLength`. */
+  /** Reserves four bytes for a length, which `endLength` fills in. */
   beginLength(): { readonly slot: number; readonly from: number } {
     this.u32(0);
-    return { slot: this.#at - 4, from: this.length };
+    return { slot: this.#offset - 4, from: this.length };
   }
 
-  /** Writes how many bytes were written since `begun`. */
-  endLength(begun: { readonly slot: number; readonly from: number }): void {
-    this.#scratch.writeUInt32BE(this.length - begun.from, begun.slot);
+  /** Fills in the number of bytes that were written since `beginLength`. */
+  endLength(reservation: { readonly slot: number; readonly from: number }): void {
+    this.#scratch.writeUInt32BE(this.length - reservation.from, reservation.slot);
   }
 
-  /** All of it, in order, and starts anew. Large blocks are the very ones that were handed in. */
+  /**
+   * Returns all written bytes in order and resets the writer. Large blocks are returned by
+   * reference.
+   */
   finish(): readonly Uint8Array[] {
     const pieces: Uint8Array[] = [];
     let from = 0;
@@ -86,14 +98,14 @@ export class ByteWriter {
       pieces.push(block);
       from = before;
     }
-    if (this.#at > from || pieces.length === 0) pieces.push(this.#copy(from, this.#at));
+    if (this.#offset > from || pieces.length === 0) pieces.push(this.#copy(from, this.#offset));
     this.reset();
     return pieces;
   }
 
-  /** Forgets what was written. */
+  /** Discards everything that was written. */
   reset(): void {
-    this.#at = 0;
+    this.#offset = 0;
     this.#blocks = [];
     this.#blockBytes = 0;
     if (this.#scratch.length > scratchBytesKept) {
@@ -107,56 +119,59 @@ export class ByteWriter {
     return piece;
   }
 
-  #room(bytes: number): void {
-    const needed = this.#at + bytes;
+  #ensureCapacity(bytes: number): void {
+    const needed = this.#offset + bytes;
     if (needed <= this.#scratch.length) return;
     const grown = Buffer.allocUnsafeSlow(Math.max(needed, 2 * this.#scratch.length));
-    this.#scratch.copy(grown, 0, 0, this.#at);
+    this.#scratch.copy(grown, 0, 0, this.#offset);
     this.#scratch = grown;
   }
 }
 
-/** Reads what a ByteWriter wrote, from a peer that may be hostile: only ShoalError("invalid") is thrown, and nothing is allocated on its word alone. */
+/**
+ * Reads a ByteWriter's output from an untrusted peer. It throws only ShoalError("invalid"), and
+ * never allocates memory based on an unchecked length.
+ */
 export class ByteReader {
   readonly #bytes: Buffer;
-  readonly #what: string;
-  readonly #owned: boolean;
-  #at = 0;
+  readonly #description: string;
+  readonly #spansWholeBuffer: boolean;
+  #offset = 0;
   #end: number;
 
-  /** `what` names the value in errors. */
-  constructor(bytes: Uint8Array, what: string) {
+  /** `description` names the value in errors. */
+  constructor(bytes: Uint8Array, description: string) {
     this.#bytes = Buffer.isBuffer(bytes)
       ? bytes
       : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    this.#what = what;
+    this.#description = description;
     this.#end = bytes.byteLength;
-    this.#owned = bytes.byteLength === bytes.buffer.byteLength;
+    this.#spansWholeBuffer = bytes.byteLength === bytes.buffer.byteLength;
   }
 
-  /** Bytes that are left of what may be read. */
-  get left(): number {
-    return this.#end - this.#at;
+  /** The number of bytes left to read. */
+  get remaining(): number {
+    return this.#end - this.#offset;
   }
 
-  fail(why: string): never {
-    throw failure("invalid", `decoding ${this.#what} at byte ${this.#at}: ${why}`);
+  fail(reason: string): never {
+    throw failure("invalid", `decoding ${this.#description} at byte ${this.#offset}: ${reason}`);
   }
 
   u8(field: string): number {
-    return this.#bytes[this.#take(1, field)] as number;
+    return this.#bytes[this.#advance(1, field)] as number;
   }
 
   u16(field: string): number {
-    return this.#bytes.readUInt16BE(this.#take(2, field));
+    return this.#bytes.readUInt16BE(this.#advance(2, field));
   }
 
   u32(field: string): number {
-    return this.#bytes.readUInt32BE(this.#take(4, field));
+    return this.#bytes.readUInt32BE(this.#advance(4, field));
   }
 
   u53(field: string): number {
-    const value = readU53(this.#bytes, this.#take(8, field));
+    const value = readU53(this.#bytes, this.#advance(8, field));
     if (value > Number.MAX_SAFE_INTEGER) this.fail(`its ${field} is above 2^53-1`);
     return value;
   }
@@ -169,54 +184,64 @@ export class ByteReader {
 
   text(field: string): string {
     const length = this.u8(field);
-    const at = this.#take(length, field);
-    return this.#bytes.toString("utf8", at, at + length);
+    const offset = this.#advance(length, field);
+    return this.#bytes.toString("utf8", offset, offset + length);
   }
 
-  /** `length` bytes that stay as they are and hold no larger memory than the frame's own: copied once, unless the frame's memory is its own. */
+  /**
+   * Returns `length` bytes that the caller may keep. They are copied if the frame is part of a
+   * larger buffer, so that they do not retain that buffer.
+   */
   keep(length: number, field: string): Uint8Array {
-    const at = this.#take(length, field);
+    const offset = this.#advance(length, field);
     const { buffer, byteOffset } = this.#bytes;
-    if (this.#owned) return new Uint8Array(buffer, byteOffset + at, length);
+    if (this.#spansWholeBuffer) return new Uint8Array(buffer, byteOffset + offset, length);
     const copy = new Uint8Array(length);
-    copy.set(this.#bytes.subarray(at, at + length));
+    copy.set(this.#bytes.subarray(offset, offset + length));
     return copy;
   }
 
-  /** `length` bytes to be used at once: they may be part of larger memory. */
+  /**
+   * Returns `length` bytes without copying. Use them immediately, because they may be part of a
+   * larger buffer.
+   */
   view(length: number, field: string): Uint8Array {
-    const at = this.#take(length, field);
-    return this.#bytes.subarray(at, at + length);
+    const offset = this.#advance(length, field);
+    return this.#bytes.subarray(offset, offset + length);
   }
 
-  /** Reads only the next `length` bytes until `leave`, which skips what is left of them: fields of a newer version. */
+  /**
+   * Limits reading to the next `length` bytes until `leave` is called. `leave` skips unread bytes,
+   * such as the fields of a newer version.
+   */
   enter(length: number, field: string): number {
-    if (length > this.left) this.fail(`its ${field} says ${length} bytes, ${this.left} are left`);
-    const outer = this.#end;
-    this.#end = this.#at + length;
-    return outer;
+    if (length > this.remaining)
+      this.fail(`its ${field} says ${length} bytes, ${this.remaining} are left`);
+    const outerEnd = this.#end;
+    this.#end = this.#offset + length;
+    return outerEnd;
   }
 
-  leave(outer: number): void {
-    this.#at = this.#end;
-    this.#end = outer;
+  leave(outerEnd: number): void {
+    this.#offset = this.#end;
+    this.#end = outerEnd;
   }
 
-  #take(length: number, field: string): number {
-    const at = this.#at;
-    if (length > this.#end - at) this.fail(`its ${field} is missing or cut off`);
-    this.#at = at + length;
-    return at;
+  #advance(length: number, field: string): number {
+    const offset = this.#offset;
+    if (length > this.#end - offset) this.fail(`its ${field} is missing or cut off`);
+    this.#offset = offset + length;
+    return offset;
   }
 }
 
-/** Writes a safe whole number at `at`; gives the position after it. */
-export function writeU53(to: Buffer, value: number, at: number): number {
-  to.writeUInt32BE(Math.floor(value / highWord), at);
-  return to.writeUInt32BE(value >>> 0, at + 4);
+/** Writes a safe integer at `offset` and returns the offset after it. */
+export function writeU53(to: Buffer, value: number, offset: number): number {
+  to.writeUInt32BE(Math.floor(value / highWord), offset);
+  return to.writeUInt32BE(value >>> 0, offset + 4);
 }
 
-/** The number at `at`; it may be above 2^53, and is then rounded but still above. */
-export function readU53(from: Buffer, at: number): number {
-  return from.readUInt32BE(at) * highWord + from.readUInt32BE(at + 4);
+/** Reads the integer at `offset`. A value above 2^53 is rounded, but stays above the safe range. */
+export function readU53(from: Buffer, offset: number): number {
+  return from.readUInt32BE(offset) * highWord + from.readUInt32BE(offset + 4);
 }

@@ -1,10 +1,16 @@
-/** A connection that carries messages of one kind each way; io/ makes real ones, sim/ simulated ones. */
+/**
+ * A bidirectional connection for typed messages. Real channels are implemented in io/, and
+ * simulated ones in sim/.
+ */
 export interface Channel<Out, In> {
-  /** Queues a message; a channel that is closed, or whose peer does not read, drops it and closes. */
+  /**
+   * Queues a message. The message is dropped if the channel is closed. If the peer does not read,
+   * the channel closes.
+   */
   send(message: Out): void;
-  /** One receiver; messages that came before it was set are kept and given in order. */
+  /** Sets the only receiver. Messages that arrived earlier are delivered to it in order. */
   onMessage(receive: (message: In) => void): void;
-  /** Called once, also when it is closed already. */
+  /** Registers a callback that is called once, even if the channel is already closed. */
   onClose(closed: (reason: string) => void): void;
   close(reason: string): void;
 }

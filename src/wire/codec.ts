@@ -1,4 +1,7 @@
-/** Values to bytes and back, with msgpack. Log entries and snapshots stand alone; nothing here shares state between messages. */
+/**
+ * Encodes and decodes values with msgpack. Each log entry and snapshot is self-contained and shares
+ * no state with others.
+ */
 
 import type { Packr as TypedPackr } from "msgpackr";
 // This entry point omits the native string extractor. Its strings are slices of the whole message, so each ID in a stored
@@ -9,13 +12,15 @@ import { finish, type Steps } from "../lib/steps.ts";
 import type { EntryBody, StoreSnapshot } from "../store/types.ts";
 import { snapshotRowsPerSliceMax } from "./limits.ts";
 
-/** Formats of msgpack. */
+/** Format bytes from the msgpack specification. */
 const fixMap = 0x80;
 const fixArray = 0x90;
 const array32 = 0xdd;
 const map32 = 0xdf;
 
-/** Without records: an entry must be readable by itself, in any order, by any later version. */
+/**
+ * The record extension is disabled, so that any later version can decode each entry independently.
+ */
 const packr: TypedPackr = new Packr({
   useRecords: false,
   int64AsType: "number",
@@ -23,30 +28,36 @@ const packr: TypedPackr = new Packr({
   moreTypes: false,
 });
 
-/** Bytes of any plain value; a fresh copy that nobody else writes to. */
+/** Encodes a plain value into a new buffer. */
 export function encode(value: unknown): Uint8Array {
   return new Uint8Array(packr.pack(value));
 }
 
-/** The value of `bytes`. Throws ShoalError("invalid") naming `what` when they are no msgpack. */
-export function decode(bytes: Uint8Array, what: string): unknown {
+/**
+ * Decodes msgpack data. Throws ShoalError("invalid") if it is malformed. `description` names the
+ * data in the error.
+ */
+export function decode(bytes: Uint8Array, description: string): unknown {
   try {
     return packr.unpack(bytes);
   } catch (error) {
     throw failure(
       "invalid",
-      `decoding ${what} of ${bytes.byteLength} bytes: ${String(error)}`,
+      `decoding ${description} of ${bytes.byteLength} bytes: ${String(error)}`,
       error,
     );
   }
 }
 
-/** Bytes of one log entry's body. */
+/** Encodes the body of a log entry. */
 export function encodeBody(body: EntryBody): Uint8Array {
   return encode(body);
 }
 
-/** The body of a committed entry. What is in the log was written by a manager of this cluster: its shape is trusted, its bytes are checked. */
+/**
+ * Decodes the body of a committed entry. A manager of this cluster wrote it, so only its top-level
+ * structure is checked.
+ */
 export function decodeBody(data: Uint8Array): EntryBody {
   const body = decode(data, "a log entry");
   if (!isRecord(body) || typeof body["proposalId"] !== "string" || !Array.isArray(body["groups"])) {
@@ -55,21 +66,21 @@ export function decodeBody(data: Uint8Array): EntryBody {
   return body as unknown as EntryBody;
 }
 
-/** Bytes of a whole store. */
+/** Encodes a snapshot of the store. */
 export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
   return encode(snapshot);
 }
 
-/** The store as a snapshot's data, encoded with a pause after every `snapshotRowsPerSliceMax` rows. */
-export function* encodingStore({ index, tables }: StoreSnapshot): Steps<Uint8Array> {
-  const named = Object.entries<readonly unknown[]>(tables);
+/** Encodes a snapshot of the store, yielding after every `snapshotRowsPerSliceMax` rows. */
+export function* encodeStoreInSteps({ index, tables }: StoreSnapshot): Steps<Uint8Array> {
+  const tableEntries = Object.entries<readonly unknown[]>(tables);
   const slices: Uint8Array[] = [];
   let parts = [
     header(map32, 2),
     ...["index", index, "tables"].map(encode),
-    header(map32, named.length),
+    header(map32, tableEntries.length),
   ];
-  for (const [name, rows] of named) {
+  for (const [name, rows] of tableEntries) {
     parts.push(encode(name), header(array32, rows.length));
     for (const row of rows) {
       parts.push(encode(row));
@@ -81,27 +92,27 @@ export function* encodingStore({ index, tables }: StoreSnapshot): Steps<Uint8Arr
   }
   slices.push(Buffer.concat(parts));
   const bytes = new Uint8Array(slices.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
+  let offset = 0;
   for (const slice of slices) {
-    if (at > 0) yield;
-    bytes.set(slice, at);
-    at += slice.length;
+    if (offset > 0) yield;
+    bytes.set(slice, offset);
+    offset += slice.length;
   }
   return bytes;
 }
 
-/** The first bytes of a msgpack array or map of `count` members. */
+/** Returns the header of a msgpack array or map with `count` members. */
 function header(format: number, count: number): Uint8Array {
   return Uint8Array.of(format, count >>> 24, count >>> 16, count >>> 8, count);
 }
 
-/** The store of a snapshot's data. */
+/** Decodes a snapshot of the store. */
 export function decodeStore(data: Uint8Array): StoreSnapshot {
-  return finish(decodingStore(data));
+  return finish(decodeStoreInSteps(data));
 }
 
-/** Like `decodeStore`, with a pause after every `snapshotRowsPerSliceMax` rows. */
-export function* decodingStore(data: Uint8Array): Steps<StoreSnapshot> {
+/** Like `decodeStore`, but yields after every `snapshotRowsPerSliceMax` rows. */
+export function* decodeStoreInSteps(data: Uint8Array): Steps<StoreSnapshot> {
   const reader = new SnapshotReader(data);
   let index: unknown;
   let tables: Record<string, unknown[]> | undefined;
@@ -130,10 +141,13 @@ function* readTables(reader: SnapshotReader): Steps<Record<string, unknown[]>> {
   return tables;
 }
 
-/** Reads the outer maps and arrays of a snapshot itself, so that msgpackr can decode the rows in batches. */
+/**
+ * Parses a snapshot's outer maps and arrays manually, so that msgpackr can decode the rows in
+ * batches.
+ */
 class SnapshotReader {
   readonly #data: Buffer;
-  #at = 0;
+  #offset = 0;
 
   constructor(data: Uint8Array) {
     this.#data = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
@@ -142,21 +156,21 @@ class SnapshotReader {
   /** Returns the number of members of the map or array that begins here. */
   header(kind: "map" | "array"): number {
     const [short, long] = kind === "map" ? [fixMap, map32] : [fixArray, array32];
-    const format = this.#data[this.#at++] ?? 0;
+    const format = this.#data[this.#offset++] ?? 0;
     if ((format & 0xf0) === short) return format & 0x0f;
     // The format with a 16-bit length precedes the one with a 32-bit length.
     const bytes = format === long ? 4 : format === long - 1 ? 2 : 0;
-    this.#at += bytes;
-    if (bytes === 0 || this.#at > this.#data.length) throw this.invalid("it holds no tables");
-    return this.#data.readUIntBE(this.#at - bytes, bytes);
+    this.#offset += bytes;
+    if (bytes === 0 || this.#offset > this.#data.length) throw this.invalid("it holds no tables");
+    return this.#data.readUIntBE(this.#offset - bytes, bytes);
   }
 
   values(count: number): unknown[] {
     const values: unknown[] = [];
-    const start = this.#at;
+    const start = this.#offset;
     try {
       packr.unpackMultiple(this.#data.subarray(start), (value, _start, end = 0) => {
-        this.#at = start + end;
+        this.#offset = start + end;
         return values.push(value) < count;
       });
     } catch (error) {
@@ -167,7 +181,7 @@ class SnapshotReader {
   }
 
   isAtEnd(): boolean {
-    return this.#at === this.#data.length;
+    return this.#offset === this.#data.length;
   }
 
   invalid(reason: string): Error {
@@ -175,7 +189,7 @@ class SnapshotReader {
   }
 }
 
-/** A whole number from 0 to 2^53-1. */
+/** Returns whether the value is an integer from 0 to 2^53-1. */
 function isIndex(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

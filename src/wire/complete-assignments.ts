@@ -1,4 +1,7 @@
-/** Assignments of managers of earlier releases lack parts that came later: here they get them, empty. */
+/**
+ * Upgrades assignments from managers of earlier releases, by adding empty values for the fields
+ * that they lack.
+ */
 import { withDefaults } from "../lib/with-defaults.ts";
 import { completeNetwork, completeTask } from "../model/complete.ts";
 import type { AssignmentSet, NetworkPeer, ToAgent } from "./session.ts";
@@ -12,19 +15,22 @@ export function completeAssignAll(message: AssignAll): AssignAll {
 
 export function completeAssignDiff(message: AssignDiff): AssignDiff {
   const { put, remove } = message;
-  return { ...message, put: completeSet(put), remove: { ...noLaterParts, ...remove } };
+  return { ...message, put: completeSet(put), remove: { ...addedFieldDefaults, ...remove } };
 }
 
-/** An endpoint of any release. The first manager of this one that answers tells its service and host. */
+/**
+ * Adds the missing fields to an endpoint from an earlier release. They stay empty until a current
+ * manager sends them.
+ */
 export function completePeer(peer: NetworkPeer): NetworkPeer {
   return withDefaults({ serviceId: "", hostname: "" }, peer);
 }
 
-const noLaterParts = { endpoints: [], secrets: [], configs: [] } as const;
+const addedFieldDefaults = { endpoints: [], secrets: [], configs: [] } as const;
 
 function completeSet(set: AssignmentSet): AssignmentSet {
   return {
-    ...noLaterParts,
+    ...addedFieldDefaults,
     ...set,
     tasks: set.tasks.map(completeTask),
     networks: set.networks.map(completeNetwork),

@@ -1,57 +1,104 @@
-/** Limits of everything that travels between our processes, each with its unit. */
+/** Limits and timeouts for the communication between Shoal's processes. */
 
-/** Longest websocket message of a session. */
+/** Maximum size of a WebSocket message in a session. */
 export const messageBytesMax: number = 256 * 1024 * 1024;
-/** Bytes that may wait to be sent on one channel before it is closed: its peer does not read. */
+/**
+ * Maximum number of unsent bytes on a channel. Beyond this, the peer is not reading and the channel
+ * is closed.
+ */
 export const channelBufferedBytesMax: number = 64 * 1024 * 1024;
-/** Body of a join or renew request. */
+/** Maximum body size of a join or renew request. */
 export const joinBodyBytesMax: number = 64 * 1024;
-/** How long a connection to another node may take to open. */
+/** Timeout for opening a connection to another node. */
 export const connectTimeoutMs = 3_000;
-/** How long a join, renew or CA request may take in all. */
+/** Total timeout for a join, renew or CA request. */
 export const requestTimeoutMs = 10_000;
-/** Period of the keepalives in a log stream between nodes. */
+/** Interval between keepalives in a log stream between nodes. */
 export const pingIntervalMs = 1_000;
-/** First wait before a lost Raft connection is opened again; doubles up to the maximum. A connection that lived so long starts anew. */
+/**
+ * Initial backoff before a lost Raft connection is reopened. It doubles up to the maximum, and is
+ * reset by a connection that lasts that long.
+ */
 export const raftRedialMsMin = 50;
 export const raftRedialMsMax = 1_000;
-/** Wire versions of Raft connections that this program speaks, oldest and newest. Two managers use the newest that both speak. */
+/**
+ * The oldest and newest supported versions of the Raft wire protocol. Two managers use the newest
+ * version that both support.
+ */
 export const raftVersionMin = 2;
 export const raftVersionMax = 2;
-/** How long two managers may take to greet each other on an open connection. */
-export const raftGreetingMsMax = 3_000;
-/** How long an open Raft connection outlives the removal of its peer from the cluster: for the last messages to it. */
-export const raftFarewellMsMax = 10_000;
-/** Connections of other managers that may be open at once; above two for each of the most members. */
+/** Timeout for the handshake between two managers on an open connection. */
+export const raftHandshakeMsMax = 3_000;
+/**
+ * How long a Raft connection stays open after its peer is removed from the cluster, so that the
+ * last messages reach it.
+ */
+export const raftLingerMsMax = 10_000;
+/**
+ * Maximum number of open connections from other managers. It allows more than two per member of the
+ * largest cluster.
+ */
 export const raftConnectionsMax = 128;
-/** Longest frame between managers: one entry of the largest size, and what surrounds it. A longer one ends the connection. */
+/**
+ * Maximum frame size between managers, which fits the largest entry and its headers. A larger frame
+ * closes the connection.
+ */
 export const raftFrameBytesMax: number = 16 * 1024 * 1024;
-/** Messages in one frame; more go in several. */
+/** Maximum number of messages in one frame. Larger batches are split. */
 export const raftFrameMessagesMax = 8_192;
-/** Entries of one append or proposal: an append of 8 MiB of entries without any payload. */
+/**
+ * Maximum number of entries in one append or proposal. It equals an 8 MiB append of empty entries.
+ */
 export const raftEntriesMax: number = 256 * 1024;
-/** Bytes handed to a socket that it has not passed on, above which appends and proposals wait in a queue, so that votes and heartbeats are not behind them. */
+/**
+ * When a socket has buffered more than this, appends and proposals are queued, so that they do not
+ * delay votes and heartbeats.
+ */
 export const raftSocketBytesMax: number = 512 * 1024;
-/** Bytes of appends and proposals that may wait in the queue of one peer; further ones are dropped (Raft sends again). */
+/**
+ * Maximum size of the queued appends and proposals for one peer. Further ones are dropped, and Raft
+ * resends them.
+ */
 export const raftQueueBytesMax: number = 16 * 1024 * 1024;
-/** As raftSocketBytesMax, but for votes, heartbeats and answers: above it they are dropped too, for the peer reads nothing. One frame of the largest size fits. */
+/**
+ * When a socket has buffered more than this, the peer is not reading, and even votes, heartbeats
+ * and replies are dropped. It leaves room for one frame of the maximum size.
+ */
 export const raftSocketControlBytesMax: number = raftSocketBytesMax + raftFrameBytesMax;
-/** A Raft connection that heard nothing for so long asks for a sign of life. A leader's heartbeats make this rare. */
+/**
+ * A Raft connection sends a ping after receiving nothing for this long. A leader's heartbeats make
+ * this rare.
+ */
 export const raftPingMs = 250;
-/** Silent intervals of raftPingMs after which a connection is taken for dead: 1.5 s, the middle of an election timeout of 1 to 2 s. A process that was stopped itself counts one. */
+/**
+ * The number of silent `raftPingMs` intervals after which a connection is considered dead. This is
+ * 1.5 s, the middle of the 1 to 2 s election timeout. A local stall counts as only one interval.
+ */
 export const raftSilentPingsMax = 6;
-/** Rows of a snapshot that are encoded in one turn of the event loop, so that heartbeats go on meanwhile. */
+/**
+ * The number of snapshot rows encoded in one event loop iteration, so that heartbeats are not
+ * delayed.
+ */
 export const snapshotRowsPerSliceMax = 1_000;
-/** Bytes of one piece of a snapshot. */
+/** Maximum size of one snapshot chunk. */
 export const raftSnapshotChunkBytesMax: number = 256 * 1024;
-/** Bytes of a snapshot that may be under way unacknowledged: between these, by how quickly the peer acknowledges. */
+/**
+ * The bounds of the window of unacknowledged snapshot bytes. The window adapts to how quickly the
+ * peer acknowledges.
+ */
 export const raftSnapshotWindowBytesMin: number = 32 * 1024;
 export const raftSnapshotWindowBytesMax: number = 4 * 1024 * 1024;
-/** An acknowledgement that took longer halves the window: a heartbeat behind a snapshot waits about so long. */
+/**
+ * The target latency of acknowledgements. A slower one halves the window, so a snapshot delays
+ * heartbeats by about this long.
+ */
 export const raftSnapshotAckMsGoal = 50;
-/** Largest snapshot that is accepted from a peer. */
+/** Maximum size of a snapshot from a peer. */
 export const raftSnapshotBytesMax: number = 512 * 1024 * 1024;
-/** A snapshot of which a peer took nothing for so long, connected or not, has failed. */
+/**
+ * A snapshot transfer fails if it makes no progress for this long, whether or not the peer is
+ * connected.
+ */
 export const raftSnapshotStallMsMax = 10_000;
-/** How long a part of a snapshot is kept for a sender that comes back. */
+/** How long a partial snapshot is kept, so that the sender can resume it. */
 export const raftSnapshotPartMsMax = 60_000;

@@ -11,7 +11,7 @@ export interface NativeFirewallResults {
     readonly overflow: boolean;
   };
   readonly "firewall-state": {
-    /** Shoal's interfaces, without bridge ports. */
+    /** Shoal's interfaces, excluding bridge ports. */
     readonly interfaces: readonly string[];
     readonly foreignBridges: readonly string[];
     /** The nftables tables of other programs that have an input or forward chain, as `FAMILY NAME`. */

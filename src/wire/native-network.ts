@@ -1,12 +1,18 @@
 /** The network operations of the native core, and the state that it reads back from the kernel. */
 import type { NetworkSecret } from "../model/encryption.ts";
 
-/** One step on the node's networks. All are idempotent: adding what is there as wanted, or removing what is gone, succeeds. */
+/**
+ * One operation on the node's networks. All operations are idempotent, so adding an existing object
+ * or removing a missing one succeeds.
+ */
 export type NetworkOp =
-  /** A network namespace of its own, pinned at EXEC_ROOT/netns/NAME. */
+  /** Creates a network namespace, pinned at EXEC_ROOT/netns/NAME. */
   | { readonly op: "sandbox-add"; readonly sandbox: string }
   | { readonly op: "sandbox-remove"; readonly sandbox: string }
-  /** Bridge `br0` in the sandbox, with the gateway address `a.b.c.d/len` and, unless it is null, this `mac`. */
+  /**
+   * Creates the bridge `br0` in the sandbox, with the gateway address `a.b.c.d/len` and an optional
+   * MAC address.
+   */
   | {
       readonly op: "bridge-add";
       readonly sandbox: string;
@@ -14,36 +20,49 @@ export type NetworkOp =
       readonly mac: string | null;
       readonly mtu: number;
     }
-  /** A bridge in the host's namespace with its filter rules. An existing one is changed in place. `localRoute` is a further address of the host. */
+  /**
+   * Creates or updates a bridge in the host namespace, with its filter rules. `localRoute` is an
+   * additional address of the host.
+   */
   | ({
       readonly op: "host-bridge-add";
       readonly device: string;
       readonly localRoute?: string;
     } & NativeBridgeSettings)
   | { readonly op: "host-bridge-remove"; readonly device: string }
-  /** As endpoint-add, on a bridge of the host. */
+  /** Like endpoint-add, but for a bridge in the host namespace. */
   | ({ readonly op: "host-endpoint-add"; readonly bridge: string } & NativeEndpoint)
   | { readonly op: "host-endpoint-remove"; readonly bridge: string; readonly port: string }
   /**
-   * The sandbox's link to the host: a veth pair of `gw0` in the sandbox and `device` in the host's namespace. Egress and published ports use it.
-   * With `masquerade`, what comes in has the sandbox's bridge address as its source (ingress: the answer must come back here).
+   * Connects the sandbox to the host with a veth pair: `gw0` in the sandbox and `device` in the
+   * host namespace. Egress traffic and published ports use it. With `masquerade`, incoming packets
+   * get the bridge's address as their source, so that ingress replies return through this node.
    */
   | {
       readonly op: "uplink-add";
       readonly sandbox: string;
       readonly device: string;
-      /** The sandbox's address, `a.b.c.d`: in the subnet of `bridge`, or else link-local and unique on this machine. */
+      /**
+       * The sandbox's address, `a.b.c.d`. It is in the subnet of `bridge` if that is set, and
+       * otherwise link-local and unique on this host.
+       */
       readonly address: string;
-      /** `a.b.c.d/len` */
+      /** The subnet, in the form `a.b.c.d/len`. */
       readonly subnet: string;
       readonly masquerade: boolean;
-      /** True: containers leave this machine with their own addresses. Absent: with the machine's. */
+      /**
+       * If true, outgoing packets keep the containers' addresses. Otherwise they get the host's
+       * address.
+       */
       readonly routed?: true;
-      /** The host bridge of which `device` is a port. Absent: a point-to-point link. */
+      /** The host bridge that `device` is attached to. Absent for a point-to-point link. */
       readonly bridge?: string;
     }
   | { readonly op: "uplink-remove"; readonly sandbox: string; readonly device: string }
-  /** The bridge has this IPv6 address, too, `fd00::1/64`, and what uses the uplink may use it by IPv6. After both. */
+  /**
+   * Adds an IPv6 address such as `fd00::1/64` to the bridge and enables IPv6 on the uplink. It must
+   * follow bridge-add and uplink-add.
+   */
   | { readonly op: "ipv6-add"; readonly sandbox: string; readonly address: string }
   /** Changes the MTU of the bridge, the VXLAN device and both ends of each of `ports` in place. */
   | {
@@ -52,7 +71,10 @@ export type NetworkOp =
       readonly mtu: number;
       readonly ports: readonly { readonly port: string; readonly containerId: string }[];
     }
-  /** New connections to `address` go to the backends in turn; those that there are stay where they are. */
+  /**
+   * Balances new connections to `address` across the backends, round-robin. Existing connections
+   * are not affected.
+   */
   | {
       readonly op: "service-put";
       readonly sandbox: string;
@@ -60,19 +82,28 @@ export type NetworkOp =
       readonly backends: readonly string[];
     }
   | { readonly op: "service-remove"; readonly sandbox: string; readonly address: string }
-  /** New connections to this port of any address of this machine go to the targets in turn. */
+  /** Publishes a host port, and balances new connections to it across the targets, round-robin. */
   | {
       readonly op: "port-put";
       readonly protocol: "tcp" | "udp" | "sctp";
       readonly port: number;
-      /** The one address of this machine that it is open on; absent: every one of IPv4; `::`: every one of IPv6. Two ports of one number with different addresses are two ports. One of IPv6 has one target. */
+      /**
+       * The host address to listen on. Absent means all IPv4 addresses, and `::` means all IPv6
+       * addresses. The same port number on different addresses counts as different ports. An IPv6
+       * port has only one target.
+       */
       readonly address?: string;
-      /** The sandbox that the targets are in; absent: told from their addresses. */
+      /** The sandbox that contains the targets. If absent, it is derived from their addresses. */
       readonly sandbox?: string;
       readonly targets: readonly NativeTarget[];
-      /** True: the targets see the client's address although the sandbox's uplink masquerades. Absent: false. */
+      /**
+       * If true, the targets see the client's address even though the sandbox's uplink masquerades.
+       */
       readonly keepsClient?: true;
-      /** True: the one target is a container on a host bridge. Absent: the targets are in a sandbox. */
+      /**
+       * If true, the only target is a container on a host bridge. Otherwise the targets are in a
+       * sandbox.
+       */
       readonly direct?: true;
     }
   | {
@@ -81,7 +112,10 @@ export type NetworkOp =
       readonly port: number;
       readonly address?: string;
     }
-  /** VXLAN device `vxlan0`, made in the host namespace and moved, a port of br0, no learning. */
+  /**
+   * Creates the VXLAN device `vxlan0` in the host namespace, moves it to the sandbox and attaches
+   * it to br0. MAC learning is disabled.
+   */
   | {
       readonly op: "vxlan-add";
       readonly sandbox: string;
@@ -89,19 +123,28 @@ export type NetworkOp =
       readonly local: string;
       readonly port: number;
       readonly mtu: number;
-      /** True: packets to this UDP port leave and arrive encrypted, or not at all. Absent: as they are. */
+      /**
+       * If true, traffic on this UDP port must be encrypted in both directions, and other packets
+       * are dropped.
+       */
       readonly encrypted?: true;
     }
-  /** The keys between this node and the remote ones; they take the place of all before. */
+  /** Replaces all encryption keys between this node and the remote nodes. */
   | ({ readonly op: "encryption-put" } & Omit<NativeEncryption, "secrets"> & {
         readonly secrets: readonly NetworkSecret[];
       })
-  /** After the last device whose packets are encrypted. */
+  /** Removes the encryption keys. It must follow the removal of the last encrypted device. */
   | { readonly op: "encryption-remove" }
-  /** veth pair: `port` on br0 of the sandbox, `name` in the container's namespace, up, addressed, with `mac`; the container's default route, unless `gateway` is null. */
+  /**
+   * Creates a veth pair with `port` on the sandbox's br0 and `name` in the container. It configures
+   * the container's end, and adds the default route unless `gateway` is null.
+   */
   | ({ readonly op: "endpoint-add"; readonly sandbox: string } & NativeEndpoint)
   | { readonly op: "endpoint-remove"; readonly sandbox: string; readonly port: string }
-  /** Static, permanent, REPLACE: `mac` is behind the node at `remote`. */
+  /**
+   * Adds or replaces a permanent forwarding entry that sends frames for `mac` to the node at
+   * `remote`.
+   */
   | {
       readonly op: "fdb-put";
       readonly sandbox: string;
@@ -131,15 +174,20 @@ export interface NativeEndpoint {
   readonly mac: string;
   readonly mtu: number;
   readonly gateway: string | null;
-  /** True: it reaches the bridge, but no other port that is isolated. Absent: false. */
+  /** If true, the port can reach the bridge but not other isolated ports. */
   readonly isolated?: boolean;
-  /** Its address, with its prefix length, and its default route, unless that is null. Absent: it has no IPv6. */
+  /**
+   * The IPv6 address with its prefix length, and the optional default gateway. Absent if the
+   * interface has no IPv6.
+   */
   readonly ipv6?: { readonly address: string; readonly gateway: string | null };
-  /** Further IPv4 addresses, each with its prefix length. Absent: none. */
+  /** Additional IPv4 addresses, each with its prefix length. */
   readonly linkLocal?: readonly string[];
-  /** Sysctls of the interface, each as `net.ipv4.conf.IFNAME.forwarding=1`. Absent: none. */
+  /** The interface's sysctls, in the form `net.ipv4.conf.IFNAME.forwarding=1`. */
   readonly sysctls?: readonly string[];
-  /** Present: no veth pair, but an interface beside one of the machine's. The sandbox has no bridge then. */
+  /**
+   * If set, a macvlan interface is created instead of a veth pair, and the sandbox has no bridge.
+   */
   readonly macvlan?: NativeMacvlan;
 }
 
@@ -148,9 +196,12 @@ export interface NativeBridgeSettings {
   readonly address: string;
   readonly ipv6?: string;
   readonly mtu: number;
-  /** Containers reach other networks with the host's address, with their own, or not at all. */
+  /**
+   * Containers reach other networks with the host's address (`nat`), with their own address
+   * (`routed`), or not at all (`internal`).
+   */
   readonly mode: "nat" | "routed" | "internal";
-  /** True: containers on the bridge cannot reach each other. */
+  /** If true, containers on the bridge cannot reach each other. */
   readonly isolated: boolean;
 }
 /** A bridge that this core created on the host. */
@@ -163,19 +214,19 @@ export interface NativeHostBridge {
 
 /** Encryption between this node and others. */
 export interface NativeEncryption {
-  /** UDP port whose packets are encrypted. */
+  /** The UDP port whose traffic is encrypted. */
   readonly port: number;
   readonly local: string;
   readonly remotes: readonly string[];
-  /** Numbers of the secrets that packets may arrive with. */
+  /** The numbers of the secrets that are accepted for incoming packets. */
   readonly secrets: readonly number[];
-  /** Number of the one that they are sent with. */
+  /** The number of the secret that encrypts outgoing packets. */
   readonly sending: number;
 }
 
-/** Parent and mode of a network's macvlan interfaces. */
+/** The parent interface and mode of a network's macvlan interfaces. */
 export interface NativeMacvlan {
-  /** The machine's interface; null: an own one of the sandbox, which leads nowhere. */
+  /** The host's parent interface. If null, an unconnected interface in the sandbox is used. */
   readonly parent: string | null;
   readonly mode: "private" | "vepa" | "bridge" | "passthru";
 }
@@ -184,19 +235,19 @@ export interface NativeTarget {
   readonly address: string;
   readonly port: number;
 }
-/** A port of this machine and where it leads. */
+/** A published host port and its targets. */
 export interface NativePort {
   readonly protocol: "tcp" | "udp" | "sctp";
   readonly port: number;
-  /** Absent: every address of this machine. */
+  /** The host address to listen on, or absent for all addresses. */
   readonly address?: string;
-  /** In the order of address and port. */
+  /** The targets, sorted by address and port. */
   readonly targets: readonly NativeTarget[];
-  /** As for port-put. */
+  /** See `keepsClient` in port-put. */
   readonly keepsClient?: true;
 }
 
-/** The kernel's networks, read back by dump, in the words of NetworkOp. */
+/** The state of a sandbox as read from the kernel, with the same field names as NetworkOp. */
 export interface NativeSandbox {
   readonly sandbox: string;
   readonly bridge: { readonly address: string; readonly mtu: number } | null;
@@ -206,7 +257,9 @@ export interface NativeSandbox {
     readonly port: number;
     readonly mtu: number;
   } | null;
-  /** Names of the veth ports on br0; without a bridge those of containers that have their interface beside one of the machine's. */
+  /**
+   * The names of the veth ports on br0. If there is no bridge, the ports of the macvlan endpoints.
+   */
   readonly ports: readonly string[];
   readonly fdb: readonly { readonly mac: string; readonly remote: string }[];
   readonly neighbours: readonly { readonly address: string; readonly mac: string }[];
@@ -218,8 +271,8 @@ export interface NativeSandbox {
     readonly routed?: true;
     readonly bridge?: string;
   } | null;
-  /** By address; backends in the order of their addresses. */
+  /** The load-balanced services. Services and their backends are sorted by address. */
   readonly services: readonly { readonly address: string; readonly backends: readonly string[] }[];
-  /** The bridge's address, with its prefix length. Absent: none. */
+  /** The bridge's IPv6 address with its prefix length, if any. */
   readonly ipv6?: string;
 }

@@ -1,4 +1,7 @@
-/** The TypeScript half of native/testdata: every frame there is one of these types, and these values are every frame there. The Rust half reads and writes the same files. */
+/**
+ * Checks that the TypeScript types and the frames in native/testdata match exactly. The Rust tests
+ * read and write the same files.
+ */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import type {
@@ -17,7 +20,7 @@ function fixture(name: string): readonly unknown[] {
   const url = new URL(`../../native/testdata/${name}`, import.meta.url);
   return JSON.parse(readFileSync(url, "utf8"));
 }
-/** The values as the other side would read them. */
+/** Returns the values as the core would receive them. */
 function sent(values: readonly unknown[]): unknown {
   return JSON.parse(JSON.stringify(values));
 }
@@ -103,7 +106,7 @@ const create: Extract<NativeRequest, { call: "create" }> = {
   },
 };
 
-/** One of each kind: a new kind does not compile until it is here. */
+/** One example of each operation. A new operation does not compile until it is added here. */
 const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }> } = {
   "sandbox-add": { op: "sandbox-add", sandbox: "n1" },
   "sandbox-remove": { op: "sandbox-remove", sandbox: "n1" },
@@ -488,11 +491,11 @@ function byId(frames: readonly unknown[]): readonly unknown[] {
   return [...frames].sort((a, b) => key(a) - key(b));
 }
 
-test("every request that this side can make is in requests.json, and nothing else is", () => {
+test("requests.json contains exactly the requests that the daemon can send", () => {
   expect(sent(Object.values(requests))).toEqual(fixture("requests.json"));
 });
 
-test("every answer of every call is in replies.json as this side reads it", () => {
+test("replies.json contains the reply of every call, as the daemon reads it", () => {
   const successes: readonly NativeReply[] = Object.values(requests).map((request) => ({
     id: request.id,
     ok: true,
@@ -501,6 +504,6 @@ test("every answer of every call is in replies.json as this side reads it", () =
   expect(byId(fixture("replies.json"))).toEqual(sent(byId([...successes, ...failures])));
 });
 
-test("every event is in events.json as this side reads it", () => {
+test("events.json contains every event, as the daemon reads it", () => {
   expect(fixture("events.json")).toEqual(sent(events));
 });

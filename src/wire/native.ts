@@ -1,7 +1,8 @@
 /**
- * The protocol between shoald and the native core (`shoal-core serve`) over a unix stream socket.
- * One frame = u32 big-endian length + UTF-8 JSON. Every field is always present; absence is null.
- * native/crates/protocol is the Rust half; native/testdata/*.json are checked from both sides.
+ * The protocol between shoald and the core (`shoal-core serve`), over a Unix stream socket. Each
+ * frame is a big-endian u32 length followed by UTF-8 JSON. Required fields are always present, and
+ * null means no value. The Rust side is native/crates/protocol, and both sides are tested against
+ * native/testdata.
  */
 import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
 import type {
@@ -16,42 +17,52 @@ import type { OciProcess, OciSpec } from "./oci.ts";
 export type * from "./native-network.ts";
 
 export const nativeVersion = 1;
-/** Longest frame either side accepts. */
+/** The maximum frame size that either side accepts. */
 export const nativeFrameBytesMax: number = 16 * 1024 * 1024;
 
-/** Where a container's root comes from: overlayfs made by the core inside the container's own mount namespace. */
+/**
+ * A container's root file system. The core mounts it as an overlayfs in the container's mount
+ * namespace.
+ */
 export interface NativeRootfs {
-  /** Unpacked layer directories, lowest first. */
+  /** The unpacked layer directories, starting with the base layer. */
   readonly layers: readonly string[];
-  /** Holds `upper` and `work`; made by the core, removed by `delete`. */
+  /** The directory for `upper` and `work`. The core creates it, and `delete` removes it. */
   readonly directory: string;
-  /** True: `upper` may be there already, `delete` leaves it, and what is written survives a crash of the machine. Absent: false. */
+  /**
+   * If true, `upper` is persistent. It may already exist, `delete` keeps it, and writes to it
+   * survive a host crash.
+   */
   readonly keep?: boolean;
 }
 export interface NativeLog {
-  /** json-file, exactly as docker's: one {"log","stream","time"} object a line. */
+  /**
+   * The log file in Docker's json-file format, with one {"log","stream","time"} object per line.
+   */
   readonly path: string;
   readonly maxSizeBytes: number | null;
   readonly maxFiles: number;
-  /** Behaviour with a full buffer: the program waits, or records are dropped and counted. */
+  /**
+   * What happens when the buffer is full: the container blocks, or records are dropped and counted.
+   */
   readonly mode: "blocking" | "non-blocking";
-  /** Room between the program and a slow disk when non-blocking. */
+  /** The size of the buffer between the container and the disk in non-blocking mode. */
   readonly maxBufferBytes: number;
-  /** Rotated files become `PATH.N.gz`. */
+  /** Whether rotated files are compressed to `PATH.N.gz`. */
   readonly compress: boolean;
   /** Written into every record as `attrs`. */
   readonly attributes?: Readonly<Record<string, string>>;
   /** Records are also sent to the systemd journal at this socket, with these fields. */
   readonly journal?: { readonly socket: string; readonly fields: Readonly<Record<string, string>> };
 }
-/** Character cells of a terminal. */
+/** The size of a terminal, in characters. */
 export interface NativeConsoleSize {
   readonly rows: number;
   readonly columns: number;
 }
-/** Which system calls a container may make: docker's default profile, all, or an own profile as the text of docker's format. */
+/** The seccomp profile: Docker's default, none, or a custom profile in Docker's JSON format. */
 export type NativeSeccomp = "default" | "unconfined" | { readonly profile: string };
-/** Docker's health check; a number of 0 is docker's default. */
+/** A health check, as in Docker. A value of 0 selects Docker's default. */
 export interface NativeHealthcheck {
   /** `["CMD", ARG...]`, `["CMD-SHELL", COMMAND]` or `["NONE"]`. */
   readonly test: readonly string[];
@@ -63,15 +74,15 @@ export interface NativeHealthcheck {
 }
 export interface NativeHealth {
   readonly status: "starting" | "healthy" | "unhealthy";
-  /** Failures in a row. */
+  /** The number of consecutive failures. */
   readonly failingStreak: number;
-  /** The last 5, oldest first. */
+  /** The last 5 results, oldest first. */
   readonly results: readonly {
     readonly startedAtMs: number;
     readonly endedAtMs: number;
-    /** -1 when it took too long or could not be started. */
+    /** -1 if the check timed out or could not be started. */
     readonly exitCode: number;
-    /** At most 4096 bytes of both streams. */
+    /** Up to 4096 bytes of combined stdout and stderr. */
     readonly output: string;
   }[];
 }
@@ -80,28 +91,33 @@ export type NativeContainerStatus = "created" | "running" | "paused" | "stopped"
 export interface NativeContainer {
   readonly containerId: string;
   readonly status: NativeContainerStatus;
-  /** Init's pid in the core's pid namespace; 0 once stopped. */
+  /**
+   * The PID of the container's init process in the core's PID namespace, or 0 if it has stopped.
+   */
   readonly pid: number;
   readonly createdAtMs: number;
   readonly startedAtMs: number | null;
   readonly exit: NativeExit | null;
-  /** Null without a health check. */
+  /** Null if the container has no health check. */
   readonly health: NativeHealth | null;
 }
 export interface NativeExit {
-  /** 0..255; 128+signal when killed by one. */
+  /** From 0 to 255. It is 128 plus the signal number if a signal killed the process. */
   readonly exitCode: number;
-  /** False when the monitor itself died and nobody could know. */
+  /** False if the monitor died before it could record the exit code. */
   readonly exitCodeKnown: boolean;
   readonly signal: string | null;
   readonly oomKilled: boolean;
   readonly finishedAtMs: number;
 }
 
-/** An exec process in a container. With a stream the connection becomes that stream (NativeClient.stream). */
+/**
+ * An exec process in a container. If any stream is attached, the connection carries that stream
+ * (NativeClient.stream).
+ */
 export interface NativeExec {
   readonly containerId: string;
-  /** The caller's name for it; unique in the container. */
+  /** An ID that the caller chooses. It must be unique within the container. */
   readonly execId: string;
   readonly process: OciProcess;
   readonly consoleSize: NativeConsoleSize | null;
@@ -111,13 +127,13 @@ export interface NativeExec {
 }
 export interface NativeExecState {
   readonly execId: string;
-  /** In the core's pid namespace; 0 once it has ended. */
+  /** The PID in the core's PID namespace, or 0 if the process has exited. */
   readonly pid: number;
   readonly startedAtMs: number;
-  /** Null while it runs. */
+  /** Null while the process is running. */
   readonly exit: NativeExecExit | null;
 }
-/** Resource usage of a container; counters count from its start. */
+/** A container's resource usage. Counters are cumulative since the container started. */
 export interface NativeStats {
   readonly readAtMs: number;
   readonly cpu: {
@@ -128,15 +144,18 @@ export interface NativeStats {
     readonly periods: number;
     readonly throttledPeriods: number;
   };
-  /** Time of all processors of the machine together, idle or not. */
+  /** The total time of all host CPUs, including idle time. */
   readonly systemCpuNs: number;
   readonly onlineCpus: number;
-  /** Docker's "used" memory is `usageBytes` less `inactiveFileBytes`. */
+  /** Docker reports `usageBytes` minus `inactiveFileBytes` as the used memory. */
   readonly memory: {
     readonly usageBytes: number;
     readonly inactiveFileBytes: number;
     readonly limitBytes: number;
-    /** The kernel's `memory.stat`, whose names depend on the version of control groups. Absent: a core of an earlier release. */
+    /**
+     * The contents of `memory.stat`, whose keys depend on the cgroup version. An older core does
+     * not report it.
+     */
     readonly details?: Readonly<Record<string, number>>;
   };
   readonly pids: { readonly current: number; readonly limit: number | null };
@@ -146,7 +165,7 @@ export interface NativeStats {
     readonly reads: number;
     readonly writes: number;
   };
-  /** Devices of the container's own network namespace, without `lo`. */
+  /** The interfaces in the container's network namespace, excluding `lo`. */
   readonly networks: readonly {
     readonly name: string;
     readonly rxBytes: number;
@@ -160,41 +179,50 @@ export interface NativeStats {
   }[];
 }
 export interface NativeExecExit {
-  /** 0..255; 128+signal when killed by one. */
+  /** From 0 to 255. It is 128 plus the signal number if a signal killed the process. */
   readonly exitCode: number;
   readonly signal: string | null;
   readonly finishedAtMs: number;
 }
 
-/** Names of one network. */
+/** The DNS records of one network. */
 export interface ResolverZone {
   readonly networkId: string;
-  /** The network's name, so that NAME.NETWORK answers. */
+  /** The network's name, which is used to resolve NAME.NETWORK. */
   readonly networkName: string;
-  /** Lower-cased name -> addresses, of IPv4 and IPv6. */
+  /** The IPv4 and IPv6 addresses of each lower-case name. */
   readonly records: readonly {
     readonly name: string;
     readonly addresses: readonly string[];
     readonly ttlSeconds: number;
   }[];
 }
-/** One container that asks at 127.0.0.11:53 in its own network namespace. */
+/** A container that queries the resolver at 127.0.0.11:53 in its network namespace. */
 export interface ResolverClient {
   readonly containerId: string;
-  /** Searched in this order. */
+  /** The container's networks, in search order. */
   readonly networkIds: readonly string[];
-  /** Where other names are asked; `a.b.c.d` or `a.b.c.d:port`. Empty: other names are refused. */
+  /**
+   * The upstream servers for external names, as `a.b.c.d` or `a.b.c.d:port`. If the list is empty,
+   * such queries are refused.
+   */
   readonly upstreams: readonly string[];
-  /** True: from the container's own namespace, so that a server on its networks is reached; false: from the host's. */
+  /**
+   * If true, upstream queries are sent from the container's namespace, so that they can reach
+   * servers on its networks. Otherwise they are sent from the host.
+   */
   readonly inside: boolean;
 }
 
-/** How an archive that the core writes is compressed. */
-export type NativePacking = "none" | "gzip";
+/** The compression of an archive that the core writes. */
+export type NativeCompression = "none" | "gzip";
 export interface NativeUnpacked {
-  /** Of the archive as it came. This and `diffId` are empty for files that joined a directory. */
+  /**
+   * The digest of the archive as received. This and `diffId` are empty if the files were merged
+   * into an existing directory.
+   */
   readonly digest: string;
-  /** Of the uncompressed tar, as its length. */
+  /** The digest of the uncompressed tar. `bytes` is its size. */
   readonly diffId: string;
   readonly bytes: number;
   readonly files: number;
@@ -202,18 +230,21 @@ export interface NativeUnpacked {
   readonly fileBytes?: number;
 }
 export interface NativePacked extends NativeUnpacked {
-  /** Length of the archive as it was written. */
+  /** The size of the archive as written. */
   readonly size: number;
 }
-/** Everything that a container is made from. */
+/** The parameters for creating a container. */
 export interface NativeCreate {
   readonly containerId: string;
   readonly spec: OciSpec;
   readonly rootfs: NativeRootfs;
   readonly log: NativeLog | null;
-  /** /dev/null, a pipe that stays open when a client goes, or one that is closed when the first attached client's input ends. */
+  /**
+   * With `closed`, stdin is /dev/null. With `open`, it stays open when clients detach. With `once`,
+   * it is closed when the first attached client's input ends.
+   */
   readonly stdin: "closed" | "open" | "once";
-  /** Size of the terminal at the start, when `spec.process.terminal`. */
+  /** The initial terminal size, if `spec.process.terminal` is set. */
   readonly consoleSize: NativeConsoleSize | null;
   readonly seccomp: NativeSeccomp;
   readonly health: NativeHealthcheck | null;
@@ -221,29 +252,44 @@ export interface NativeCreate {
 
 export type NativeRequest = {
   readonly id: number;
-} /** First frame of a connection; from then on this connection gets events. */ & (
+} /** `hello` is the first frame of a connection, which receives events from then on. */ & (
   | { readonly call: "hello"; readonly version: number }
-  /** Everything but the exec: namespaces, cgroup, root, parked init. The id stays taken until `delete`. */
+  /**
+   * Sets up the namespaces, cgroup and root file system, and pauses init before its exec. The ID is
+   * in use until `delete`.
+   */
   | ({ readonly call: "create" } & NativeCreate)
-  /** Create and start in one, for what needs nothing done in between (no network). When it fails nothing is left, though an exit may have been told. */
+  /**
+   * Creates and starts a container that needs no network setup in between. A failure leaves nothing
+   * behind, but an exit event may have been sent.
+   */
   | ({ readonly call: "run" } & NativeCreate)
   | { readonly call: "start"; readonly containerId: string }
-  /** `all`: every process of the container, not only its init. */
+  /** With `all`, the signal goes to every process in the container instead of only init. */
   | {
       readonly call: "kill";
       readonly containerId: string;
       readonly signal: string;
       readonly all: boolean;
     }
-  /** Also takes the exit record back: what was deleted is acknowledged. `force` kills first. */
+  /**
+   * Deletes the container and its exit record, which acknowledges the exit. With `force`, the
+   * container is killed first.
+   */
   | { readonly call: "delete"; readonly containerId: string; readonly force: boolean }
   | { readonly call: "state"; readonly containerId: string }
   | { readonly call: "list" }
   | { readonly call: "pids"; readonly containerId: string }
-  /** Detached on a connection that said hello; with a stream the only request of its own connection. */
+  /**
+   * A detached exec uses a connection that sent `hello`. An exec with streams must be the only
+   * request on its connection.
+   */
   | ({ readonly call: "exec" } & NativeExec)
   | { readonly call: "execs"; readonly containerId: string }
-  /** The only request of its connection, which then carries docker's 8-byte frames (raw bytes with a terminal), and stdin the other way. */
+  /**
+   * This must be the only request on its connection. The connection then carries stdin, and output
+   * with Docker's 8-byte frame headers (or raw output for a terminal).
+   */
   | {
       readonly call: "attach";
       readonly containerId: string;
@@ -251,7 +297,7 @@ export type NativeRequest = {
       readonly stdout: boolean;
       readonly stderr: boolean;
     }
-  /** Without `execId` the container's own terminal. */
+  /** Resizes the terminal of an exec process, or the container's terminal if `execId` is null. */
   | {
       readonly call: "resize";
       readonly containerId: string;
@@ -261,29 +307,32 @@ export type NativeRequest = {
     }
   | { readonly call: "pause"; readonly containerId: string }
   | { readonly call: "resume"; readonly containerId: string }
-  /** Null fields stay as they are. */
+  /** Updates resource limits. Null fields are left unchanged. */
   | {
       readonly call: "update";
       readonly containerId: string;
       readonly resources: OciSpec["linux"]["resources"];
     }
   | { readonly call: "stats"; readonly containerId: string }
-  /** Applied in order; goes on after a failure and tells each one. */
+  /** Applies the operations in order. It continues after a failure and reports each result. */
   | { readonly call: "network"; readonly ops: readonly NetworkOp[] }
   | { readonly call: "network-dump" }
-  /** Tried at each call. */
+  /** Probes the kernel's features again on every call. */
   | { readonly call: "network-features" }
   | NativeFirewallCall
-  /** Pings out of a sandbox; null: out of this machine itself. */
+  /** Sends pings from a sandbox, or from the host if `sandbox` is null. */
   | {
       readonly call: "network-probe";
       readonly sandbox: string | null;
-      /** `bytes`: of the whole IP packet. */
+      /** `bytes` is the size of the whole IP packet. */
       readonly targets: readonly { readonly address: string; readonly bytes: number }[];
-      /** For all of them together. */
+      /** The total timeout for all targets. */
       readonly timeoutMs: number;
     }
-  /** Upserts zones and clients, then removes; kept on disk so that a restarted core answers at once. */
+  /**
+   * Upserts and then removes zones and clients. The state is saved to disk, so that a restarted
+   * core can answer immediately.
+   */
   | {
       readonly call: "resolver";
       readonly zones: readonly ResolverZone[];
@@ -292,9 +341,10 @@ export type NativeRequest = {
       readonly removeClients: readonly string[];
     }
   /**
-   * Unpacks a layer (tar, gzip or zstd, told from its bytes) atomically into `destination`, which must not exist, checking sha256 of the
-   * archive and of the tar. `archive: null`: the only request of its connection, which then carries the archive until its end; a frame
-   * with the result comes last.
+   * Atomically unpacks a layer into `destination`, which must not exist. The format (tar, gzip or
+   * zstd) is detected, and the SHA-256 digests of the archive and the tar are verified. If
+   * `archive` is null, this must be the only request on its connection, which then carries the
+   * archive and finally a frame with the result.
    */
   | {
       readonly call: "unpack";
@@ -302,9 +352,9 @@ export type NativeRequest = {
       readonly digest: string | null;
       readonly diffId: string | null;
       readonly destination: string;
-      /** The treatment of device nodes in the layer. */
+      /** How device nodes in the layer are handled. */
       readonly devices: "refuse" | "skip" | "make";
-      /** A directory below `destination`, which is there already: the entries join what it has. */
+      /** An existing directory under `destination`, into which the entries are merged. */
       readonly into?: string;
       /** Applies only together with `into`. */
       readonly merge?: {
@@ -312,27 +362,36 @@ export type NativeRequest = {
         readonly owner: { readonly uid: number; readonly gid: number } | null;
         /** Allows a file to replace an empty directory, and a directory to replace a file. */
         readonly replacesOtherTypes: boolean;
-        /** Reads an entry `../a` as `a`. An older core refuses it. */
+        /** Treats an entry `../a` as `a`. An older core rejects this option. */
         readonly confinesPaths?: boolean;
       };
     }
-  /** An upper directory as a layer. The only request of its connection, which then carries pieces behind u32 lengths, a length of 0, and a frame with the result. */
+  /**
+   * Streams an upper directory as a layer. This must be the only request on its connection, which
+   * then carries chunks with u32 length prefixes, a zero length, and a frame with the result.
+   */
   | {
       readonly call: "diff";
       readonly upper: string;
-      readonly compression: NativePacking;
-      /** Leaves out the entry `./`, as Docker does. An older core always writes it. */
+      readonly compression: NativeCompression;
+      /** Omits the entry `./`, as Docker does. An older core always writes it. */
       readonly omitsRoot?: boolean;
     }
-  /** Layers, lowest first, and an upper directory as the tree that they show; a stream as of `diff`. */
+  /**
+   * Streams the merged tree of the layers (base layer first) and an upper directory, in the same
+   * format as `diff`.
+   */
   | {
       readonly call: "export";
       readonly layers: readonly string[];
       readonly upper: string | null;
-      readonly compression: NativePacking;
-      /** Leaves out the entry `./`, as Docker does. An older core always writes it. */
+      readonly compression: NativeCompression;
+      /** Omits the entry `./`, as Docker does. An older core always writes it. */
       readonly omitsRoot?: boolean;
-      /** Only what is at `path` of the one layer, which may be a running root; it is called `name`, empty: a directory's entries alone. */
+      /**
+       * Exports only `path` from the single layer, which may be a running container's root. The top
+       * entry is called `name`. If `name` is empty, only the directory's contents are exported.
+       */
       readonly part?: {
         readonly path: string;
         readonly name: string;
@@ -344,12 +403,15 @@ export type NativeRequest = {
 );
 export type NativeCall = NativeRequest["call"];
 
-/** The answer of each call; those that send or take an archive answer `{}` before it, and this after it. */
+/**
+ * The result of each call. Calls that stream an archive reply with `{}` before the archive and with
+ * this result after it.
+ */
 export interface NativeResults extends NativeFirewallResults {
   readonly hello: {
     readonly version: number;
     readonly pid: number;
-    /** Name and version: `shoal-core 0.1.0`. */
+    /** The binary's name and version, such as `shoal-core 0.1.0`. */
     readonly binary: string;
     readonly cgroup: "v1" | "hybrid" | "v2";
   };
@@ -369,18 +431,23 @@ export interface NativeResults extends NativeFirewallResults {
   readonly resume: Record<string, never>;
   readonly update: Record<string, never>;
   readonly stats: NativeStats;
-  /** One for each op, in order; null is success. */
+  /** One result per operation, in order. Null means success. */
   readonly network: { readonly failures: readonly (NativeFailure | null)[] };
   readonly "network-dump": {
     readonly sandboxes: readonly NativeSandbox[];
     readonly bridges: readonly NativeHostBridge[];
     readonly ports: readonly NativePort[];
-    /** Without remotes and secrets when it is not what was put last. Absent: nothing is encrypted. */
+    /**
+     * Absent if nothing is encrypted. Its remotes and secrets are empty if the kernel's state
+     * differs from the last encryption-put.
+     */
     readonly encryption?: NativeEncryption;
   };
-  /** Why the kernel cannot encrypt packets between nodes; null: it can. */
+  /**
+   * `encryption` is the reason why the kernel cannot encrypt overlay traffic, or null if it can.
+   */
   readonly "network-features": { readonly encryption: string | null };
-  /** One for each target, in order. */
+  /** One result per target, in order. */
   readonly "network-probe": { readonly answered: readonly boolean[] };
   readonly resolver: Record<string, never>;
   readonly unpack: NativeUnpacked;
@@ -392,23 +459,26 @@ export interface NativeFailure {
   readonly code: "not-found" | "already-exists" | "invalid" | "conflict" | "full" | "system";
   readonly errno: number | null;
   readonly message: string;
-  /** The operation that failed, and on which value. */
+  /** The operation that failed, and the value that it was applied to. */
   readonly doing: string;
 }
 export type NativeReply =
   | { readonly id: number; readonly ok: true; readonly value: NativeResults[NativeCall] }
   | ({ readonly id: number; readonly ok: false } & NativeFailure);
 export type NativeEvent =
-  /** The record is on disk before this is said. Said again on each new connection until `delete`. */
+  /**
+   * Sent after the exit record is saved to disk. It is repeated on each new connection until
+   * `delete`.
+   */
   | ({ readonly event: "exit"; readonly containerId: string } & NativeExit)
   | { readonly event: "oom"; readonly containerId: string }
-  /** `execs` has it too, for those who were away. */
+  /** A client that missed this event can get the same data from `execs`. */
   | ({
       readonly event: "exec-exit";
       readonly containerId: string;
       readonly execId: string;
     } & NativeExecExit)
-  /** The status has changed; `state` has the results. */
+  /** The health status has changed. The `state` call returns the check results. */
   | {
       readonly event: "health";
       readonly containerId: string;

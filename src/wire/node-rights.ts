@@ -1,18 +1,21 @@
-/** Messages in which managers tell other nodes the rights of a node's certificate. */
+/** Messages in which managers inform other nodes of the rights that a node's certificate grants. */
 
-/** Removed nodes that a summary names. Nodes ask a manager about older removals. */
+/** The maximum number of removed nodes in a summary. Nodes query a manager for older removals. */
 export const lastRemovedMax = 32;
 
-/** Part of every membership message. Its size does not depend on how many nodes the swarm has or had. */
+/**
+ * A summary that is included in every membership message. Its size does not grow with the number of
+ * workers or removals.
+ */
 export interface RightsSummary {
   readonly managerIds: readonly string[];
-  /** Number of nodes that were ever removed. */
+  /** The total number of nodes that have ever been removed. */
   readonly removedCount: number;
-  /** Ids of the most recently removed nodes, at most `lastRemovedMax`. */
+  /** The IDs of the most recently removed nodes, up to `lastRemovedMax`. */
   readonly lastRemoved: readonly string[];
 }
 
-/** `none`: the node was removed, or the swarm has no record of it. */
+/** `none` means that the node was removed or is unknown to the swarm. */
 export type NodeRights = "manager" | "worker" | "none";
 
 export interface NodeRightsReply {

@@ -1,5 +1,8 @@
-/** Configurations of the OCI runtime-spec, the part that we set; the core reads them like every config.json. */
-/** A process of the OCI runtime-spec (config.md, "Process"), the fields that we set. */
+/**
+ * The subset of the OCI runtime specification that Shoal uses. The core parses it like any
+ * config.json.
+ */
+/** The fields of an OCI process that Shoal sets (runtime-spec config.md, "Process"). */
 export interface OciProcess {
   readonly apparmorProfile?: string;
   readonly terminal: boolean;
@@ -41,13 +44,13 @@ export interface OciDevice {
   readonly uid: number;
   readonly gid: number;
 }
-/** A right on devices; -1 is every number. */
+/** A device cgroup rule. A major or minor number of -1 matches any number. */
 export interface OciDeviceRule {
   readonly allow: boolean;
   readonly type: "a" | "c" | "b";
   readonly major: number;
   readonly minor: number;
-  /** Letters of `rwm`. */
+  /** Any combination of `r` (read), `w` (write) and `m` (mknod). */
   readonly access: string;
 }
 export interface OciThrottle {
@@ -59,10 +62,13 @@ export interface OciHook {
   readonly path: string;
   readonly args?: readonly string[];
   readonly env?: readonly string[];
-  /** In seconds. */
+  /** The timeout in seconds. */
   readonly timeout?: number;
 }
-/** An OCI runtime-spec 1.2 configuration, the part that we set. The core reads it like every OCI config.json. Only containers of users have the optional fields. */
+/**
+ * The fields of an OCI runtime-spec 1.2 configuration that Shoal sets. The optional fields are used
+ * only by standalone containers.
+ */
 export interface OciSpec {
   readonly ociVersion: string;
   readonly process: OciProcess;
@@ -104,12 +110,15 @@ export interface OciSpec {
         readonly throttleReadIOPSDevice?: readonly OciThrottle[];
         readonly throttleWriteIOPSDevice?: readonly OciThrottle[];
       };
-      /** Over the core's own, which every container has: null, zero, random, its terminals. */
+      /**
+       * Rules in addition to the core's defaults, which allow devices such as null, zero, random
+       * and the terminals.
+       */
       readonly devices?: readonly OciDeviceRule[];
     };
     readonly devices?: readonly OciDevice[];
     readonly rootfsPropagation?: string;
-    /** Absolute from each hierarchy's mount: `/PARENT/ID`. */
+    /** The path relative to each hierarchy's mount point, in the form `/PARENT/ID`. */
     readonly cgroupsPath: string;
     readonly maskedPaths: readonly string[];
     readonly readonlyPaths: readonly string[];

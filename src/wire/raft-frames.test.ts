@@ -1,4 +1,7 @@
-/** Goal: what one manager says another reads as it was meant, or refuses with one error. How: every kind there and back, and thousands of damaged frames. */
+/**
+ * Checks that every kind of frame survives a round trip, and that corrupt frames are rejected with
+ * ShoalError("invalid").
+ */
 import { describe, expect, test } from "vitest";
 import { ShoalError } from "../lib/errors.ts";
 import { seededRandom } from "../raft/testing/seeded-random.ts";
@@ -70,14 +73,14 @@ const everyLinkFrame: readonly LinkFrame[] = [
 ];
 
 describe("encodeMessages() and decodeMessages()", () => {
-  test("every kind comes back as it was", () => {
+  test("every kind survives a round trip", () => {
     for (const message of everyKind) {
       expect(decodeMessages(encodeMessages([message]))).toEqual([message]);
     }
     expect(decodeMessages(encodeMessages(everyKind))).toEqual(everyKind);
   });
 
-  test("large entries come back as they were", () => {
+  test("large entries survive a round trip", () => {
     const entries = [entry(1, 33_000), entry(2, 1), entry(3, 100), entry(4, 0)];
     const append: Message = {
       ...envelope,
@@ -96,7 +99,7 @@ describe("encodeMessages() and decodeMessages()", () => {
     const blocks = new EntryBlocks();
     const frames = ["n2", "n3", "n4"].map((to) =>
       encodeFrame(
-        // Another array with the same entries, as each follower's append has.
+        // Use a different array with the same entries, as each follower's append does.
         [
           {
             ...envelope,
@@ -124,7 +127,7 @@ describe("encodeMessages() and decodeMessages()", () => {
     }
   });
 
-  test("a frame of its own memory is read without a copy; one in a larger chunk leaves the chunk alone", () => {
+  test("a frame with its own buffer is not copied, and a frame in a larger chunk does not retain the chunk", () => {
     const frame = encodeMessages([everyKind[1] as Message]);
     const own = new Uint8Array(frame);
     const [kept] = decodeMessages(own);
@@ -133,7 +136,8 @@ describe("encodeMessages() and decodeMessages()", () => {
     const chunk = Buffer.alloc(64 * 1024);
     chunk.set(frame, 1000);
     const [copied] = decodeMessages(chunk.subarray(1000, 1000 + frame.byteLength));
-    // Later changes of the chunk do not show in the log, and the log does not hold 64 KiB for it.
+    // Later changes to the chunk must not affect the log, and the log must not retain the 64 KiB
+    // chunk.
     chunk.fill(0xee);
     expect(copied).toEqual(everyKind[1]);
     for (const data of dataOf(copied)) {
@@ -142,7 +146,7 @@ describe("encodeMessages() and decodeMessages()", () => {
     }
   });
 
-  test("what the sender does to its bytes afterwards does not change a frame", () => {
+  test("a frame is not affected by later changes to the sender's bytes", () => {
     const data = new Uint8Array([1, 2, 3]);
     const entries: readonly Entry[] = [{ index: 1, term: 1, kind: "normal", data }];
     const frame = encodeMessages([
@@ -154,9 +158,9 @@ describe("encodeMessages() and decodeMessages()", () => {
     expect(decodeMessages(again)).toEqual(everyKind);
   });
 
-  test("fields of a newer version behind the known ones are skipped", () => {
+  test("unknown trailing fields from a newer version are skipped", () => {
     const frame = Buffer.from(encodeMessages([everyKind[11] as Message]));
-    // type, "n1", "n2", count, kind: then the length of timeout-now, which holds its term.
+    // The length of the timeout-now message follows the type, "n1", "n2", the count and the kind.
     const lengthAt = 1 + 3 + 3 + 2 + 1;
     expect(frame.readUInt32BE(lengthAt)).toBe(8);
     const newer = Buffer.concat([frame, Buffer.from([1, 2, 3])]);
@@ -186,12 +190,12 @@ describe("encodeMessages() and decodeMessages()", () => {
       Buffer.from([2, 1, 65, 1, 66, 0xff, 0xff]),
       `65535 messages`,
     ],
-  ])("%s is refused", (_name, bytes, why) => {
+  ])("%s is rejected", (_name, bytes, why) => {
     expect(raftFrameMessagesMax).toBeLessThan(65_535);
     expect(errorOf(() => decodeMessages(bytes))).toContain(why);
   });
 
-  test("a membership that cannot be is refused", () => {
+  test("an invalid membership is rejected", () => {
     const odd: Membership = { ...membership, learners: ["n2"] };
     const frame = encodeMessages([
       {
@@ -203,7 +207,7 @@ describe("encodeMessages() and decodeMessages()", () => {
     expect(errorOf(() => decodeMessages(frame))).toContain("learner n2 has no vote");
   });
 
-  test("entries that would stop the core are refused", () => {
+  test("entries that would fail the core's assertions are rejected", () => {
     const append = (entries: readonly Entry[], prevIndex: number, prevTerm: number, term: number) =>
       encodeMessages([
         { ...envelope, kind: "append", term, prevIndex, prevTerm, entries, commit: 0 },
@@ -217,26 +221,26 @@ describe("encodeMessages() and decodeMessages()", () => {
 });
 
 describe("encodeLinkFrame() and decodeLinkFrame()", () => {
-  test("every kind comes back as it was", () => {
+  test("every kind survives a round trip", () => {
     for (const frame of everyLinkFrame) {
       expect(decodeLinkFrame(encodeLinkFrame(frame))).toEqual(frame);
     }
     expect(decodeLinkFrame(encodeMessages(everyKind))).toBeNull();
   });
 
-  test("bytes of a newer version behind the known fields are skipped", () => {
+  test("unknown trailing bytes from a newer version are skipped", () => {
     for (const frame of everyLinkFrame) {
       const newer = Buffer.concat([encodeLinkFrame(frame), Buffer.from("newer")]);
       expect(decodeLinkFrame(newer)).toEqual(frame);
     }
   });
 
-  test("a greeting of the first version, which was a bare name, is refused", () => {
+  test("a version 1 handshake, which was only a name, is rejected", () => {
     const error = errorOf(() => decodeLinkFrame(new TextEncoder().encode("abcdefghij")));
     expect(error).toContain("unknown to this version");
   });
 
-  test("a snapshot or a piece beyond the limit is refused before memory is given", () => {
+  test("an oversized snapshot or chunk is rejected before memory is allocated", () => {
     const [, offer, chunk] = everyLinkFrame as [LinkFrame, LinkFrame, LinkFrame];
     const large = encodeLinkFrame({ ...offer, bytes: raftSnapshotBytesMax + 1 } as LinkFrame);
     expect(errorOf(() => decodeLinkFrame(large))).toContain("the largest is");
@@ -245,15 +249,16 @@ describe("encodeLinkFrame() and decodeLinkFrame()", () => {
   });
 });
 
-describe("damaged frames", () => {
-  // Method: bits flipped, bytes set to extremes, cut and doubled; 20,000 each. Anything but ShoalError("invalid") fails.
+describe("corrupt frames", () => {
+  // Each seed corrupts 20,000 frames with flipped bits, extreme bytes, truncation and duplication.
+  // Any error other than ShoalError("invalid") fails the test.
   const frames = [
     ...everyKind.map((message) => encodeMessages([message])),
     encodeMessages(everyKind),
     ...everyLinkFrame.map(encodeLinkFrame),
   ];
 
-  test.each([1, 2, 3])("seed %i: none throws anything but the one error", (seed) => {
+  test.each([1, 2, 3])("seed %i: decoding throws only the expected error", (seed) => {
     const random = seededRandom(seed);
     let read = 0;
     let refused = 0;
@@ -271,12 +276,13 @@ describe("damaged frames", () => {
       }
     }
     expect(read + refused).toBe(40_000);
-    // Some damage is harmless (a payload's byte), most is not: both must have been met.
+    // Some corruption is harmless, such as a changed payload byte, but most is not. The test must
+    // hit both cases.
     expect(read).toBeGreaterThan(1_000);
     expect(refused).toBeGreaterThan(10_000);
   });
 
-  test("what reads without an error is a whole message", () => {
+  test("a frame that decodes without an error is a complete message", () => {
     const random = seededRandom(4);
     for (let round = 0; round < 20_000; round += 1) {
       const original = frames[random.below(everyKind.length)] as Uint8Array;
@@ -289,7 +295,7 @@ describe("damaged frames", () => {
         continue;
       }
       if (messages.length === 0) continue;
-      // It can be said again: no field is missing, none is out of range.
+      // The message can be encoded again, so no field is missing or out of range.
       expect(decodeMessages(encodeMessages(messages))).toEqual(messages);
     }
   });
@@ -346,7 +352,7 @@ function patched(message: Message | undefined, at: number, value: number): Uint8
   return bytes;
 }
 
-/** The message with its last `bytes` left out, and a length that says so. */
+/** Encodes the message without its last `bytes`, and adjusts its length field to match. */
 function shortened(message: Message, bytes: number): Uint8Array {
   const frame = Buffer.from(encodeMessages([message])).subarray(0, -bytes);
   frame.writeUInt32BE(frame.readUInt32BE(10) - bytes, 10);

@@ -1,6 +1,7 @@
 /**
- * Raft's messages as bytes. The fields of each kind stand in one table, in wire order; what a newer version adds stands
- * behind them and is skipped by an older one. Entries are encoded once, however many peers get them.
+ * The binary encoding of Raft messages. A table lists the fields of each kind in wire order. Newer
+ * versions append fields, which older versions skip. Entries are encoded only once, even if they go
+ * to several peers.
  */
 import { assert } from "../lib/assert.ts";
 import { errorMessage } from "../lib/errors.ts";
@@ -10,31 +11,34 @@ import type { Entry, Membership, Message, PeerId, Snapshot } from "../raft/types
 import { ByteReader, ByteWriter, readU53, writeU53 } from "./bytes.ts";
 import { raftEntriesMax, raftFrameMessagesMax } from "./limits.ts";
 
-/** First byte of a frame. */
+/** The frame types, which are stored in the first byte of a frame. */
 export const frameTypes = { hello: 1, messages: 2, offer: 3, chunk: 4, have: 5 } as const;
 
-/** Bytes of entries that were already encoded for another peer of the same send. */
+/** A cache of encoded entries, shared by the frames that one send creates for different peers. */
 export class EntryBlocks {
-  readonly #known: { readonly entries: readonly Entry[]; readonly block: Uint8Array }[] = [];
+  readonly #cache: { readonly entries: readonly Entry[]; readonly block: Uint8Array }[] = [];
 
-  /** The block of `entries`; the same bytes for the same entries. */
+  /** Returns the encoded block for `entries`, from the cache if possible. */
   of(entries: readonly Entry[]): Uint8Array {
-    for (const known of this.#known) {
-      if (isSame(known.entries, entries)) return known.block;
+    for (const cached of this.#cache) {
+      if (areSameEntries(cached.entries, entries)) return cached.block;
     }
     const block = encodeEntries(entries);
-    this.#known.push({ entries, block });
+    this.#cache.push({ entries, block });
     return block;
   }
 }
 
-/** Bytes of messages that share sender and receiver. */
+/** Encodes messages that have the same sender and receiver as one frame. */
 export function encodeMessages(messages: readonly Message[]): Uint8Array {
   const pieces = encodeFrame(messages, new EntryBlocks());
   return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces);
 }
 
-/** The frame of messages that share sender and receiver, in pieces; a large block of entries is a piece that frames to other peers share. */
+/**
+ * Like `encodeMessages`, but returns a list of buffers, so that frames for different peers can
+ * share large blocks of entries.
+ */
 export function encodeFrame(
   messages: readonly Message[],
   blocks: EntryBlocks,
@@ -51,10 +55,10 @@ export function encodeFrame(
   sharedBlocks = blocks;
   for (const message of messages) {
     assert(message.from === from && message.to === to, "one frame is from one peer to one peer");
-    writer.u8(codeOf[message.kind]);
+    writer.u8(kindCodes[message.kind]);
     const length = writer.beginLength();
     writer.u53(message.term);
-    for (const { name, field } of rows[message.kind]) {
+    for (const { name, field } of fieldsByKind[message.kind]) {
       field.write(writer, (message as unknown as Record<string, unknown>)[name]);
     }
     writer.endLength(length);
@@ -64,24 +68,25 @@ export function encodeFrame(
 }
 
 /**
- * The messages of a frame, checked field by field. Throws ShoalError("invalid") naming what is wrong: an unknown kind,
- * a missing field, a number above 2^53, entries that do not follow each other. Their bytes are not changed by anybody later.
+ * Decodes and validates the messages of a frame. Throws ShoalError("invalid") for problems such as
+ * an unknown kind, a missing field, a number above 2^53 or non-consecutive entries. The returned
+ * payloads are safe to keep.
  */
 export function decodeMessages(bytes: Uint8Array): readonly Message[] {
   const reader = new ByteReader(bytes, "raft messages");
   const type = reader.u8("frame type");
-  if (type !== frameTypes.messages) reader.fail(`frame type ${type} is no list of messages`);
+  if (type !== frameTypes.messages) reader.fail(`frame type ${type} is not a list of messages`);
   const from = readPeer(reader, "sender");
   const to = readPeer(reader, "receiver");
   const count = reader.u16("count");
   if (count > raftFrameMessagesMax) reader.fail(`${count} messages in one frame`);
   const messages: Message[] = [];
   for (let at = 0; at < count; at += 1) messages.push(readMessage(reader, from, to));
-  if (reader.left > 0) reader.fail(`${reader.left} bytes follow the last message`);
+  if (reader.remaining > 0) reader.fail(`${reader.remaining} bytes follow the last message`);
   return messages;
 }
 
-/** Membership as it stands in a snapshot and in its offer. */
+/** Writes a membership in the format used by snapshots and snapshot offers. */
 export function writeMembership(to: ByteWriter, value: Membership): void {
   for (const list of [value.voters, value.outgoing, value.learners, value.learnersNext]) {
     to.u8(list.length);
@@ -93,7 +98,8 @@ export function writeMembership(to: ByteWriter, value: Membership): void {
 export function readMembership(from: ByteReader): Membership {
   const list = (field: string): PeerId[] => {
     const count = from.u8(field);
-    if (count > MEMBERS_MAX) from.fail(`its ${field} are ${count}, the most are ${MEMBERS_MAX}`);
+    if (count > MEMBERS_MAX)
+      from.fail(`it has ${count} ${field}, but the maximum is ${MEMBERS_MAX}`);
     return Array.from({ length: count }, () => readPeer(from, field));
   };
   const membership: Membership = {
@@ -106,13 +112,13 @@ export function readMembership(from: ByteReader): Membership {
   try {
     assertMembership(membership);
   } catch (error) {
-    // A bug when it is our own; here it is a peer's word.
-    from.fail(`its membership cannot be: ${errorMessage(error)}`);
+    // An invalid local membership is a bug, but one from a peer is only invalid input.
+    from.fail(`its membership is invalid: ${errorMessage(error)}`);
   }
   return membership;
 }
 
-/** A peer's name: 1 to 64 characters. */
+/** Reads a peer ID of 1 to 64 characters. */
 export function readPeer(from: ByteReader, field: string): PeerId {
   const id = from.text(field);
   if (id.length === 0 || id.length > PEER_ID_LENGTH_MAX) {
@@ -132,7 +138,10 @@ interface Field<T> {
   write(to: ByteWriter, value: T): void;
   read(from: ByteReader, name: string): T;
 }
-/** One field for each property of a kind: a property that is added to the contract and not here does not compile. */
+/**
+ * One codec for each property of a message kind. Adding a property to Message without a codec is a
+ * compile error.
+ */
 type Fields<K extends Kind> = {
   readonly [F in Exclude<keyof MessageOf<K>, "kind" | "from" | "to" | "term">]-?: Field<
     MessageOf<K>[F]
@@ -141,9 +150,9 @@ type Fields<K extends Kind> = {
 
 const entryKinds: readonly Entry["kind"][] = ["normal", "membership", "empty"];
 const noBytes: Uint8Array = new Uint8Array(0);
-/** Kind, term and length of one entry. */
+/** The size of an entry's header: kind, term and length. */
 const entryHeadBytes = 1 + 8 + 4;
-/** First index and count. */
+/** The size of a block's header: first index and count. */
 const blockHeadBytes = 8 + 4;
 
 const index: Field<number> = {
@@ -161,7 +170,7 @@ const indexOrNull: Field<number | null> = {
   },
   read: (from, name) => (from.flag(name) ? from.u53(name) : null),
 };
-const mark: Field<{ readonly index: number; readonly term: number } | undefined> = {
+const optionalEntryId: Field<{ readonly index: number; readonly term: number } | undefined> = {
   write(to, value) {
     to.u8(value === undefined ? 0 : 1);
     if (value === undefined) return;
@@ -183,7 +192,7 @@ const entries: Field<readonly Entry[]> = {
     return decodeEntries(from.keep(length, name), from);
   },
 };
-const bodies: Field<MessageOf<"propose">["entries"]> = {
+const proposals: Field<MessageOf<"propose">["entries"]> = {
   write(to, value) {
     to.u32(value.length);
     for (const { kind, data } of value) {
@@ -194,7 +203,7 @@ const bodies: Field<MessageOf<"propose">["entries"]> = {
   },
   read(from, name) {
     const count = from.u32(name);
-    if (count > raftEntriesMax) from.fail(`${count} ${name}, the most are ${raftEntriesMax}`);
+    if (count > raftEntriesMax) from.fail(`${count} ${name}, but the maximum is ${raftEntriesMax}`);
     const list: MessageOf<"propose">["entries"][number][] = [];
     for (let at = 0; at < count; at += 1) {
       const kind = entryKinds[from.u8(name)] ?? from.fail("unknown kind of entry");
@@ -222,8 +231,11 @@ const snapshot: Field<Snapshot> = {
 };
 
 const vote: Fields<"vote"> = { lastIndex: index, lastTerm: index, transfer: flag };
-const voteReply: Fields<"vote-reply"> = { granted: flag, committed: mark };
-/** In wire order: a new field goes to the end of its row, a new kind to the end of the table; both need a new wire version. */
+const voteReply: Fields<"vote-reply"> = { granted: flag, committed: optionalEntryId };
+/**
+ * The fields of each kind, in wire order. Add new fields and kinds only at the end. Both require a
+ * new wire version.
+ */
 const shapes: { readonly [K in Kind]: Fields<K> } = {
   append: { prevIndex: index, prevTerm: index, entries, commit: index },
   "append-reply": { index, rejected: flag, hintIndex: index, hintTerm: index },
@@ -235,22 +247,28 @@ const shapes: { readonly [K in Kind]: Fields<K> } = {
   "prevote-reply": voteReply,
   snapshot: { snapshot },
   "timeout-now": {},
-  propose: { entries: bodies },
+  propose: { entries: proposals },
   "read-index": { readId: index },
   "read-index-reply": { readId: index, index },
 };
 const kinds = Object.keys(shapes) as readonly Kind[];
-const codeOf = Object.fromEntries(kinds.map((kind, code) => [kind, code])) as Record<Kind, number>;
-type Row = readonly { readonly name: string; readonly field: Field<unknown> }[];
-const rows = Object.fromEntries(
+const kindCodes = Object.fromEntries(kinds.map((kind, code) => [kind, code])) as Record<
+  Kind,
+  number
+>;
+type FieldList = readonly { readonly name: string; readonly field: Field<unknown> }[];
+const fieldsByKind = Object.fromEntries(
   kinds.map((kind) => [
     kind,
     Object.entries(shapes[kind]).map(([name, field]) => ({ name, field: field as Field<unknown> })),
   ]),
-) as unknown as Readonly<Record<Kind, Row>>;
+) as unknown as Readonly<Record<Kind, FieldList>>;
 
 const writer = new ByteWriter();
-/** The blocks of the frame that is being written: writing is synchronous, one frame at a time. */
+/**
+ * The block cache for the current frame. A module variable is safe, because frames are written
+ * synchronously.
+ */
 let sharedBlocks = new EntryBlocks();
 
 function readMessage(reader: ByteReader, from: PeerId, to: PeerId): Message {
@@ -259,7 +277,7 @@ function readMessage(reader: ByteReader, from: PeerId, to: PeerId): Message {
   if (kind === undefined) reader.fail(`message kind ${code} is unknown to this version`);
   const outer = reader.enter(reader.u32("length"), "message");
   const message: Record<string, unknown> = { kind, from, to, term: reader.u53("term") };
-  for (const { name, field } of rows[kind]) {
+  for (const { name, field } of fieldsByKind[kind]) {
     const value = field.read(reader, name);
     if (value !== undefined) message[name] = value;
   }
@@ -269,7 +287,7 @@ function readMessage(reader: ByteReader, from: PeerId, to: PeerId): Message {
   return read;
 }
 
-/** The core asserts these of its own log: a peer must not be able to stop it by breaking them. */
+/** The core asserts these conditions, so check them here to keep a peer from crashing it. */
 function checkAppend(reader: ByteReader, append: MessageOf<"append">): void {
   const [first] = append.entries;
   if (first !== undefined && first.index !== append.prevIndex + 1) {
@@ -292,7 +310,10 @@ function encodeEntries(list: readonly Entry[]): Uint8Array {
   for (const entry of list) {
     assert(entry.index === next, "the entries of an append follow each other");
     next += 1;
-    assert(Number.isSafeInteger(entry.term) && entry.term >= 0, "a term is a safe whole number");
+    assert(
+      Number.isSafeInteger(entry.term) && entry.term >= 0,
+      "a term is a non-negative safe integer",
+    );
     block[at] = entryKinds.indexOf(entry.kind);
     at = block.writeUInt32BE(entry.data.byteLength, writeU53(block, entry.term, at + 1));
     block.set(entry.data, at);
@@ -301,7 +322,10 @@ function encodeEntries(list: readonly Entry[]): Uint8Array {
   return block;
 }
 
-/** Entries are views of `block`: they live and die together, and it holds little else. */
+/**
+ * The entries' payloads are views of `block`. This wastes little memory, because they have similar
+ * lifetimes and fill most of it.
+ */
 function decodeEntries(block: Uint8Array, from: ByteReader): readonly Entry[] {
   const bytes = Buffer.from(block.buffer, block.byteOffset, block.byteLength);
   const first = readU53(bytes, 0);
@@ -317,9 +341,9 @@ function decodeEntries(block: Uint8Array, from: ByteReader): readonly Entry[] {
     if (at + entryHeadBytes > bytes.length) from.fail("its entries are cut off");
     const kind = entryKinds[bytes[at] as number];
     if (kind === undefined) from.fail(`entry ${first + offset} is of unknown kind ${bytes[at]}`);
-    const before = term;
+    const previousTerm = term;
     term = readU53(bytes, at + 1);
-    if (term < before || term > Number.MAX_SAFE_INTEGER)
+    if (term < previousTerm || term > Number.MAX_SAFE_INTEGER)
       from.fail("an entry's term goes backwards");
     const length = bytes.readUInt32BE(at + 9);
     at += entryHeadBytes;
@@ -333,9 +357,9 @@ function decodeEntries(block: Uint8Array, from: ByteReader): readonly Entry[] {
   return list;
 }
 
-function isSame(some: readonly Entry[], others: readonly Entry[]): boolean {
-  if (some === others) return true;
-  if (some.length !== others.length) return false;
-  for (let at = 0; at < some.length; at += 1) if (some[at] !== others[at]) return false;
+function areSameEntries(a: readonly Entry[], b: readonly Entry[]): boolean {
+  if (a === b) return true;
+  if (a.length !== b.length) return false;
+  for (let at = 0; at < a.length; at += 1) if (a[at] !== b[at]) return false;
   return true;
 }

@@ -1,12 +1,16 @@
-/** Messages between two managers about their connection: the greeting, and snapshots in pieces. */
+/**
+ * The connection-level frames between two managers, for the handshake and for chunked snapshot
+ * transfers.
+ */
 import type { Membership, PeerId } from "../raft/types.ts";
 import { ByteReader, ByteWriter } from "./bytes.ts";
 import { raftSnapshotBytesMax, raftSnapshotChunkBytesMax } from "./limits.ts";
 import { frameTypes, readMembership, readPeer, writeMembership } from "./raft-frames.ts";
 
 /**
- * The first frames of a connection. The dialer greets, the other side answers and echoes the dialer's nonce, the dialer
- * greets again and echoes the other's: so each knows that the other lives now, and which life of it this is.
+ * A handshake frame. The dialer sends a nonce, the listener echoes it with its own nonce, and the
+ * dialer echoes that one. Each side then knows that the other is alive, and which process
+ * incarnation it is.
  */
 export interface Hello {
   readonly kind: "hello";
@@ -15,24 +19,30 @@ export interface Hello {
   readonly from: PeerId;
   /** The peer that the sender expects at the other end. */
   readonly to: PeerId;
-  /** Random for each life of the process. */
+  /** A random value that changes each time the process starts. */
   readonly incarnation: string;
-  /** Random for each connection and end. */
+  /** A random value for each side of each connection. */
   readonly nonce: string;
-  /** The other end's nonce; empty in the first greeting. */
+  /** The other side's nonce. It is empty in the first frame. */
   readonly echo: string;
 }
-/** A snapshot is there to be taken; the answer is how much of it the peer has. */
+/** Offers a snapshot to a peer, which replies with the number of bytes that it already has. */
 export interface Offer {
   readonly kind: "offer";
-  /** Which sending this is, counted by the sender in one life: pieces and answers name it. */
+  /**
+   * The sequence number of this transfer within the sender's process. Chunks and replies refer to
+   * it.
+   */
   readonly transfer: number;
-  /** The sender's term, of the message that the snapshot becomes. */
+  /** The sender's term, which is used for the resulting snapshot message. */
   readonly term: number;
   readonly index: number;
   readonly snapshotTerm: number;
   readonly bytes: number;
-  /** CRC-32C of all bytes. With index, term and length it names the content, so that another leader may go on with it. */
+  /**
+   * The CRC-32C of the data. With the index, term and length it identifies the content, so that
+   * another leader can resume the transfer.
+   */
   readonly checksum: number;
   readonly membership: Membership;
 }
@@ -40,30 +50,33 @@ export interface Chunk {
   readonly kind: "chunk";
   readonly transfer: number;
   readonly offset: number;
-  /** Part of the frame's memory: to be copied by whoever keeps it. */
+  /** A view into the frame's buffer. Copy it to keep it. */
   readonly data: Uint8Array;
 }
-/** Answers an offer and each piece. `whole`: all is here and its checksum is right. */
-export interface Have {
+/**
+ * The reply to an offer and to each chunk. The state `whole` means that all data has arrived and
+ * the checksum matches.
+ */
+export interface SnapshotProgress {
   readonly kind: "have";
   readonly transfer: number;
   readonly bytes: number;
   readonly state: "part" | "whole" | "refused";
 }
-export type LinkFrame = Hello | Offer | Chunk | Have;
+export type LinkFrame = Hello | Offer | Chunk | SnapshotProgress;
 
-/** Marks a greeting as ours, whatever else may connect: "SHRF". */
+/** The magic number "SHRF", which identifies a Shoal Raft handshake. */
 const magic = 0x53_48_52_46;
-const haveStates: readonly Have["state"][] = ["part", "whole", "refused"];
+const progressStates: readonly SnapshotProgress["state"][] = ["part", "whole", "refused"];
 const writer = new ByteWriter();
 
-/** Bytes of one frame. */
+/** Encodes one frame. */
 export function encodeLinkFrame(frame: LinkFrame): Uint8Array {
   const pieces = encodeLinkPieces(frame);
   return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces);
 }
 
-/** One frame in pieces: a snapshot's bytes are not copied. */
+/** Encodes one frame as a list of buffers, so that snapshot data is not copied. */
 export function encodeLinkPieces(frame: LinkFrame): readonly Uint8Array[] {
   writer.reset();
   writer.u8(frameTypes[frame.kind]);
@@ -93,7 +106,7 @@ export function encodeLinkPieces(frame: LinkFrame): readonly Uint8Array[] {
     case "have":
       writer.u53(frame.transfer);
       writer.u53(frame.bytes);
-      writer.u8(haveStates.indexOf(frame.state));
+      writer.u8(progressStates.indexOf(frame.state));
       break;
     default:
       frame satisfies never;
@@ -101,7 +114,10 @@ export function encodeLinkPieces(frame: LinkFrame): readonly Uint8Array[] {
   return writer.finish();
 }
 
-/** A frame about the connection; null when it is a list of messages. Throws ShoalError("invalid") naming what is wrong. Bytes after the last known field are a newer version's. */
+/**
+ * Decodes a connection-level frame, or returns null for a frame of Raft messages. Throws
+ * ShoalError("invalid") if it is malformed. Trailing bytes from a newer version are ignored.
+ */
 export function decodeLinkFrame(bytes: Uint8Array): LinkFrame | null {
   const reader = new ByteReader(bytes, "a raft frame");
   const type = reader.u8("type");
@@ -115,14 +131,14 @@ export function decodeLinkFrame(bytes: Uint8Array): LinkFrame | null {
     case frameTypes.chunk:
       return readChunk(reader);
     case frameTypes.have:
-      return readHave(reader);
+      return readSnapshotProgress(reader);
     default:
       return reader.fail(`frame type ${type} is unknown to this version`);
   }
 }
 
 function readHello(reader: ByteReader): Hello {
-  if (reader.u32("mark") !== magic) reader.fail("it is no greeting of a manager");
+  if (reader.u32("mark") !== magic) reader.fail("it is not a manager handshake");
   const versionMin = reader.u16("oldest version");
   const versionMax = reader.u16("newest version");
   if (versionMin > versionMax) reader.fail(`versions ${versionMin} to ${versionMax}`);
@@ -150,9 +166,10 @@ function readOffer(reader: ByteReader): Offer {
     membership: readMembership(reader),
   };
   if (offer.bytes > raftSnapshotBytesMax) {
-    reader.fail(`a snapshot of ${offer.bytes} bytes; the largest is ${raftSnapshotBytesMax}`);
+    reader.fail(`a snapshot of ${offer.bytes} bytes; the maximum is ${raftSnapshotBytesMax}`);
   }
-  if (offer.snapshotTerm > offer.term) reader.fail("a snapshot of a term beyond its sender's");
+  if (offer.snapshotTerm > offer.term)
+    reader.fail("the snapshot's term is later than its sender's");
   return offer;
 }
 
@@ -161,14 +178,14 @@ function readChunk(reader: ByteReader): Chunk {
   const offset = reader.u53("offset");
   const length = reader.u32("length");
   if (length === 0 || length > raftSnapshotChunkBytesMax) {
-    reader.fail(`a piece of ${length} bytes; it has 1 to ${raftSnapshotChunkBytesMax}`);
+    reader.fail(`a chunk of ${length} bytes; expected 1 to ${raftSnapshotChunkBytesMax}`);
   }
   return { kind: "chunk", transfer, offset, data: reader.view(length, "data") };
 }
 
-function readHave(reader: ByteReader): Have {
+function readSnapshotProgress(reader: ByteReader): SnapshotProgress {
   const transfer = reader.u53("transfer");
   const bytes = reader.u53("bytes");
-  const state = haveStates[reader.u8("state")] ?? reader.fail("unknown state of a snapshot");
+  const state = progressStates[reader.u8("state")] ?? reader.fail("unknown state of a snapshot");
   return { kind: "have", transfer, bytes, state };
 }

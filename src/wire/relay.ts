@@ -1,14 +1,23 @@
-/** The protocol by which a follower carries its nodes' sessions to the leader, over one mutual-TLS websocket. */
+/**
+ * The protocol by which a follower relays its nodes' sessions to the leader, over one mutual-TLS
+ * WebSocket.
+ */
 import type { NodeRole } from "../model/node.ts";
 
-/** The node behind a stream, as the follower saw it: by its certificate and the address that it connected from. */
+/**
+ * The node of a relayed stream, as identified by the follower from its certificate and source
+ * address.
+ */
 export interface RelayedPeer {
   readonly nodeId: string;
   readonly role: NodeRole;
   readonly address: string;
 }
 
-/** A stream is one session. The follower opens and numbers the streams; either end closes them. */
+/**
+ * Each stream is one session. The follower opens and numbers streams, and either side can close
+ * them.
+ */
 export type RelayFrame =
   | { readonly kind: "open"; readonly stream: number; readonly peer: RelayedPeer }
   /** An encoded session message, or a chunk of one. */
@@ -20,9 +29,12 @@ export type RelayFrame =
     }
   | { readonly kind: "close"; readonly stream: number; readonly reason: string };
 
-/** One websocket message. A batch without frames is a keepalive. */
+/** One WebSocket message. A batch without frames is a keepalive. */
 export interface RelayBatch {
   readonly frames: readonly RelayFrame[];
-  /** Total size of the frames that the sender has processed. It opens the other end's send window. */
+  /**
+   * The total size of the frames that the sender has processed. It advances the other side's send
+   * window.
+   */
   readonly acknowledgedBytes: number;
 }

@@ -1,4 +1,4 @@
-/** The protocol between a node's agent and a manager, over one mutual-TLS websocket at /session. */
+/** The protocol between a node's agent and a manager, over one mutual-TLS WebSocket at /session. */
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
@@ -18,20 +18,28 @@ export type ToManager =
       readonly description: NodeDescription;
       /** `host:port` where this node listens for managers. */
       readonly clusterAddress: string;
-      /** Another one for each start of the agent; absent from agents of earlier releases. */
+      /**
+       * An ID that changes each time the agent starts. Agents of earlier releases do not send it.
+       */
       readonly instance?: string;
-      /** The agent handles `accepted` and `reopen`, so a follower may carry its session. Absent from agents of earlier releases. */
+      /**
+       * True if the agent handles `accepted` and `reopen`, so that a follower can relay its
+       * session. Agents of earlier releases do not send it.
+       */
       readonly relayable?: boolean;
-      /** Counts the hellos of this instance, so that one that a follower delayed does not replace a newer session. */
+      /**
+       * The number of this hello within the instance. It keeps a hello that a follower delayed from
+       * replacing a newer session.
+       */
       readonly attempt?: number;
-      /** The factor by which the agent has lengthened its own timeouts. Absent: 1. */
+      /** The factor by which the agent has extended its own timeouts. Defaults to 1. */
       readonly patience?: number;
       /** Has the effect of a `host-shutdown` message, and keeps the node from being marked ready. */
       readonly isShuttingDown?: true;
-      /** Every status the agent holds; the manager may have missed some. */
+      /** All task statuses that the agent has, because the manager may have missed some. */
       readonly statuses: readonly StatusReport[];
     }
-  /** `load` comes now and then, and not from agents of earlier releases. */
+  /** Only some heartbeats include `load`, and agents of earlier releases never send it. */
   | {
       readonly kind: "heartbeat";
       readonly sequence: number;
@@ -40,62 +48,89 @@ export type ToManager =
     }
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
-  /** The daemon stops and its containers keep running, or the node leaves the swarm. Earlier releases ignore it. */
+  /**
+   * The daemon is stopping while its containers keep running, or the node is leaving the swarm.
+   * Earlier releases ignore it.
+   */
   | { readonly kind: "stopping"; readonly leavesSwarm: boolean }
-  /** The host is shutting down, and the leader is to move the node's tasks. Earlier releases ignore it. */
+  /**
+   * The host is shutting down, so the leader should move the node's tasks. Earlier releases ignore
+   * it.
+   */
   | { readonly kind: "host-shutdown" }
-  /** Asks for the image that the managers have by a name; only after a welcome with `findsImages`. */
+  /**
+   * Looks up an image by name on the managers. It may be sent only after a welcome with
+   * `findsImages`.
+   */
   | {
       readonly kind: "find-image";
       readonly sequence: number;
       readonly name: string;
       readonly platform: string;
     }
-  /** The assignments of this revision are in force here (networks, names and peers included). */
+  /**
+   * The node has applied the assignments of this revision, including networks, DNS names and peers.
+   */
   | { readonly kind: "applied"; readonly revision: number };
 export interface StatusReport {
   readonly taskId: string;
   readonly status: TaskStatus;
 }
 export type ToAgent =
-  /** The manager keeps this connection until the leader has answered the hello, and answers heartbeats meanwhile. */
+  /**
+   * The manager will keep this connection open and answer heartbeats until the leader has answered
+   * the hello.
+   */
   | { readonly kind: "accepted" }
-  /** The session has ended, but the connection stays open: the agent sends a new hello on it for the next leader. */
+  /**
+   * The session has ended, but the connection stays open. The agent sends a new hello on it for the
+   * next leader.
+   */
   | { readonly kind: "reopen" }
   | {
       readonly kind: "welcome";
       readonly session: string;
       readonly heartbeatMs: number;
-      /** Absent from managers of earlier releases. */
+      /** Managers of earlier releases do not send this field. */
       readonly findsImages?: boolean;
     }
   /**
-   * The factor by which a large cluster stretches the welcome's period and the waits between dials; it is answered with a
-   * heartbeat at once. Agents of earlier releases ignore it and keep the welcome's period.
+   * The factor by which a large cluster extends the heartbeat period and the reconnect backoff. The
+   * agent replies with a heartbeat immediately. Agents of earlier releases ignore it and keep the
+   * period from the welcome.
    */
   | { readonly kind: "pace"; readonly slowdown: number }
-  /** Once a session: the cluster has on record that this node is here, ready, and what it says of itself. */
+  /** Sent once per session, after the node's ready state and description are committed. */
   | { readonly kind: "registered" }
   /** The node's `stopping` or `host-shutdown` message is committed. */
   | { readonly kind: "stopping-stored" }
-  /** Where managers are now (`host:port`), and what this node is meant to be. Sent on welcome and on change. */
+  /**
+   * The managers' current addresses (`host:port`) and this node's desired role. It is sent after
+   * the welcome and on every change.
+   */
   | {
       readonly kind: "membership";
       readonly managers: readonly string[];
       readonly role: NodeRole;
       readonly raftId: string | null;
       readonly dataPathPort: number;
-      /** Absent from managers of earlier releases. */
+      /** Managers of earlier releases do not send this field. */
       readonly root?: TrustedRoot;
-      /** Absent from managers of earlier releases. */
+      /** Managers of earlier releases do not send this field. */
       readonly rights?: RightsSummary;
-      /** For a node that has an encrypted network; it keeps them in memory alone. Absent: it has none, or there are none yet. */
+      /**
+       * The encryption secrets, if they exist and the node has an encrypted network. The node keeps
+       * them only in memory.
+       */
       readonly networkSecrets?: NetworkSecrets;
     }
   | { readonly kind: "assign-all"; readonly revision: number; readonly set: AssignmentSet }
   | {
       readonly kind: "assign-diff";
-      /** The revision this builds on; another one means a gap: say hello again. */
+      /**
+       * The revision that this diff is based on. If the agent has a different revision, it must
+       * send a new hello.
+       */
       readonly from: number;
       readonly revision: number;
       readonly put: AssignmentSet;
@@ -104,7 +139,7 @@ export type ToAgent =
   /** All nodes whose heartbeat is late. It replaces the previous list and ends with the session. Earlier releases ignore it. */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
-  /** `image` is null where no manager has one by that name. */
+  /** `image` is null if no manager has an image with that name. */
   | { readonly kind: "image-found"; readonly sequence: number; readonly image: NamedImage | null }
   /** The statuses of these tasks are committed. */
   | { readonly kind: "status-stored"; readonly taskIds: readonly string[] }
@@ -117,32 +152,44 @@ export type ToAgent =
         | "removed"
         | "unknown-node"
         | "version";
-      /** `host:port` of the leader, when known. */
+      /** The leader's `host:port`, if known. */
       readonly leader: string | null;
     };
-/** Root that a node is to trust, and the issuer that its certificate is to have. */
+/** The root certificate that a node must trust, and the expected issuer of its certificate. */
 export interface TrustedRoot {
   readonly certificatePem: string;
-  /** SHA-256 of the public key that signs now: a node whose certificate is another's gets a new one. */
+  /**
+   * The SHA-256 digest of the current signing key. A node whose certificate has another issuer must
+   * renew it.
+   */
   readonly issuerKey: string;
 }
-/** All that one node needs to know. */
+/** Everything that is assigned to one node. */
 export interface AssignmentSet {
   /** Tasks assigned to this node. */
   readonly tasks: readonly AssignedTask[];
-  /** Networks of those tasks. */
+  /** The networks of those tasks. */
   readonly networks: readonly Network[];
-  /** Every running endpoint of those networks on any node, this one included, and its names. */
+  /**
+   * All running endpoints on those networks, with their DNS names. This includes the endpoints on
+   * this node.
+   */
   readonly peers: readonly NetworkPeer[];
-  /** Services that are reached through this node: those on its networks, and those that publish a port. */
+  /**
+   * The services that are reachable through this node, because they are on its networks or publish
+   * a port.
+   */
   readonly endpoints: readonly ServiceEndpoint[];
-  /** Secrets and configs of those tasks; a node keeps them in memory alone. */
+  /** The secrets and configs of those tasks. The node keeps them only in memory. */
   readonly secrets: readonly Secret[];
   readonly configs: readonly Config[];
 }
-/** How clients reach a service. Its backends are the peers of that service that are `named`. */
+/**
+ * The virtual IPs and ports of a service. Its backends are the service's peers that have `named`
+ * set.
+ */
 export interface ServiceEndpoint {
-  /** The service's id. */
+  /** The service ID. */
   readonly key: string;
   readonly serviceName: string;
   readonly virtualAddresses: readonly {
@@ -150,14 +197,17 @@ export interface ServiceEndpoint {
     readonly address: string;
     readonly aliases: readonly string[];
   }[];
-  /** Open on every node. */
+  /** The ports that are published on every node. */
   readonly ingressPorts: readonly IngressPort[];
 }
 export interface IngressPort extends PublishedPort {
-  /** Its tasks see the client's address; with `local` those of the node that was asked, with `keep` all of them. Absent: neither. */
+  /**
+   * If set, tasks see the client's address. `local` routes only to tasks on the receiving node, and
+   * `keep` routes to all tasks.
+   */
   readonly clientAddress?: "keep" | "local";
 }
-/** The part of a task its node acts on: what changes only in the managers' books is left out. */
+/** The task fields that a node needs. Fields that only managers use are omitted. */
 export interface AssignedTask {
   readonly id: string;
   readonly serviceId: string;
@@ -173,98 +223,136 @@ export interface AssignedTask {
   readonly genericResources: readonly GenericResource[];
   readonly attached?: AttachedContainer;
 }
-/** One endpoint: a task's address on a network, or a node's own on the ingress network (its taskId is empty). */
+/**
+ * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on
+ * the ingress network.
+ */
 export interface NetworkPeer {
-  /** `networkId/taskId`. */
+  /** The key, in the form `networkId/taskId`. */
   readonly key: string;
   readonly networkId: string;
   readonly taskId: string;
   readonly nodeId: string;
-  /** VTEP: where VXLAN frames for it go. */
+  /** The address of the VXLAN tunnel endpoint (VTEP) for this peer. */
   readonly nodeAddress: string;
   readonly address: string;
   readonly mac: string;
   readonly serviceId: string;
   readonly serviceName: string;
-  /** Of the container, expanded; empty: none of its own. */
+  /** The container's host name with templates expanded, or an empty string if it is not set. */
   readonly hostname: string;
-  /** `service.slot.taskid`. */
+  /** The name in the form `service.slot.taskid`. */
   readonly containerName: string;
   readonly aliases: readonly string[];
-  /** Running, so its names answer; before that only its path is programmed. */
+  /**
+   * True once the task is running and its DNS names resolve. Until then, only its data path is set
+   * up.
+   */
   readonly named: boolean;
-  /** Its node is a suspect. The agent sets this; managers do not send it. */
+  /**
+   * True if the peer's node is late with its heartbeat. The agent sets this field, and managers do
+   * not send it.
+   */
   readonly suspect?: true;
-  /** A sysctl disables IPv6 on its interface. Absent: false. */
+  /** True if a sysctl disables IPv6 on the peer's interface. */
   readonly ipv6Disabled?: true;
 }
 
-/** The image that a node has by a name. */
+/** The image that a name resolves to on a node. */
 export interface NamedImage {
   readonly id: string;
-  /** Null: the image does not say. */
+  /** Null if the image has no creation time. */
   readonly createdAt: number | null;
-  /** It was built or loaded in this swarm, and no registry has it. Absent: not so, or not told. */
+  /**
+   * True if the image was built or loaded in this swarm and is not in any registry. Absent if that
+   * is false or unknown.
+   */
   readonly isOwn?: boolean;
 }
 
-/** Manager to node, and joiner to manager: plain HTTPS on the same port, JSON bodies. Paths and bodies. */
+/**
+ * The HTTPS and WebSocket endpoints on a node's cluster port. Request and response bodies are JSON.
+ */
 export const clusterPaths = {
-  /** GET, no certificate needed: {certificatePem}. The joiner pins it by the token's digest. */
+  /**
+   * GET, without a client certificate. Returns {certificatePem}, which a joining node verifies
+   * against its token's digest.
+   */
   ca: "/shoal/v1/ca",
-  /** POST JoinRequest, no certificate needed: JoinReply. */
+  /** POST a JoinRequest, without a client certificate. Returns a JoinReply. */
   join: "/shoal/v1/join",
-  /** POST RenewRequest with the node's certificate: RenewReply. */
+  /** POST a RenewRequest with the node's certificate. Returns a RenewReply. */
   renew: "/shoal/v1/renew",
-  /** Websocket, any node's certificate. */
+  /** A WebSocket that accepts any node's certificate. */
   session: "/shoal/v1/session",
-  /** Websocket, managers' certificates only. */
+  /** A WebSocket that requires a manager's certificate. */
   raft: "/shoal/v1/raft",
-  /** Websocket from a follower to the leader, managers' certificates only: see relay.ts. Earlier releases answer 404. */
+  /**
+   * A WebSocket from a follower to the leader that requires a manager's certificate (see relay.ts).
+   * Earlier releases return 404.
+   */
   relay: "/shoal/v1/relay",
-  /** GET with a manager's certificate, on any node: ?task=ID&…; streams one JSON object a line. */
+  /** GET ?task=ID&… on any node, with a manager's certificate. Streams one JSON object per line. */
   logs: "/shoal/v1/logs",
-  /** GET with a manager's certificate and `Upgrade: shoal-engine`, on any node: the node's API for containers of tasks. */
+  /**
+   * GET on any node, with a manager's certificate and `Upgrade: shoal-engine`. Serves the node's
+   * API for task containers.
+   */
   engine: "/shoal/v1/engine",
-  /** GET …/sha256:HEX?offset=N with any node's certificate, on any node: the blob's bytes; 429 {holders} while it is busy. GET …/?name=NAME&platform=P: NamedImage. */
+  /**
+   * Served by any node, for any node's certificate.
+   * - GET …/sha256:HEX?offset=N returns the blob, or 429 with {holders} if the node is busy.
+   * - GET …/?name=NAME&platform=P returns a NamedImage.
+   */
   blobs: "/shoal/v1/blobs",
-  /** POST NetworkCheckRequest with a manager's certificate, on any node: NetworkCheckReply. */
+  /**
+   * POST a NetworkCheckRequest to any node, with a manager's certificate. Returns a
+   * NetworkCheckReply.
+   */
   networkCheck: "/shoal/v1/network-check",
-  /** POST AttachmentRequest with any node's certificate, for containers that users made on it. */
+  /**
+   * POST an AttachmentRequest with any node's certificate, for that node's standalone containers.
+   */
   attachments: "/shoal/v1/attachments",
-  /** GET ?node=ID with any node's certificate, on a manager: NodeRightsReply. Earlier releases answer 404. */
+  /**
+   * GET ?node=ID on a manager, with any node's certificate. Returns a NodeRightsReply. Earlier
+   * releases return 404.
+   */
   nodeRights: "/shoal/v1/node-rights",
 } as const;
-/** Other nodes to which a node is to try its ways. */
+/** Asks a node to test its connectivity to other nodes. */
 export interface NetworkCheckRequest {
   readonly peers: readonly {
     readonly nodeId: string;
-    /** `host:port`. */
+    /** The peer's cluster listener, as `host:port`. */
     readonly clusterAddress: string;
     readonly dataPathAddress: string;
-    /** Its own on the ingress network; null: none. */
+    /** The peer's address on the ingress network, or null if it has none. */
     readonly ingressAddress: string | null;
   }[];
-  /** The network whose entries are looked at; null: all. */
+  /** The network whose kernel entries are checked, or null for all networks. */
   readonly networkId: string | null;
 }
 export interface NetworkCheckReply {
   readonly peers: readonly PeerCheck[];
-  /** Entries that the kernel lacks of the node's networks, and those that it has beyond them. */
+  /** The numbers of missing and stale kernel entries for the node's networks. */
   readonly missing: number;
   readonly stale: number;
-  /** Why the node cannot make its networks as they are to be; null: it can. */
+  /** The reason why the node cannot set up its networks, or null. */
   readonly problem: string | null;
 }
-/** Which ways to another node work; null: not tried. */
+/** The results of the connectivity tests to one node. Null means that a test was not run. */
 export interface PeerCheck {
   readonly nodeId: string;
-  /** Its cluster port. */
+  /** Whether a connection to the peer's cluster port succeeded. */
   readonly connects: boolean;
-  /** Pings from the node's own network, and from behind it as containers send them. */
+  /**
+   * Whether pings succeed from the host (`direct`), and when forwarded like container traffic
+   * (`forwarded`).
+   */
   readonly direct: boolean;
   readonly forwarded: boolean | null;
-  /** Pings through VXLAN, and those that are as long as packets on its networks may be. */
+  /** Whether pings succeed through VXLAN (`overlay`), and at the full MTU (`longest`). */
   readonly overlay: boolean | null;
   readonly longest: boolean | null;
 }
@@ -272,7 +360,10 @@ export interface JoinRequest {
   readonly token: string;
   readonly csrPem: string;
   readonly availability: "active" | "pause" | "drain";
-  /** `host:port` where the joiner listens; an unspecified host is replaced by the address seen. */
+  /**
+   * The `host:port` on which the joining node listens. An unspecified host is replaced with the
+   * request's source address.
+   */
   readonly clusterAddress: string;
   readonly hostname: string;
   /** Absent in the first two releases. */
@@ -284,11 +375,11 @@ export interface JoinReply {
   readonly role: NodeRole;
   readonly certificatePem: string;
   readonly caPem: string;
-  /** `host:port` of every manager. */
+  /** The `host:port` of every manager. */
   readonly managers: readonly string[];
-  /** The joiner's address as the manager saw it. */
+  /** The joining node's address as seen by the manager. */
   readonly seenAddress: string;
-  /** For managers. */
+  /** The Raft peer ID, if the node joins as a manager. */
   readonly raftId: string | null;
 }
 export interface RenewRequest {
@@ -299,32 +390,35 @@ export interface RenewReply {
   readonly role: NodeRole;
   readonly raftId: string | null;
 }
-/** Places of a node's containers on networks of the cluster. */
+/** Requests that manage the attachments of a node's standalone containers to cluster networks. */
 export type AttachmentRequest =
-  /** Answers an AttachableNetwork. */
+  /** Looks up a network. Returns an AttachableNetwork. */
   | { readonly kind: "find"; readonly network: string }
-  /** Answers an AttachReply. The container leaves the place that it had on this network. */
+  /**
+   * Attaches a container, replacing its previous attachment to this network. Returns an
+   * AttachReply.
+   */
   | ({ readonly kind: "attach" } & AttachRequest)
-  /** Answers an empty object. Tasks that are gone are no failure. */
+  /** Removes attachments, ignoring tasks that no longer exist. Returns an empty object. */
   | { readonly kind: "detach"; readonly taskIds: readonly string[] };
 export interface AttachableNetwork {
   readonly id: string;
   readonly name: string;
 }
 export interface AttachRequest {
-  /** Id, name, or the beginning of an id. */
+  /** The network's ID, name or ID prefix. */
   readonly network: string;
   readonly container: AttachedContainer;
   readonly aliases: readonly string[];
-  /** Null: a free one. */
+  /** If null, a free address is allocated. */
   readonly address: string | null;
-  /** Null: the one that follows from the address. */
+  /** If null, the MAC address is derived from the IP address. */
   readonly mac: string | null;
-  /** The container gets no IPv6 address. Absent: false. */
+  /** If true, the container gets no IPv6 address. */
   readonly ipv6Disabled?: true;
 }
 export interface AttachReply {
-  /** The task that holds the place. */
+  /** The attachment task that reserves the address. */
   readonly taskId: string;
   readonly attachment: Attachment;
 }

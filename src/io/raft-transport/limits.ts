@@ -4,9 +4,9 @@ import type { Timeouts } from "../../lib/timeouts.ts";
 import { ENTRY_BYTES_MAX, ENTRY_OVERHEAD_BYTES, RAFT_DEFAULTS } from "../../raft/limits.ts";
 import {
   raftConnectionsMax,
-  raftFarewellMsMax,
   raftFrameBytesMax,
-  raftGreetingMsMax,
+  raftHandshakeMsMax,
+  raftLingerMsMax,
   raftPingMs,
   raftQueueBytesMax,
   raftRedialMsMax,
@@ -52,8 +52,8 @@ export const raftTransportLimits: RaftTransportLimits = {
   versionMin: raftVersionMin,
   versionMax: raftVersionMax,
   connectionsMax: raftConnectionsMax,
-  greetingMsMax: raftGreetingMsMax,
-  farewellMsMax: raftFarewellMsMax,
+  greetingMsMax: raftHandshakeMsMax,
+  farewellMsMax: raftLingerMsMax,
   redialMsMin: raftRedialMsMin,
   redialMsMax: raftRedialMsMax,
   pingMs: raftPingMs,

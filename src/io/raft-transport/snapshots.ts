@@ -7,7 +7,7 @@ import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Message, PeerId, Snapshot } from "../../raft/types.ts";
 import { raftSnapshotBytesMax } from "../../wire/limits.ts";
-import type { Chunk, Have, LinkFrame, Offer } from "../../wire/raft-link.ts";
+import type { Chunk, LinkFrame, Offer, SnapshotProgress } from "../../wire/raft-link.ts";
 import type { RaftTransportLimits } from "./limits.ts";
 
 export type SnapshotMessage = Extract<Message, { kind: "snapshot" }>;
@@ -100,7 +100,7 @@ export class SnapshotSender {
   }
 
   /** The peer's answer, which came over `port`. */
-  have(peer: PeerId, have: Have, port: SnapshotPort): void {
+  have(peer: PeerId, have: SnapshotProgress, port: SnapshotPort): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing?.transfer !== have.transfer || outgoing.port !== port) return;
     const { byteLength } = outgoing.message.snapshot.data;
@@ -354,6 +354,11 @@ function isSameContent(some: Offer, other: Offer): boolean {
   );
 }
 
-function answer(port: SnapshotPort, transfer: number, bytes: number, state: Have["state"]): void {
+function answer(
+  port: SnapshotPort,
+  transfer: number,
+  bytes: number,
+  state: SnapshotProgress["state"],
+): void {
   port.sendFrame({ kind: "have", transfer, bytes, state });
 }

@@ -7,7 +7,7 @@ import { theCluster } from "../../manager/control/swarm.ts";
 import { saveInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";
-import { decode, decodeStore, encode, encodingStore } from "../../wire/codec.ts";
+import { decode, decodeStore, encode, encodeStoreInSteps } from "../../wire/codec.ts";
 
 /** Most bytes of a content, as of a snapshot that managers send each other. */
 export const backupBytesMax: number = 512 * 1024 * 1024;
@@ -43,7 +43,7 @@ export interface BackupSummary {
 }
 
 export function* encodeBackup({ store, ...about }: BackupContent): Steps<Uint8Array> {
-  return encode({ ...about, state: yield* encodingStore(yield* saveInSteps(store)) });
+  return encode({ ...about, state: yield* encodeStoreInSteps(yield* saveInSteps(store)) });
 }
 
 /** Throws ShoalError("invalid") when the bytes are not what encodeBackup() makes. */
