@@ -6,7 +6,7 @@ import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { vniOption } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
-import { type Ipv6Subnet, planIpv6, subnetOfVni } from "../../overlay-net/plan/ipv6.ts";
+import { type Ipv6Subnet, overlayIpv6Subnet, planIpv6 } from "../../overlay-net/plan/ipv6.ts";
 import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/plan/subnets.ts";
 import type { View } from "../../store/types.ts";
 
@@ -51,7 +51,7 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | Sho
       ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
     ),
   );
-  const free = subnetOfVni(vni);
+  const free = overlayIpv6Subnet(vni);
   const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, free, taken);
   return ipv6 instanceof ShoalError ? ipv6 : { ...numbers, ipv6 };
 }

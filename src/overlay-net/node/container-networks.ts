@@ -10,15 +10,15 @@ import type { EngineEvent } from "../../model/event.ts";
 import { type EndpointConfig, type HostConfig, inGatewayOrder } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
-import { gatewayAttachment, gatewayNeedOf } from "../plan/gateway-network.ts";
+import { findGatewayNeed, gatewayAttachment } from "../plan/gateway-network.ts";
 import { type Ipv6Subnet, ipv6On, ipv6Problem } from "../plan/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import {
-  gatewaysOf,
-  ipv6GatewaysOf,
-  ipv6WayOut,
+  egressGateways,
+  findEgress,
+  findIpv6Egress,
+  ipv6EgressGateways,
   type UserAttachment,
-  wayOut,
   withInterface,
 } from "../plan/network-user.ts";
 import { isIpv6 } from "../plan/published-ports.ts";
@@ -306,7 +306,7 @@ export class UserContainerNetworks implements ContainerNetworks {
   ): readonly UserAttachment[] {
     const { locals, reconciler, users } = this.#options;
     const gatewayNeed = (items: readonly UserAttachment[]) =>
-      gatewayNeedOf(items, reconciler.assignment.networks, locals());
+      findGatewayNeed(items, reconciler.assignment.networks, locals());
     const need = gatewayNeed(attached);
     // A container that uses an overlay network's uplink keeps it, because changing its route would
     // reset its connections.
@@ -337,7 +337,7 @@ export class UserContainerNetworks implements ContainerNetworks {
   async #openPorts({ id, name }: Container, host: HostConfig): Promise<void> {
     const { locals, reconciler, users } = this.#options;
     const user = { attachments: users.get(id)?.attachments ?? [] };
-    const egress = wayOut(user, gatewaysOf(reconciler.assignment.networks, locals()));
+    const egress = findEgress(user, egressGateways(reconciler.assignment.networks, locals()));
     if (egress === null) return;
     const network = locals().find(({ id }) => id === egress.attachment.networkId);
     // A macvlan container is reachable at its own address, so no host ports are published.
@@ -350,7 +350,7 @@ export class UserContainerNetworks implements ContainerNetworks {
     const unreachable = requested.find(({ hostAddress = "" }) => isIpv6(hostAddress));
     if (
       unreachable !== undefined &&
-      ipv6WayOut(user, ipv6GatewaysOf(reconciler.assignment.networks, locals())) === null
+      findIpv6Egress(user, ipv6EgressGateways(reconciler.assignment.networks, locals())) === null
     ) {
       throw failure(
         "invalid",

@@ -10,12 +10,12 @@ import { formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../plan/addresses.ts";
 import {
-  bridgeNameOf,
+  defaultBridgeName,
   freeBridgeName,
-  type MachineNetworks,
+  type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
-import { blockOf, planIpv6, subnetOfNumber } from "../plan/ipv6.ts";
+import { localIpv6Subnet, planIpv6, requireSubnet } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
 
@@ -68,7 +68,7 @@ export function localNetworkId(engineId: string, name: string): string {
 export interface BridgeOptions {
   readonly dataRoot: string;
   readonly engineId: string;
-  readonly machine: MachineNetworks;
+  readonly machine: HostNetworkInfo;
   /** The bridges of this daemon that have containers. */
   readonly busyBridges?: readonly string[];
   readonly bootId: string;
@@ -111,7 +111,7 @@ export async function openDefaultBridge(options: BridgeOptions): Promise<Default
     throw failure("internal", `reading ${path}: "${saved.subnet}" is not a valid subnet`);
   }
   const id = localNetworkId(engineId, "bridge");
-  const bridgeName = freeBridgeName(["docker0", "shoal0"], bridgeNameOf(id), machine);
+  const bridgeName = freeBridgeName(["docker0", "shoal0"], defaultBridgeName(id), machine);
   const isInUse =
     options.busyBridges?.includes(bridgeName) ||
     machine.interfaces.includes(localUplinkName({ number: 0 }));
@@ -150,7 +150,7 @@ export async function openDefaultBridge(options: BridgeOptions): Promise<Default
 type Ipv4Layout = NonNullable<BridgeSettings["ipv4"]>;
 
 function defaultIpv4Layout(subnet: string): Ipv4Layout {
-  return { subnet, gateway: formatIpv4(defaultGateway(blockOf(subnet))), addressRange: null };
+  return { subnet, gateway: formatIpv4(defaultGateway(requireSubnet(subnet))), addressRange: null };
 }
 
 function savedLayout({
@@ -205,10 +205,10 @@ function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boole
  * VPN's, is not a conflict because the bridge's route is more specific.
  */
 function refuseOverlap(subnet: string, { machine, otherSubnets }: BridgeOptions): void {
-  const { prefixLength } = blockOf(subnet);
+  const { prefixLength } = requireSubnet(subnet);
   const network = otherSubnets.find((other) => overlapsAny(subnet, [other]));
   const route = machine.routes.find(
-    (other) => overlapsAny(subnet, [other]) && blockOf(other).prefixLength >= prefixLength,
+    (other) => overlapsAny(subnet, [other]) && requireSubnet(other).prefixLength >= prefixLength,
   );
   if (network === undefined && route === undefined) return;
   const conflict =
@@ -227,8 +227,8 @@ function planIpv6Layout(
   const ipv6 = planIpv6(
     "bridge",
     { subnet: settings.ipv6.subnet, gateway: null },
-    { block: blockOf(subnet), gateway },
-    subnetOfNumber(0),
+    { block: requireSubnet(subnet), gateway },
+    localIpv6Subnet(0),
     otherIpv6Subnets,
   );
   if (ipv6 instanceof ShoalError) throw failure("invalid", `fixed-cidr-v6: ${ipv6.message}`);

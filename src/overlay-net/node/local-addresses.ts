@@ -4,7 +4,7 @@ import { failure } from "../../lib/errors.ts";
 import { contains, formatIpv4, type Ipv4, parseIpv4 } from "../../lib/ipv4.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import { AddressPool } from "../plan/addresses.ts";
-import { blockOf, counterpart, counterpartOf } from "../plan/ipv6.ts";
+import { mapToIpv4, mapToIpv6, requireSubnet } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import type { OpenPorts } from "../plan/published-ports.ts";
 
@@ -46,7 +46,7 @@ export class LocalAddresses {
     const value = requireIpv4(address);
     const { ipv6: networkIpv6, subnet } = this.#local;
     if (networkIpv6 !== undefined && ipv6 !== undefined) {
-      const isStatic = ipv6 !== counterpart(networkIpv6, blockOf(subnet), address);
+      const isStatic = ipv6 !== mapToIpv6(networkIpv6, requireSubnet(subnet), address);
       if (isStatic) this.#staticIpv6.set(userId, ipv6);
     }
     this.#allocated.set(userId, value);
@@ -94,9 +94,9 @@ export class LocalAddresses {
       return formatIpv4(previous);
     }
     const { addressRange, reservedAddresses, subnet: text } = this.#local;
-    const subnet = blockOf(text);
+    const subnet = requireSubnet(text);
     const pool = new AddressPool(subnet, gateway, this.#cursor, used, {
-      range: addressRange === null ? subnet : blockOf(addressRange),
+      range: addressRange === null ? subnet : requireSubnet(addressRange),
       reserved: reservedAddresses.map(requireIpv4),
     });
     const address = pool.take();
@@ -131,7 +131,7 @@ export class LocalAddresses {
   #isDynamic(address: Ipv4): boolean {
     const { addressRange, reservedAddresses, subnet } = this.#local;
     return (
-      contains(blockOf(addressRange ?? subnet), address) &&
+      contains(requireSubnet(addressRange ?? subnet), address) &&
       !reservedAddresses.includes(formatIpv4(address))
     );
   }
@@ -140,7 +140,7 @@ export class LocalAddresses {
   #toIpv4Counterparts(addresses: readonly string[]): readonly Ipv4[] {
     const { ipv6, subnet } = this.#local;
     if (ipv6 === undefined) return [];
-    return addresses.flatMap((address) => counterpartOf(ipv6, blockOf(subnet), address) ?? []);
+    return addresses.flatMap((address) => mapToIpv4(ipv6, requireSubnet(subnet), address) ?? []);
   }
 }
 
@@ -163,7 +163,7 @@ export function assignHostPorts(
     for (let tried = ephemeralPortMin; tried <= ephemeralPortMax; tried++) {
       next = next < ephemeralPortMin || next >= ephemeralPortMax ? ephemeralPortMin : next + 1;
       const numbered = { ...port, published: next };
-      if (taken.bar(numbered)) continue;
+      if (taken.conflictsWith(numbered)) continue;
       taken.add(numbered);
       return numbered;
     }
@@ -179,7 +179,7 @@ function assignFromRange(
 ): PublishedPort {
   for (let published = port.published; published <= last; published++) {
     const numbered = { ...port, published };
-    if (taken.bar(numbered)) continue;
+    if (taken.conflictsWith(numbered)) continue;
     taken.add(numbered);
     return numbered;
   }

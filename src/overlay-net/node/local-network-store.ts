@@ -11,15 +11,15 @@ import {
   gatewayNetworkSpec,
 } from "../plan/gateway-network.ts";
 import {
-  bridgeNameOf,
+  defaultBridgeName,
   freeBridgeName,
-  type MachineNetworks,
+  type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import {
-  type LocalNumbers,
-  localNetworkOf,
+  buildLocalNetwork,
+  type LocalAllocation,
   planLocalNetwork,
   type SubnetPool,
 } from "../plan/plan-local.ts";
@@ -31,7 +31,7 @@ export interface StoredNetwork {
   readonly createdAt: InstantMs;
   readonly spec: LocalNetworkSpec;
   /** The allocated subnet and network number. Null for a config-only network. */
-  readonly numbers: LocalNumbers | null;
+  readonly numbers: LocalAllocation | null;
 }
 export interface LocalNetworkStoreOptions {
   readonly dataRoot: string;
@@ -40,7 +40,7 @@ export interface LocalNetworkStoreOptions {
   /** The default driver options for new bridge networks. */
   readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
   /** Reads the host's routes and interfaces. `bridges` are the bridges of this daemon, if they are known. */
-  readonly machine: (bridges?: readonly string[]) => Promise<MachineNetworks>;
+  readonly machine: (bridges?: readonly string[]) => Promise<HostNetworkInfo>;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -168,16 +168,16 @@ export class LocalNetworkStore {
     this.#resolved.delete(id);
   }
 
-  #resolveOnHost({ id, numbers, spec }: StoredNetwork, machine: MachineNetworks): void {
+  #resolveOnHost({ id, numbers, spec }: StoredNetwork, machine: HostNetworkInfo): void {
     if (numbers === null) return;
-    const network = localNetworkOf(id, spec, numbers);
+    const network = buildLocalNetwork(id, spec, numbers);
     const isOverlapping = network.macvlan === undefined && overlapsHost(network.subnet, machine);
     const resolved: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
     if (spec.name !== gatewayNetworkName) return void this.#resolved.set(id, resolved);
     // A dockerd on this host may have a bridge of the same name.
     const bridgeName = freeBridgeName(
       [network.bridgeName, "shoal_gwbridge"],
-      bridgeNameOf(id),
+      defaultBridgeName(id),
       machine,
     );
     this.#resolved.set(id, asGatewayNetwork({ ...resolved, bridgeName }));

@@ -4,7 +4,7 @@
  */
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { isDisjoint } from "../plan/gateway-network.ts";
-import { defaultBridgeOf, type LocalNetwork } from "../plan/local-network.ts";
+import { getDefaultBridge, type LocalNetwork } from "../plan/local-network.ts";
 import { localSandboxName, type NetworkState } from "../plan/plan.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 
@@ -18,7 +18,7 @@ export function hostGatewayAddress(
   locals: readonly LocalNetwork[],
   state: NetworkState | null,
 ): string {
-  const bridge = defaultBridgeOf(locals);
+  const bridge = getDefaultBridge(locals);
   const isOnHost = !bridge.overlapsHost && !state?.sandboxes.has(localSandboxName(bridge));
   return isOnHost ? bridge.gateway : uplinkHostAddress;
 }

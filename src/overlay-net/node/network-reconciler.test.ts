@@ -131,7 +131,16 @@ test("a task waits for a network that is not known yet", async () => {
 });
 
 test("all state is compared and sent again after the core reconnects, and once a minute", async () => {
-  const { node, start, clock, networks, calls, zones, reconnect, setAway } = createNetworkFixture();
+  const {
+    node,
+    start,
+    clock,
+    networks,
+    calls,
+    zones,
+    reconnect,
+    setDisconnected: setAway,
+  } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [peer(3)]));
   await networks.prepare(task);
@@ -265,7 +274,7 @@ test("a failure to set a container's names blocks only that container", async ()
   start();
   networks.assign(assigned(1, []));
   setBadClient(id);
-  await expect(networks.attach(task, id)).rejects.toThrow("telling names: no");
+  await expect(networks.attach(task, id)).rejects.toThrow("updating names: no");
   const other = { ...task, id: "t2" };
   await networks.attach(other, taskContainerId("t2"));
   node.stop();

@@ -10,7 +10,7 @@ import type { NetworkOp } from "../../wire/native.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
 import { diffNetworks, type KernelState, toKernelState } from "../plan/diff.ts";
 import { gatewayNetworkName } from "../plan/gateway-network.ts";
-import { forwardsIpv6, hostInterfacesOf } from "../plan/host-interfaces.ts";
+import { forwardsIpv6, listHostInterfaces } from "../plan/host-interfaces.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { type NetworkState, planNetworks, sandboxPrefix } from "../plan/plan.ts";
 import type { HostFirewall } from "./host-firewall.ts";
@@ -318,7 +318,7 @@ export class NetworkReconciler {
       const { firewall } = this.#options;
       if (forwardsIpv6(want)) await firewall?.requireIpv6();
       const kernel = await this.#applyNetworks(have, want);
-      await firewall?.allow(hostInterfacesOf(want));
+      await firewall?.allow(listHostInterfaces(want));
       const used = [...want.bridges.values()].filter(({ ports }) => ports.length > 0);
       const names = await this.#resolver.apply({
         assignment,

@@ -10,8 +10,8 @@ import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
-import { linkZoneOf, localZoneOf, zoneOf } from "../plan/names.ts";
-import { gatewaysOf, wayOut } from "../plan/network-user.ts";
+import { buildLinkZone, buildLocalZone, buildOverlayZone } from "../plan/names.ts";
+import { egressGateways, findEgress } from "../plan/network-user.ts";
 import type { RegisteredUser } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
 
@@ -134,13 +134,13 @@ function buildZones({
     // they joined explicitly.
     ...networks
       .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
-      .map((network) => zoneOf(network, peers, endpoints, shortContainerId)),
+      .map((network) => buildOverlayZone(network, peers, endpoints, shortContainerId)),
     ...locals
       .filter((network) => networkIds.has(network.id) && hasNames(network))
-      .map((network) => localZoneOf(network, attached)),
+      .map((network) => buildLocalZone(network, attached)),
     ...attached
       .filter(hasLinks)
-      .map(({ attachments, id }) => linkZoneOf(linkZoneId(id), attachments, attached)),
+      .map(({ attachments, id }) => buildLinkZone(linkZoneId(id), attachments, attached)),
   ];
 }
 
@@ -159,7 +159,7 @@ function linkZoneId(containerId: string): string {
 
 function buildClients(input: ResolverInput): readonly ResolverClient[] {
   const { assignment, locals, nameservers, users } = input;
-  const gateways = gatewaysOf(assignment.networks, locals);
+  const gateways = egressGateways(assignment.networks, locals);
   const networksWithDns = new Set([
     ...assignment.networks.filter(({ spec }) => !spec.ingress).map(({ id }) => id),
     ...locals.filter(hasNames).map(({ id }) => id),
@@ -168,7 +168,7 @@ function buildClients(input: ResolverInput): readonly ResolverClient[] {
     const { attachments, containerId, dns, id } = user;
     if (containerId === null || attachments.length === 0) return [];
     const hasCustomServers = dns !== null && dns.nameservers.length > 0;
-    const internal = wayOut(user, gateways) === null;
+    const internal = findEgress(user, gateways) === null;
     return [
       {
         containerId,

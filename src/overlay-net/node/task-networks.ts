@@ -8,10 +8,15 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
 import type { AssignedTask } from "../../wire/session.ts";
-import { gatewayAttachment, gatewayNeedOf } from "../plan/gateway-network.ts";
+import { findGatewayNeed, gatewayAttachment } from "../plan/gateway-network.ts";
 import { ipv6On } from "../plan/ipv6.ts";
-import { defaultBridgeOf, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
-import { gatewaysOf, type UserAttachment, wayOut, withInterface } from "../plan/network-user.ts";
+import { getDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
+import {
+  egressGateways,
+  findEgress,
+  type UserAttachment,
+  withInterface,
+} from "../plan/network-user.ts";
 import { generatedMac } from "./generated-mac.ts";
 import { type NetworkFailures, noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
@@ -40,7 +45,7 @@ export class TaskNetworks implements Networks {
     this.#reconciler = reconciler;
     this.#users = users;
     this.#locals = locals;
-    this.#bridge = defaultBridgeOf(locals());
+    this.#bridge = getDefaultBridge(locals());
   }
 
   adopt(task: AssignedTask, container: Networking & { readonly running: boolean }): void {
@@ -136,8 +141,8 @@ export class TaskNetworks implements Networks {
     const { id, portAddress } = this.#bridge;
     if (portAddress === null) return task.hostPorts;
     const attachments = this.#users.get(task.id)?.attachments ?? [];
-    const gateways = gatewaysOf(this.#reconciler.assignment.networks, this.#locals());
-    if (wayOut({ attachments }, gateways)?.attachment.networkId !== id) return task.hostPorts;
+    const gateways = egressGateways(this.#reconciler.assignment.networks, this.#locals());
+    if (findEgress({ attachments }, gateways)?.attachment.networkId !== id) return task.hostPorts;
     return task.hostPorts.map((port) => ({ hostAddress: portAddress, ...port }));
   }
 
@@ -194,7 +199,7 @@ export class TaskNetworks implements Networks {
   #withEgress(task: AssignedTask): readonly UserAttachment[] {
     const baseAttachments = this.#attachments(task);
     const current = this.#users.get(task.id)?.attachments ?? baseAttachments;
-    const need = gatewayNeedOf(current, this.#reconciler.assignment.networks, this.#locals());
+    const need = findGatewayNeed(current, this.#reconciler.assignment.networks, this.#locals());
     if (need !== null) {
       const address = this.#users.getAllocator(need.network).take(task.id);
       return [
@@ -219,7 +224,7 @@ export class TaskNetworks implements Networks {
     const { attachments = [], hostPorts: ports = [] } = this.#users.get(task.id) ?? {};
     if (
       ports.length > 0 &&
-      wayOut({ attachments }, gatewaysOf(networks, this.#locals())) === null
+      findEgress({ attachments }, egressGateways(networks, this.#locals())) === null
     ) {
       throw failure(
         "invalid",

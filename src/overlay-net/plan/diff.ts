@@ -12,7 +12,7 @@ import type {
   NetworkOp,
 } from "../../wire/native.ts";
 import { deviceSteps } from "./device-steps.ts";
-import { asKnown, encryptionSteps } from "./encryption.ts";
+import { encryptionSteps, toKernelEncryption } from "./encryption.ts";
 import type { WantedHostBridge } from "./host-bridges.ts";
 import { type NetworkState, sandboxPrefix, type WantedSandbox } from "./plan.ts";
 import { publishedPort } from "./published-ports.ts";
@@ -101,7 +101,7 @@ export function toKernelState(want: NetworkState): KernelState {
     ports: [...want.published.values()].map(
       ({ sandbox: _sandbox, userId: _userId, direct: _direct, ...port }) => port,
     ),
-    encryption: asKnown(want.encryption),
+    encryption: toKernelEncryption(want.encryption),
   };
 }
 

@@ -50,10 +50,10 @@ test("a healthy network reports every check without a problem", () => {
 });
 
 test.each([
-  [node("m", "no answer"), [/^- node: cannot be asked: no answer; start shoald there/]],
+  [node("m", "no answer"), [/^- node: cannot be queried: no answer; start shoald on that node/]],
   [
     node("m", { peers: [{ ...fine, connects: false }] }),
-    [/^node-w tcp 2377: nothing answers at 192.0.2.1:2377; open TCP 2377 on node-w to node-m$/],
+    [/^node-w tcp 2377: cannot connect to 192.0.2.1:2377; open TCP 2377 on node-w to node-m$/],
   ],
   [
     node("m", { peers: [{ ...fine, overlay: false, longest: false }] }),
@@ -61,26 +61,29 @@ test.each([
   ],
   [
     node("m", { peers: [{ ...fine, direct: false, forwarded: false, overlay: false }] }),
-    [/^node-w udp 4789: .*; make a way from node-m to 192.0.2.1/],
+    [/^node-w udp 4789: .*; add a route from node-m to 192.0.2.1/],
   ],
   [
     node("m", { peers: [{ ...fine, longest: false }] }),
-    [/^node-w mtu: packets of 1450 bytes are lost.*; let the way carry 1500 bytes/],
+    [/^node-w mtu: packets of 1450 bytes are lost.*; raise the path MTU to 1500 bytes/],
   ],
   [node("m", { peers: [{ ...fine, forwarded: false }] }), [/^- forwarding: a firewall drops/]],
   [node("m", { peers: [fine, { ...fine, forwarded: false }] }), []],
   [node("m", { peers: [{ ...fine, forwarded: null, overlay: null, longest: null }] }), []],
   [
     node("m", { missing: 2, stale: 1 }),
-    [/^- entries: the kernel lacked 2 of its entries, and had 1 too many/],
+    [/^- entries: the kernel had 2 missing and 1 stale entries/],
   ],
-  [node("m", { problem: "no br_netfilter" }), [/^- entries: no br_netfilter; do what/]],
+  [
+    node("m", { problem: "no br_netfilter" }),
+    [/^- entries: no br_netfilter; fix the reported cause/],
+  ],
   [
     node("m", {}, ["0.0.0.0/0", "10.0.0.0/16"]),
-    [/^- addresses: network net has 10.0.1.0\/24, .* route to 10.0.0.0\/16; make net anew/],
+    [/^- addresses: network net has 10.0.1.0\/24, .* route to 10.0.0.0\/16; recreate net/],
   ],
 ])("%#: reports the problem and the advice", (first, wanted) => {
   const found = problems(first);
   expect(found).toHaveLength(wanted.length);
-  for (const [at, pattern] of wanted.entries()) expect(found[at]).toMatch(pattern);
+  for (const [index, pattern] of wanted.entries()) expect(found[index]).toMatch(pattern);
 });

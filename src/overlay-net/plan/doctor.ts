@@ -1,33 +1,40 @@
-/** Diagnosis of a swarm's networks: from what its nodes found out to what is wrong, with advice. */
+/**
+ * Diagnoses a swarm's networks by turning the check results of its nodes into findings with advice.
+ */
 import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
 import type { NetworkCheckReply, PeerCheck } from "../../wire/session.ts";
 
-/** Bytes of VXLAN's headers around a packet. */
-const tunnelBytes = 50;
+/** The overhead that VXLAN encapsulation adds to a packet. */
+const vxlanOverheadBytes = 50;
 
 export interface CheckedNode {
   readonly id: string;
   readonly name: string;
-  /** `host:port`. */
+  /** The node's cluster address as `host:port`. */
   readonly clusterAddress: string;
   readonly dataPathAddress: string;
-  /** Networks that the machine itself reaches, CIDR. */
+  /** The host's own routes, in CIDR notation. */
   readonly routes: readonly string[];
-  /** A text: why it could not be asked. */
+  /** The node's check results, or an error message if it could not be queried. */
   readonly reply: NetworkCheckReply | string;
 }
 export interface Finding {
   readonly node: string;
-  /** The node at the other end; null: the finding is about one. */
+  /** The node at the other end, or null if the finding concerns a single node. */
   readonly peer: string | null;
-  /** `tcp 2377`, `udp 4789`, `mtu`, `forwarding`, `entries`, `addresses` or `node`. */
+  /**
+   * The name of the check: `tcp 2377`, `udp 4789`, `mtu`, `forwarding`, `entries`, `addresses` or
+   * `node`.
+   */
   readonly check: string;
-  /** Null: nothing is wrong. */
+  /** The problem and how to fix it, or null if the check passed. */
   readonly problem: { readonly what: string; readonly advice: string } | null;
 }
 
-/** All findings, node by node. `networks`: those that are looked at. */
+/**
+ * Returns the findings for each node. `networks` lists the networks to check for address conflicts.
+ */
 export function diagnose(
   nodes: readonly CheckedNode[],
   networks: readonly Network[],
@@ -35,17 +42,23 @@ export function diagnose(
 ): readonly Finding[] {
   return nodes.flatMap((node): readonly Finding[] => {
     const { name, reply } = node;
-    const own = [...addressFindings(node, networks)];
+    const addressResults = [...addressFindings(node, networks)];
     if (typeof reply === "string") {
-      const advice = "start shoald there, and let managers reach its cluster port";
-      const problem = { what: `cannot be asked: ${reply}`, advice };
-      return [{ node: name, peer: null, check: "node", problem }, ...own];
+      const advice =
+        "start shoald on that node, and make sure that managers can reach its cluster port";
+      const problem = { what: `cannot be queried: ${reply}`, advice };
+      return [{ node: name, peer: null, check: "node", problem }, ...addressResults];
     }
     const pairs = reply.peers.flatMap((check) => {
       const peer = nodes.find(({ id }) => id === check.nodeId);
       return peer === undefined ? [] : pairFindings(node, peer, check, cluster);
     });
-    return [...pairs, ...forwardingFindings(name, reply.peers), entryFinding(name, reply), ...own];
+    return [
+      ...pairs,
+      ...forwardingFindings(name, reply.peers),
+      entryFinding(name, reply),
+      ...addressResults,
+    ];
   });
 }
 
@@ -65,33 +78,36 @@ function pairFindings(
       connects
         ? null
         : {
-            what: `nothing answers at ${peer.clusterAddress}`,
+            what: `cannot connect to ${peer.clusterAddress}`,
             advice: `open TCP ${port} on ${peer.name} to ${name}`,
           },
     ),
   ];
   if (overlay === null) return found;
   const advice = direct
-    ? `open UDP ${dataPathPort} between them, both ways`
-    : `make a way from ${name} to ${peer.dataPathAddress}, and open UDP ${dataPathPort} on it`;
-  const lost = { what: `packets of networks to ${peer.dataPathAddress} are lost`, advice };
+    ? `open UDP ${dataPathPort} between them in both directions`
+    : `add a route from ${name} to ${peer.dataPathAddress}, and open UDP ${dataPathPort} along it`;
+  const lost = { what: `overlay network packets to ${peer.dataPathAddress} are lost`, advice };
   found.push(finding(`udp ${dataPathPort}`, overlay ? null : lost));
   if (!overlay || longest === null) return found;
   const tooLong = {
-    what: `packets of ${ingressMtu} bytes are lost, short ones are not`,
-    advice: `let the way carry ${ingressMtu + tunnelBytes} bytes, or make networks with a smaller --opt com.docker.network.driver.mtu`,
+    what: `packets of ${ingressMtu} bytes are lost, but small ones arrive`,
+    advice: `raise the path MTU to ${ingressMtu + vxlanOverheadBytes} bytes, or create networks with a smaller --opt com.docker.network.driver.mtu`,
   };
   return [...found, finding("mtu", longest ? null : tooLong)];
 }
 
-/** A machine that reaches another one from its own network, but not for its containers, drops what it should pass on. */
+/**
+ * Detects blocked forwarding. A host that reaches a peer directly but not from a sandbox is
+ * dropping forwarded packets.
+ */
 function forwardingFindings(node: string, peers: readonly PeerCheck[]): readonly Finding[] {
   const tried = peers.filter(({ direct, forwarded }) => direct && forwarded !== null);
   if (tried.length === 0) return [];
   const problem = tried.some(({ forwarded }) => forwarded)
     ? null
     : {
-        what: "a firewall drops packets that the machine should pass on",
+        what: "a firewall drops packets that the host should forward",
         advice:
           "run `shoal doctor` on that node, which names the firewall and the remedy, and check the rules in DOCKER-USER",
       };
@@ -104,38 +120,42 @@ function entryFinding(node: string, { missing, problem, stale }: NetworkCheckRep
   };
   if (missing + stale > 0) {
     return finding({
-      what: `the kernel lacked ${missing} of its entries, and had ${stale} too many`,
+      what: `the kernel had ${missing} missing and ${stale} stale entries`,
       advice:
-        "they are being put right; if this comes again, find the program there that changes namespaces or nftables of others",
+        "they are being repaired; if this recurs, find the program on that node that modifies Shoal's network namespaces or nftables rules",
     });
   }
-  const advice = "do what the reason says; the node tries again by itself";
+  const advice = "fix the reported cause; the node retries automatically";
   return finding(problem === null ? null : { what: problem, advice });
 }
 
-/** A route of the machine into a network's subnet: containers there do not reach what is behind it. */
+/**
+ * Reports host routes that overlap a network's subnet. Containers on that network cannot reach the
+ * route's destinations.
+ */
 function addressFindings(
   { name, routes }: CheckedNode,
   networks: readonly Network[],
 ): readonly Finding[] {
   const clashes = networks.flatMap(({ spec, subnet }) => {
-    const own = parseCidr(subnet)?.block;
+    const networkBlock = parseCidr(subnet)?.block;
     const route = routes.find((text) => {
       const block = parseCidr(text)?.block;
-      // The default route is behind all others.
-      const isWay = own !== undefined && block !== undefined && block.prefixLength > 0;
-      return isWay && overlaps(block, own);
+      // Ignore the default route, which overlaps every subnet but has the lowest priority.
+      const isSpecificRoute =
+        networkBlock !== undefined && block !== undefined && block.prefixLength > 0;
+      return isSpecificRoute && overlaps(block, networkBlock);
     });
-    return route === undefined ? [] : [{ what: spec.name, subnet, route }];
+    return route === undefined ? [] : [{ networkName: spec.name, subnet, route }];
   });
   const finding = (problem: Finding["problem"]): Finding => {
     return { node: name, peer: null, check: "addresses", problem };
   };
   if (clashes.length === 0) return [finding(null)];
-  return clashes.map(({ route, subnet, what }) =>
+  return clashes.map(({ route, subnet, networkName }) =>
     finding({
-      what: `network ${what} has ${subnet}, and the machine has a route to ${route}`,
-      advice: `make ${what} anew with another --subnet`,
+      what: `network ${networkName} has ${subnet}, and the host has a route to ${route}`,
+      advice: `recreate ${networkName} with another --subnet`,
     }),
   );
 }

@@ -1,9 +1,10 @@
-// Goal: a node encrypts to those that have an encrypted network in common with it, and never loses keys that nobody replaced. Method: plans as values.
+// Tests that a node encrypts traffic to the nodes with which it shares an encrypted network, and
+// keeps its keys until they are replaced. The tests compare planned states.
 import { expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import { diffNetworks } from "./diff.ts";
-import { asKnown, encryptionSteps, planEncryption } from "./encryption.ts";
+import { encryptionSteps, planEncryption, toKernelEncryption } from "./encryption.ts";
 import { planNetworks } from "./plan.ts";
 
 const plain = aNetwork("plain", { vni: 4097 });
@@ -45,26 +46,26 @@ const peers = [
   peer("enc", "192.0.2.1"),
 ];
 
-test("the nodes of encrypted networks are the ones that keys are for", () => {
+test("keys are set up for the nodes that share an encrypted network", () => {
   const wanted = planEncryption({ ...own, peers, secrets }, [plain, encrypted]);
   const values = { port: 4790, local: "192.0.2.1", remotes: ["192.0.2.2", "192.0.2.3"] };
   expect(wanted).toEqual({ ...values, secrets });
   expect(encryptionSteps(undefined, wanted).first).toEqual([
     { op: "encryption-put", ...values, ...secrets },
   ]);
-  expect(encryptionSteps(asKnown(wanted), wanted)).toEqual({ first: [], last: [] });
+  expect(encryptionSteps(toKernelEncryption(wanted), wanted)).toEqual({ first: [], last: [] });
   expect(planEncryption({ ...own, peers, secrets }, [plain])).toBeNull();
 });
 
-test("without secrets the kernel keeps those that it has, and without networks none", () => {
-  const known = asKnown(planEncryption({ ...own, peers, secrets }, [encrypted]));
+test("the kernel keeps its keys if no secrets are known, and removes them if no network is encrypted", () => {
+  const known = toKernelEncryption(planEncryption({ ...own, peers, secrets }, [encrypted]));
   const unknown = planEncryption({ ...own, peers }, [encrypted]);
   expect(encryptionSteps(known, unknown)).toEqual({ first: [], last: [] });
   expect(encryptionSteps(known, null).last).toEqual([{ op: "encryption-remove" }]);
   expect(encryptionSteps(undefined, null)).toEqual({ first: [], last: [] });
 });
 
-test("devices of encrypted networks have a port of their own, and their keys first", () => {
+test("devices of encrypted networks use a separate port and are created after the keys", () => {
   const on = (networkId: string) => ({
     networkId,
     address: "10.0.1.5",
@@ -83,7 +84,7 @@ test("devices of encrypted networks have a port of their own, and their keys fir
     { vni: 4098, port: 4790, encrypted: true },
   ]);
   const gone = diffNetworks(
-    { sandboxes: [], bridges: [], ports: [], encryption: asKnown(want.encryption) },
+    { sandboxes: [], bridges: [], ports: [], encryption: toKernelEncryption(want.encryption) },
     planNetworks({ ...input, users: [] }),
   );
   expect(gone.at(-1)).toEqual({ op: "encryption-remove" });

@@ -1,4 +1,4 @@
-/** The encryption between this node and others, as its networks need it. */
+/** Plans the encryption of overlay traffic between this node and other nodes. */
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { NativeEncryption, NetworkOp } from "../../wire/native.ts";
@@ -7,18 +7,23 @@ import type { NetworkPeer } from "../../wire/session.ts";
 export interface WantedEncryption {
   readonly port: number;
   readonly local: string;
-  /** Nodes that have such a network in common with this one, sorted. */
+  /** The sorted addresses of the nodes that share an encrypted network with this node. */
   readonly remotes: readonly string[];
-  /** Null: nobody has told them yet, and the kernel goes on with those it has. */
+  /**
+   * The secrets, or null if no manager has sent them yet. The kernel then keeps its current keys.
+   */
   readonly secrets: NetworkSecrets | null;
 }
 
-/** The port of encrypted VXLAN packets. They have one of their own, so that the kernel tells them apart before it sends the first one. */
+/**
+ * Returns the port for encrypted VXLAN traffic. A separate port lets the kernel identify that
+ * traffic before it sends the first packet.
+ */
 export function encryptedPort(dataPathPort: number): number {
   return dataPathPort + 1;
 }
 
-/** Null when no network here is encrypted. */
+/** Returns the desired encryption state, or null if none of the node's networks is encrypted. */
 export function planEncryption(
   {
     dataPathPort,
@@ -47,7 +52,10 @@ export function planEncryption(
   };
 }
 
-/** Steps to the wanted encryption. Keys come before the paths that need them, and go after the last device. */
+/**
+ * Returns the operations that apply the desired encryption. Keys are installed before the paths
+ * that need them, and removed after the last device.
+ */
 export function encryptionSteps(
   have: NativeEncryption | undefined,
   want: WantedEncryption | null,
@@ -57,22 +65,24 @@ export function encryptionSteps(
   }
   const { secrets, ...rest } = want;
   if (secrets === null) return { first: [], last: [] };
-  if (JSON.stringify(inOrder(have)) === JSON.stringify(inOrder(asKnown(want)))) {
+  if (
+    JSON.stringify(toComparable(have)) === JSON.stringify(toComparable(toKernelEncryption(want)))
+  ) {
     return { first: [], last: [] };
   }
   return { first: [{ op: "encryption-put", ...rest, ...secrets }], last: [] };
 }
 
-/** The encryption as the kernel tells it once `want` is in force. */
-export function asKnown(want: WantedEncryption | null): NativeEncryption | undefined {
+/** Returns the encryption state that the kernel reports after `want` has been applied. */
+export function toKernelEncryption(want: WantedEncryption | null): NativeEncryption | undefined {
   if (want === null || want.secrets === null) return undefined;
   const { port, local, remotes, secrets } = want;
   const numbers = secrets.secrets.map(({ number }) => number);
   return { port, local, remotes, secrets: numbers, sending: secrets.sending };
 }
 
-function inOrder(known: NativeEncryption | undefined): readonly unknown[] {
-  if (known === undefined) return [];
-  const { port, local, remotes, secrets, sending } = known;
+function toComparable(state: NativeEncryption | undefined): readonly unknown[] {
+  if (state === undefined) return [];
+  const { port, local, remotes, secrets, sending } = state;
   return [port, local, remotes, secrets, sending];
 }

@@ -1,19 +1,25 @@
-/** `docker_gwbridge`: the bridge network through which containers on overlay networks, and the ingress sandbox, reach the host. */
+/**
+ * Plans `docker_gwbridge`, the bridge network that connects overlay containers and the ingress
+ * sandbox to the host.
+ */
 import { formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
-import { blockOf, planIpv6, subnetOfNumber } from "./ipv6.ts";
+import { localIpv6Subnet, planIpv6, requireSubnet } from "./ipv6.ts";
 import { type LocalNetwork, localAttachment } from "./local-network.ts";
 import {
-  gatewaysOf,
-  ipv6GatewaysOf,
-  ipv6WayOut,
+  egressGateways,
+  findEgress,
+  findIpv6Egress,
+  ipv6EgressGateways,
   type UserAttachment,
-  wayOut,
 } from "./network-user.ts";
 
 export const gatewayNetworkName = "docker_gwbridge";
 
-/** The network that a node creates when it joins a swarm, unless the operator has created one of this name. */
+/**
+ * The network that a node creates when it joins a swarm, unless the operator has already created
+ * one with this name.
+ */
 export const gatewayNetworkSpec: LocalNetworkSpec = {
   name: gatewayNetworkName,
   driver: "bridge",
@@ -43,37 +49,45 @@ export function asGatewayNetwork(network: LocalNetwork): LocalNetwork {
   const ipv6 = planIpv6(
     network.name,
     { subnet: null, gateway: null },
-    { block: blockOf(network.subnet), gateway: network.gateway },
-    subnetOfNumber(network.number),
+    { block: requireSubnet(network.subnet), gateway: network.gateway },
+    localIpv6Subnet(network.number),
     new Map(),
   );
   return "subnet" in ipv6 ? { ...gateway, ipv6, ipv6OnDemand: true } : gateway;
 }
 
-/** Returns the address of the ingress sandbox: the first of the subnet that is not the gateway. */
+/**
+ * Returns the address of the ingress sandbox, which is the subnet's first host address other than
+ * the gateway.
+ */
 export function ingressAddressOn({ gateway, subnet }: LocalNetwork): string {
-  const { base } = blockOf(subnet);
+  const { base } = requireSubnet(subnet);
   const first = formatIpv4(base + 1);
   return first === gateway ? formatIpv4(base + 2) : first;
 }
 
-/** Returns true if a container or sandbox can have interfaces on both networks. */
+/**
+ * Returns true if the subnets do not overlap, so that a container or sandbox can have interfaces on
+ * both networks.
+ */
 export function isDisjoint(gateway: LocalNetwork, { subnet }: Pick<Network, "subnet">): boolean {
   const block = parseCidr(subnet)?.block;
-  return block === undefined || !overlaps(block, blockOf(gateway.subnet));
+  return block === undefined || !overlaps(block, requireSubnet(gateway.subnet));
 }
 
 export interface GatewayNeed {
   readonly network: LocalNetwork;
-  /** The container's IPv6 default route belongs there too. */
+  /** Whether the container's IPv6 default route also uses the gateway network. */
   readonly hasIpv6: boolean;
 }
 
 /**
- * Returns the gateway network if a container with these attachments needs it: its default route would be on an overlay network,
- * or it has only the ingress network. Null also if the node has no usable gateway network; the overlay's own uplink then serves.
+ * Returns the gateway network if a container with these attachments needs it, because its default
+ * route would be on an overlay network or it has only the ingress network. Returns null otherwise,
+ * and also if the node has no usable gateway network. The container then uses the overlay's own
+ * uplink.
  */
-export function gatewayNeedOf(
+export function findGatewayNeed(
   attachments: readonly UserAttachment[],
   networks: readonly Network[],
   locals: readonly LocalNetwork[],
@@ -84,11 +98,11 @@ export function gatewayNeedOf(
   const overlays = networks.filter(({ id }) => ids.has(id));
   if (!overlays.every((overlay) => isDisjoint(network, overlay))) return null;
   const isOverlay = (networkId: string | undefined) => overlays.some(({ id }) => id === networkId);
-  const way = wayOut({ attachments }, gatewaysOf(overlays, locals));
+  const egress = findEgress({ attachments }, egressGateways(overlays, locals));
   const hasOnlyIngress = ids.size === 1 && overlays[0]?.spec.ingress === true;
-  if (!hasOnlyIngress && !isOverlay(way?.attachment.networkId)) return null;
-  const way6 = ipv6WayOut({ attachments }, ipv6GatewaysOf(overlays, locals));
-  return { network, hasIpv6: isOverlay(way6?.attachment.networkId) };
+  if (!hasOnlyIngress && !isOverlay(egress?.attachment.networkId)) return null;
+  const ipv6Egress = findIpv6Egress({ attachments }, ipv6EgressGateways(overlays, locals));
+  return { network, hasIpv6: isOverlay(ipv6Egress?.attachment.networkId) };
 }
 
 /** Returns a container's attachment to the gateway network. */

@@ -1,12 +1,12 @@
-/** Items by a key, each group in the order of the items. */
+/** Groups items by key, preserving their order within each group. */
 export function groupBy<T>(
   items: readonly T[],
-  keyOf: (item: T) => string,
+  getKey: (item: T) => string,
 ): ReadonlyMap<string, readonly T[]> {
   const groups = new Map<string, T[]>();
   for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
+    const group = groups.get(getKey(item));
+    if (group === undefined) groups.set(getKey(item), [item]);
     else group.push(item);
   }
   return groups;

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { diffNetworks, toKernelState } from "./diff.ts";
-import { asGatewayNetwork, gatewayAttachment, gatewayNeedOf } from "./gateway-network.ts";
+import { asGatewayNetwork, findGatewayNeed, gatewayAttachment } from "./gateway-network.ts";
 import { freeBridgeName, hostPortName, overlapsHost } from "./host-bridges.ts";
-import { hostInterfacesOf } from "./host-interfaces.ts";
+import { listHostInterfaces } from "./host-interfaces.ts";
 import { type LocalNetwork, localAttachment } from "./local-network.ts";
 import type { NetworkUser, UserAttachment } from "./network-user.ts";
 import { type PlanInput, planNetworks } from "./plan.ts";
@@ -86,7 +86,7 @@ test.each([
   [["docker0", "shoal0"], [], "br-1"],
   [["br-1"], ["br-1"], "br-1"],
 ])(
-  "with the interfaces %j, of which %j are this daemon's, the bridge is %s",
+  "with the interfaces %j, of which %j belong to this daemon, the bridge is named %s",
   (interfaces, ownBridges, name) => {
     expect(
       freeBridgeName(["docker0", "shoal0"], "br-1", { routes: [], interfaces, ownBridges }),
@@ -111,7 +111,7 @@ test.each<[readonly string[], readonly LocalNetwork[], string]>([
   [["front", "clash"], [gateway], "none"],
   [["front"], [], "none"],
 ])("a container on %j needs docker_gwbridge (%#)", (ids, others, expected) => {
-  const need = gatewayNeedOf(ids.map(on), networks, [bridge, ...others]);
+  const need = findGatewayNeed(ids.map(on), networks, [bridge, ...others]);
   expect(need === null ? "none" : need.hasIpv6 ? "both" : "IPv4").toBe(expected);
 });
 
@@ -130,7 +130,7 @@ describe("an upgrade from the layout with uplinks", () => {
   const earlier = plan({ locals: [{ ...bridge, overlapsHost: true }], users: [container, task] });
   const existing = toKernelState(earlier);
 
-  test("changes nothing that running containers use", () => {
+  test("does not change anything that running containers use", () => {
     const ops = diffNetworks(existing, plan({ users: [container, task], existing }), earlier);
     expect(ops).toMatchObject([{ op: "host-bridge-add", device: "docker_gwbridge" }]);
   });
@@ -138,12 +138,12 @@ describe("an upgrade from the layout with uplinks", () => {
   test("moves a network to the host, and removes an overlay's uplink, when their containers have stopped", () => {
     const egress = gatewayAttachment({ network: gateway, hasIpv6: false }, "172.18.0.3", mac);
     const users = [user("c", on("bridge")), user("d", on("front"), egress)];
-    expect(hostInterfacesOf(earlier)).toEqual(["shoal-local", "shoal001000", "shoal001001"]);
-    expect(hostInterfacesOf(plan({ users, existing }))).toEqual([
+    expect(listHostInterfaces(earlier)).toEqual(["shoal-local", "shoal001000", "shoal001001"]);
+    expect(listHostInterfaces(plan({ users, existing }))).toEqual([
       "docker0",
       "docker_gwbridge",
       "shoal001000",
     ]);
-    expect(hostInterfacesOf(plan({ users }))).toEqual(["docker0", "docker_gwbridge"]);
+    expect(listHostInterfaces(plan({ users }))).toEqual(["docker0", "docker_gwbridge"]);
   });
 });

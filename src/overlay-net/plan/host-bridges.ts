@@ -1,21 +1,21 @@
-/** Bridge networks in the host's network namespace: which networks are there, and the names of their interfaces. */
+/** Plans the bridge networks in the host's network namespace and names their interfaces. */
 import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import type { NativeBridgeSettings } from "../../wire/native.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { WantedPort } from "./wanted-port.ts";
 
-/** Routes and interfaces that a machine has beside our networks. */
-export interface MachineNetworks {
-  /** CIDR. */
+/** The host's routes and interfaces, apart from Shoal's networks. */
+export interface HostNetworkInfo {
+  /** The route destinations in CIDR notation. */
   readonly routes: readonly string[];
-  /** Names of its interfaces. */
+  /** The names of the host's interfaces. */
   readonly interfaces: readonly string[];
   /** The addresses of the host's own interfaces with their prefix lengths. */
   readonly connected?: readonly string[];
-  /** Automatic subnets avoid these addresses. */
+  /** The host's name servers. Automatically chosen subnets avoid these addresses. */
   readonly nameServers?: readonly string[];
-  /** Those of `interfaces` that are bridges of this daemon. */
+  /** The entries of `interfaces` that are this daemon's bridges. */
   readonly ownBridges?: readonly string[];
 }
 
@@ -23,28 +23,29 @@ export interface WantedHostBridge {
   readonly device: string;
   readonly networkId: string;
   readonly settings: NativeBridgeSettings;
-  /** A further address at which containers reach the host. */
+  /** An additional address at which containers reach the host. */
   readonly localRoute?: string;
   readonly ports: readonly WantedPort[];
 }
 
 const networkIdDigits = 12;
-/** Ten hexadecimal digits of a container's ID fit into eight digits of base 36. */
+/** Ten hexadecimal digits of a container ID fit into eight base-36 digits. */
 const containerIdDigits = 10;
 
 /** Returns Docker's name for the bridge of a user-defined network. */
-export function bridgeNameOf(networkId: string): string {
+export function defaultBridgeName(networkId: string): string {
   return `br-${networkId.slice(0, networkIdDigits)}`;
 }
 
 /**
- * Returns the first of `names` that is one of this daemon's bridges, so that a bridge is never renamed. Otherwise returns the first
- * that no interface has, or else `fallback`.
+ * Chooses a bridge name. It prefers a name that one of this daemon's bridges already has, so that a
+ * bridge is never renamed. Otherwise it returns the first of `names` that no interface has, or else
+ * `fallback`.
  */
 export function freeBridgeName(
   names: readonly string[],
   fallback: string,
-  { interfaces, ownBridges = [] }: MachineNetworks,
+  { interfaces, ownBridges = [] }: HostNetworkInfo,
 ): string {
   return (
     [...names, fallback].find((name) => ownBridges.includes(name)) ??
@@ -54,18 +55,18 @@ export function freeBridgeName(
 }
 
 /**
- * Returns true if a bridge with this subnet would hide neighbours of the host, or lose to one of its routes.
- * A wider route, such as that of a VPN, is no conflict.
+ * Returns true if a bridge with this subnet would hide the host's neighbors, or be shadowed by one
+ * of the host's routes. A wider route, such as a VPN's, is not a conflict.
  */
-export function overlapsHost(subnet: string, { connected = [], routes }: MachineNetworks): boolean {
+export function overlapsHost(subnet: string, { connected = [], routes }: HostNetworkInfo): boolean {
   const block = parseCidr(subnet)?.block;
   if (block === undefined) return false;
-  const blocksOf = (cidrs: readonly string[]) =>
-    cidrs.flatMap((one) => parseCidr(one)?.block ?? []);
-  const specific = blocksOf(routes).filter(
+  const parseBlocks = (cidrs: readonly string[]) =>
+    cidrs.flatMap((cidr) => parseCidr(cidr)?.block ?? []);
+  const specific = parseBlocks(routes).filter(
     ({ prefixLength }) => prefixLength >= block.prefixLength,
   );
-  return [...blocksOf(connected), ...specific].some((other) => overlaps(other, block));
+  return [...parseBlocks(connected), ...specific].some((other) => overlaps(other, block));
 }
 
 /** Returns the name of a container's veth on the host. It is unique among the container's networks, and has at most 15 characters. */
@@ -78,8 +79,8 @@ export function hostPortName(
   return `veth${container.slice(0, 8)}${number.toString(36).padStart(3, "0")}`;
 }
 
-/** Returns the bridge of a network with these containers. */
-export function hostBridgeOf(
+/** Returns the desired state of a network's bridge with these ports. */
+export function planHostBridge(
   network: LocalNetwork,
   ports: readonly WantedPort[],
 ): WantedHostBridge {
@@ -89,8 +90,9 @@ export function hostBridgeOf(
     device: network.bridgeName,
     networkId: network.id,
     settings: {
-      address: `${gateway}/${prefixOf(subnet)}`,
-      ...(ipv6 !== undefined && hasIpv6 && { ipv6: `${ipv6.gateway}/${prefixOf(ipv6.subnet)}` }),
+      address: `${gateway}/${prefixLengthText(subnet)}`,
+      ...(ipv6 !== undefined &&
+        hasIpv6 && { ipv6: `${ipv6.gateway}/${prefixLengthText(ipv6.subnet)}` }),
       mtu,
       mode: internal ? "internal" : routed ? "routed" : "nat",
       isolated,
@@ -101,6 +103,6 @@ export function hostBridgeOf(
   };
 }
 
-export function prefixOf(subnet: string): string {
+export function prefixLengthText(subnet: string): string {
   return subnet.slice(subnet.indexOf("/") + 1);
 }

@@ -1,8 +1,8 @@
-/** The interfaces that Shoal has in the host's network namespace. */
+/** Identifies Shoal's interfaces in the host's network namespace. */
 import type { NetworkState } from "./plan.ts";
 
 /** Returns the sorted names of the host interfaces through which the packets of containers are forwarded. */
-export function hostInterfacesOf({ bridges, sandboxes }: NetworkState): readonly string[] {
+export function listHostInterfaces({ bridges, sandboxes }: NetworkState): readonly string[] {
   const uplinks = [...sandboxes.values()].flatMap(({ uplink }) =>
     uplink === null || uplink.bridge !== undefined ? [] : [uplink.device],
   );

@@ -1,20 +1,20 @@
 import { expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import {
-  blockOf,
-  counterpart,
-  counterpartOf,
-  type Ipv6Wish,
+  type Ipv6Request,
+  localIpv6Subnet,
+  mapToIpv4,
+  mapToIpv6,
+  overlayIpv6Subnet,
   planIpv6,
-  subnetOfNumber,
-  subnetOfVni,
+  requireSubnet,
 } from "./ipv6.ts";
 
-const four = { block: blockOf("172.18.0.0/16"), gateway: "172.18.0.1" };
+const four = { block: requireSubnet("172.18.0.0/16"), gateway: "172.18.0.1" };
 const others = new Map([["back", "fd01::/48"]]);
-function plan(wish: Partial<Ipv6Wish>) {
+function plan(wish: Partial<Ipv6Request>) {
   const asked = { subnet: null, gateway: null, ...wish };
-  const planned = planIpv6("net", asked, four, subnetOfNumber(10), others);
+  const planned = planIpv6("net", asked, four, localIpv6Subnet(10), others);
   return planned instanceof ShoalError ? `${planned.code}: ${planned.message}` : planned;
 }
 
@@ -28,7 +28,7 @@ test.each([
 });
 
 test.each([
-  [{ subnet: "10.0.0.0/8" }, /^invalid: .*it is no IPv6 block/],
+  [{ subnet: "10.0.0.0/8" }, /^invalid: .*expected an IPv6 subnet/],
   [{ subnet: "fd00::1/64" }, /^invalid: .*it should be fd00::\/64/],
   [{ subnet: "fd00::/120" }, /^invalid: .*fewer addresses than the network's IPv4 subnet, a \/16/],
   [{ subnet: "fd01:0:0:1::/64" }, /^forbidden: .*overlaps fd01::\/48 of network back/],
@@ -39,8 +39,8 @@ test.each([
   expect(plan(wish)).toMatch(why);
 });
 
-test("each VNI has a subnet of its own", () => {
-  expect([4096, 0xff_ffff].map(subnetOfVni)).toEqual([
+test("each VNI gets its own subnet", () => {
+  expect([4096, 0xff_ffff].map(overlayIpv6Subnet)).toEqual([
     "fd73:686f:616c:ffff:0:1000::/96",
     "fd73:686f:616c:ffff:ff:ffff::/96",
   ]);
@@ -50,11 +50,11 @@ test.each([
   [{ gateway: "fd00::1" }, "fd00::102"],
   [{ gateway: "fd00::102" }, "fd00::ffff"],
   [{ gateway: "fd00::102", range: "fd00::7:0:0/96" }, "fd00::7:0:102"],
-])("with %j an address and its counterpart %s lead to each other", (more, address) => {
+])("with %j, an IPv4 address and its IPv6 counterpart %s map to each other", (more, address) => {
   const six = { subnet: "fd00::/64", ...more };
-  expect(counterpart(six, four.block, "172.18.1.2")).toBe(address);
-  expect(counterpartOf(six, four.block, address)).toBe(four.block.base + 0x102);
+  expect(mapToIpv6(six, four.block, "172.18.1.2")).toBe(address);
+  expect(mapToIpv4(six, four.block, address)).toBe(four.block.base + 0x102);
   for (const other of ["fd00::1:0", "fcff::2", "none"]) {
-    expect(counterpartOf(six, four.block, other)).toBeNull();
+    expect(mapToIpv4(six, four.block, other)).toBeNull();
   }
 });

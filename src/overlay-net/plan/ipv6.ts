@@ -1,4 +1,7 @@
-/** IPv6 of a network beside its IPv4. Each address has its counterpart at the same place of the other subnet, so that one search gives both. */
+/**
+ * Plans IPv6 for dual-stack networks. Each IPv4 address maps to the IPv6 address at the same offset
+ * in the IPv6 subnet, so one allocation yields both.
+ */
 import { assert } from "../../lib/assert.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { blockSize, type Cidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
@@ -13,59 +16,65 @@ import {
 } from "../../lib/ipv6.ts";
 
 export interface Ipv6Subnet {
-  /** CIDR. */
+  /** The subnet in CIDR notation. */
   readonly subnet: string;
   readonly gateway: string;
-  /** CIDR of the part that addresses are given from. Absent: the whole subnet. */
+  /**
+   * The range that addresses are allocated from, in CIDR notation. If absent, the whole subnet is
+   * used.
+   */
   readonly range?: string;
 }
-/** IPv6 as a user asks for it. */
-export interface Ipv6Wish {
-  /** Null: a free one. */
+/** The IPv6 settings that a user requested. */
+export interface Ipv6Request {
+  /** The requested subnet, or null to choose one automatically. */
   readonly subnet: string | null;
   readonly gateway: string | null;
   readonly range?: string;
 }
-/** Unique local addresses, of which networks get theirs whose users ask for none in particular. */
-const chosenPrefix = "fd73:686f:616c";
+/** The unique local address (ULA) prefix of automatically chosen subnets. */
+const defaultUlaPrefix = "fd73:686f:616c";
 
-/** The subnet of a node's own network with this number. */
-export function subnetOfNumber(number: number): string {
-  return `${chosenPrefix}:${number.toString(16)}::/64`;
+/** Returns the default IPv6 subnet of the node-local network with this number. */
+export function localIpv6Subnet(number: number): string {
+  return `${defaultUlaPrefix}:${number.toString(16)}::/64`;
 }
 
-/** The subnet of the cluster's network with this VNI. */
-export function subnetOfVni(vni: number): string {
+/** Returns the default IPv6 subnet of the swarm network with this VNI. */
+export function overlayIpv6Subnet(vni: number): string {
   const [high, low] = [Math.floor(vni / 0x1_0000), vni % 0x1_0000];
-  return `${chosenPrefix}:ffff:${high.toString(16)}:${low.toString(16)}::/96`;
+  return `${defaultUlaPrefix}:ffff:${high.toString(16)}:${low.toString(16)}::/96`;
 }
 
-/** The IPv6 subnet of a new network, or why it cannot be. `free`: the one if none is asked for. `others`: those that are taken, by their networks' names. */
+/**
+ * Returns the IPv6 subnet of a new network, or an error. `defaultSubnet` is used if none was
+ * requested. `others` maps the names of existing networks to their subnets.
+ */
 export function planIpv6(
   name: string,
-  { gateway, range, subnet: asked }: Ipv6Wish,
-  four: { readonly block: Cidr; readonly gateway: string },
-  free: string,
+  { gateway, range, subnet: requested }: Ipv6Request,
+  ipv4: { readonly block: Cidr; readonly gateway: string },
+  defaultSubnet: string,
   others: ReadonlyMap<string, string>,
 ): Ipv6Subnet | ShoalError {
-  const text = asked ?? free;
+  const text = requested ?? defaultSubnet;
   const parsed = parseCidr6(text);
-  const wrong = (why: string): ShoalError =>
-    failure("invalid", `network ${name}: invalid subnet ${text}: ${why}`);
-  if (parsed === null) return wrong("it is no IPv6 block such as fd00::/64");
+  const invalidSubnet = (reason: string): ShoalError =>
+    failure("invalid", `network ${name}: invalid subnet ${text}: ${reason}`);
+  if (parsed === null) return invalidSubnet("expected an IPv6 subnet such as fd00::/64");
   const { address, block } = parsed;
-  if (address !== block.base) return wrong(`it should be ${formatCidr6(block)}`);
+  if (address !== block.base) return invalidSubnet(`it should be ${formatCidr6(block)}`);
   const pool = range === undefined ? block : parseCidr6(range)?.block;
   if (
     pool === undefined ||
     !contains6(block, pool.base) ||
     pool.prefixLength < block.prefixLength
   ) {
-    return wrong(`it doesn't contain the ip-range ${range}`);
+    return invalidSubnet(`it doesn't contain the ip-range ${range}`);
   }
-  if (blockSize6(pool) < BigInt(blockSize(four.block))) {
-    return wrong(
-      `${range === undefined ? "it" : "its ip-range"} has fewer addresses than the network's IPv4 subnet, a /${four.block.prefixLength}; take one of /64`,
+  if (blockSize6(pool) < BigInt(blockSize(ipv4.block))) {
+    return invalidSubnet(
+      `${range === undefined ? "it" : "its ip-range"} has fewer addresses than the network's IPv4 subnet, a /${ipv4.block.prefixLength}; use a /64`,
     );
   }
   for (const [other, taken] of others) {
@@ -76,68 +85,78 @@ export function planIpv6(
       `network ${name}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${taken} of network ${other}; choose another subnet`,
     );
   }
-  const router =
-    gateway === null ? pool.base + placeOf(four.block, four.gateway) : parseIpv6(gateway);
-  if (router === null || !contains6(block, router) || router === block.base) {
-    return wrong(`the gateway ${gateway} is not one of its host addresses`);
+  const gatewayAddress =
+    gateway === null ? pool.base + offsetInSubnet(ipv4.block, ipv4.gateway) : parseIpv6(gateway);
+  if (
+    gatewayAddress === null ||
+    !contains6(block, gatewayAddress) ||
+    gatewayAddress === block.base
+  ) {
+    return invalidSubnet(`the gateway ${gateway} is not one of its host addresses`);
   }
   return {
     subnet: formatCidr6(block),
-    gateway: formatIpv6(router),
+    gateway: formatIpv6(gatewayAddress),
     ...(range !== undefined && { range: formatCidr6(pool) }),
   };
 }
 
-/** The IPv6 address that goes with an IPv4 one of this network; undefined where it has none. */
+/**
+ * Returns the IPv6 address for an IPv4 address on this network, or undefined if the network has no
+ * IPv6.
+ */
 export function ipv6On(
   { ipv6, subnet }: { readonly ipv6?: Ipv6Subnet; readonly subnet: string },
   address: string,
 ): { readonly address: string; readonly prefixLength: number } | undefined {
   if (ipv6 === undefined) return undefined;
   return {
-    address: counterpart(ipv6, blockOf(subnet), address),
+    address: mapToIpv6(ipv6, requireSubnet(subnet), address),
     prefixLength: Number(ipv6.subnet.split("/")[1]),
   };
 }
 
-/** The IPv6 address that goes with a container's IPv4 one. Where that is the gateway it takes the last place, which is IPv4's broadcast address. */
-export function counterpart(six: Ipv6Subnet, four: Cidr, address: string): string {
-  const first = firstOf(six);
-  const found = formatIpv6(first + placeOf(four, address));
-  return found === six.gateway ? formatIpv6(first + BigInt(blockSize(four) - 1)) : found;
+/**
+ * Maps an IPv4 address to its IPv6 address. If that would be the IPv6 gateway, the offset of the
+ * IPv4 broadcast address is used instead.
+ */
+export function mapToIpv6(ipv6: Ipv6Subnet, ipv4: Cidr, address: string): string {
+  const first = firstAddress(ipv6);
+  const found = formatIpv6(first + offsetInSubnet(ipv4, address));
+  return found === ipv6.gateway ? formatIpv6(first + BigInt(blockSize(ipv4) - 1)) : found;
 }
 
-/** The IPv4 address whose counterpart this is; null when it is none's. */
-export function counterpartOf(six: Ipv6Subnet, four: Cidr, address: string): number | null {
-  const [first, last] = [firstOf(six), BigInt(blockSize(four) - 1)];
-  const value = parseIpv6(parseIpv6(address) === first + last ? six.gateway : address);
+/** Maps an IPv6 address back to its IPv4 address. Returns null if it has none. */
+export function mapToIpv4(ipv6: Ipv6Subnet, ipv4: Cidr, address: string): number | null {
+  const [first, last] = [firstAddress(ipv6), BigInt(blockSize(ipv4) - 1)];
+  const value = parseIpv6(parseIpv6(address) === first + last ? ipv6.gateway : address);
   if (value === null) return null;
-  const place = value - first;
-  return place >= 0n && place <= last ? four.base + Number(place) : null;
+  const offset = value - first;
+  return offset >= 0n && offset <= last ? ipv4.base + Number(offset) : null;
 }
 
-function firstOf({ range, subnet }: Ipv6Subnet): bigint {
+function firstAddress({ range, subnet }: Ipv6Subnet): bigint {
   const block = parseCidr6(range ?? subnet)?.block;
-  assert(block !== undefined, `${range ?? subnet} was planned`);
+  assert(block !== undefined, `${range ?? subnet} is a valid IPv6 subnet`);
   return block.base;
 }
 
-function placeOf(four: Cidr, address: string): bigint {
+function offsetInSubnet(ipv4: Cidr, address: string): bigint {
   const value = parseIpv4(address);
-  assert(value !== null, `${address} was planned`);
-  return BigInt(value - four.base);
+  assert(value !== null, `${address} is a valid IPv4 address`);
+  return BigInt(value - ipv4.base);
 }
 
-/** The reason why a container cannot ask for this address, in docker's words; null when it can. */
-export function ipv6Problem(six: Ipv6Subnet | undefined, address: string): string | null {
+/** Returns Docker's error message if a container cannot request this address, or null if it can. */
+export function ipv6Problem(ipv6: Ipv6Subnet | undefined, address: string): string | null {
   const value = parseIpv6(address);
-  const block = six === undefined ? undefined : parseCidr6(six.subnet)?.block;
+  const block = ipv6 === undefined ? undefined : parseCidr6(ipv6.subnet)?.block;
   const isInside = block !== undefined && value !== null && contains6(block, value);
   return isInside ? null : `no configured subnet or ip-range contain the IP address ${address}`;
 }
 
-/** The block of a network's IPv4 subnet, which was planned. */
-export function blockOf(subnet: string): Cidr {
+/** Parses a network's IPv4 subnet, which must already have been validated. */
+export function requireSubnet(subnet: string): Cidr {
   const parsed = parseCidr(subnet);
   assert(parsed !== null, `${subnet} is a subnet`);
   return parsed.block;

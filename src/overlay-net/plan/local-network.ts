@@ -1,4 +1,4 @@
-/** Networks that a node has for itself: docker's `bridge`, and those that users make. */
+/** Describes node-local networks: the default `bridge` and user-defined networks. */
 import { assert } from "../../lib/assert.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { NativeMacvlan } from "../../wire/native.ts";
@@ -7,49 +7,67 @@ import { type Ipv6Subnet, ipv6On } from "./ipv6.ts";
 export interface LocalNetwork {
   readonly id: string;
   readonly name: string;
-  /** Its own on this node: its devices are named by it. 0: `bridge`, which is for all that name no network. */
+  /**
+   * A number that is unique on this node and is used to name the network's devices. The default
+   * `bridge` network has number 0.
+   */
   readonly number: number;
-  /** `a.b.c.d/len`. */
+  /** The subnet in CIDR notation. */
   readonly subnet: string;
   readonly gateway: string;
-  /** The part of the subnet that free addresses are taken from, CIDR; null: all of it. */
+  /**
+   * The range that dynamic addresses are allocated from, in CIDR notation. Null means the whole
+   * subnet.
+   */
   readonly addressRange: string | null;
-  /** Addresses that are used outside and never given out. */
+  /** Addresses that are used elsewhere and are never allocated. */
   readonly reservedAddresses: readonly string[];
-  /** True: its user chose the subnet, so containers may ask for an address of their own. */
+  /**
+   * Whether the user specified the subnet, in which case containers may request static addresses.
+   */
   readonly isStatic: boolean;
   readonly mtu: number;
-  /** True: nothing leads out of it. */
+  /** If true, the network has no external connectivity. */
   readonly internal: boolean;
-  /** True: its containers reach the world, but not each other. */
+  /** If true, containers have external connectivity but cannot reach each other. */
   readonly isolated: boolean;
-  /** Absent: it has IPv4 alone. */
+  /** The IPv6 subnet. Absent for an IPv4-only network. */
   readonly ipv6?: Ipv6Subnet;
-  /** Present: its containers stand beside an interface of the machine, which has neither ports nor an address for them. */
+  /**
+   * Set for a macvlan network. The host has no address on such a network and publishes no ports to
+   * its containers.
+   */
   readonly macvlan?: NativeMacvlan;
   /** The name of its bridge on the host. */
   readonly bridgeName: string;
-  /** True: its subnet overlaps a network of the host, so its bridge is in a sandbox. */
+  /**
+   * If true, the subnet overlaps one of the host's networks, so the bridge is created in a sandbox.
+   */
   readonly overlapsHost?: true;
   /** True for a usable `docker_gwbridge`. */
   readonly isGateway?: true;
-  /** True: the bridge has its IPv6 address only while a container has one. */
+  /** If true, the bridge has an IPv6 address only while a container has one. */
   readonly ipv6OnDemand?: true;
   /** The value of the option `com.docker.network.bridge.name`. */
   readonly deviceName?: string;
-  /** True: containers leave the node with their own addresses. Absent: with the node's. */
+  /**
+   * If true, outgoing packets keep the container's source address. Otherwise they are masqueraded
+   * with the node's.
+   */
   readonly routed?: true;
-  /** Address of the node that ports are open on which name none; null: every one. */
+  /** The default host address for published ports. Null means all addresses. */
   readonly portAddress: string | null;
 }
 
 /** Returns `bridge`, which is the first of a node's networks. */
-export function defaultBridgeOf([bridge]: readonly LocalNetwork[]): LocalNetwork {
+export function getDefaultBridge([bridge]: readonly LocalNetwork[]): LocalNetwork {
   assert(bridge !== undefined, "a node has a default bridge network");
   return bridge;
 }
 
-/** An address on a node's own network as its user has it. `ipv6Address`: the one that the user asked for. */
+/**
+ * Builds an attachment to a node-local network. `ipv6Address` is an optional static IPv6 address.
+ */
 export function localAttachment(
   network: Pick<LocalNetwork, "id" | "subnet" | "ipv6">,
   address: string,

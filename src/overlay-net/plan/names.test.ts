@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { zoneOf } from "./names.ts";
+import { buildOverlayZone } from "./names.ts";
 
 const network = aNetwork("net");
 function peer(digit: number, over: Partial<NetworkPeer> = {}): NetworkPeer {
@@ -32,7 +32,7 @@ const endpoint: ServiceEndpoint = {
   ingressPorts: [],
 };
 function names(peers: readonly NetworkPeer[], endpoints: readonly ServiceEndpoint[]) {
-  const zone = zoneOf(network, peers, endpoints, (taskId) => `id-${taskId}`);
+  const zone = buildOverlayZone(network, peers, endpoints, (taskId) => `id-${taskId}`);
   expect(zone).toMatchObject({ networkId: "net", networkName: "net" });
   return Object.fromEntries(zone.records.map((item) => [item.name, item.addresses]));
 }
@@ -47,28 +47,33 @@ const own = {
 };
 const peers = [peer(3), peer(2), peer(4, { named: false }), peer(5, { networkId: "other" })];
 
-test("a service's name and aliases give its virtual address, tasks.NAME its tasks", () => {
+test("a service's name and aliases resolve to its virtual IP, and tasks.NAME to its tasks", () => {
   expect(names(peers, [endpoint])).toEqual({ ...own, web: ["10.0.1.200"], www: ["10.0.1.200"] });
 });
-test("without a virtual address they give the tasks", () => {
+test("without a virtual IP, a service's names resolve to its tasks", () => {
   expect(names(peers, [])).toEqual({ ...own, web: both, www: both });
 });
-test("a service without running tasks still answers", () => {
+test("a service without running tasks still resolves", () => {
   expect(names([], [endpoint])).toEqual({ web: ["10.0.1.200"], www: ["10.0.1.200"] });
 });
-test("host names answer, but take no service's name", () => {
+test("hostnames resolve but do not override a service's name", () => {
   const found = names([peer(2, { hostname: "Kafka1" }), peer(3, { hostname: "web" })], [endpoint]);
   expect(found["kafka1"]).toEqual(["10.0.1.2"]);
   expect(found["web"]).toEqual(["10.0.1.200"]);
 });
-test("names that DNS cannot carry are left out alone", () => {
+test("an invalid DNS name is skipped without affecting other names", () => {
   const bad = ["db..local", "x".repeat(64), ""];
   const found = names([peer(2, { aliases: [...bad, "ok."] })], []);
   expect(Object.keys(found).sort()).toEqual(
     ["id-t2", "ok", "tasks.ok", "tasks.web", "web", "web.2.t2"].sort(),
   );
 });
-test("containers' names come first, so that reverse look-ups give them", () => {
-  const { records } = zoneOf(network, [peer(2, { hostname: "a" })], [endpoint], () => "0abc");
+test("container names come first, so that reverse lookups return them", () => {
+  const { records } = buildOverlayZone(
+    network,
+    [peer(2, { hostname: "a" })],
+    [endpoint],
+    () => "0abc",
+  );
   expect(records[0]?.name).toBe("web.2.t2");
 });

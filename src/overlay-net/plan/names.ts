@@ -1,4 +1,7 @@
-/** The names that answer on a network, from the same table as its paths: services, tasks, containers, hosts, aliases. */
+/**
+ * Builds a network's DNS records for services, tasks, containers, hostnames and aliases. They come
+ * from the same peer table as the network's paths.
+ */
 import type { Network } from "../../model/network.ts";
 import type { ResolverZone } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
@@ -6,59 +9,68 @@ import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { UserAttachment } from "./network-user.ts";
 
-/** Containers come and go with other addresses: their answers are good for the moment only. */
+/**
+ * Container records must not be cached, because containers are often replaced and get new
+ * addresses.
+ */
 const taskTtlSeconds = 0;
-/** A service keeps its virtual address for life; a client that asked before the service was removed forgets it soon. */
+/**
+ * A service's virtual IP never changes. The TTL is still short, so that clients soon forget a
+ * removed service.
+ */
 const serviceTtlSeconds = 5;
-/** RFC 1035 section 2.3.4, in bytes of text. */
+/** The length limits of DNS labels and names in text form (RFC 1035 section 2.3.4). */
 const labelBytesMax = 63;
 const nameBytesMax = 253;
 
-interface Answer {
+interface RecordSet {
   readonly addresses: Set<string>;
   readonly ttlSeconds: number;
 }
 
 /**
- * The zone of `network`: services with their virtual addresses, and the tasks that serve. `shortIdOf` gives the 12 digits that a
- * task's container is known by. A name that DNS cannot carry is left out. Containers' names come first: they answer reverse look-ups.
+ * Builds the zone of an overlay network, with its services and their serving tasks.
+ * `shortContainerId` returns the 12-digit ID of a task's container. Invalid DNS names are skipped.
+ * Container names come first, so that reverse lookups return them.
  */
-export function zoneOf(
+export function buildOverlayZone(
   network: Network,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
-  shortIdOf: (taskId: string) => string,
+  shortContainerId: (taskId: string) => string,
 ): ResolverZone {
-  const containers = new Names();
-  const services = new Names();
-  const others = new Names();
-  const virtual = new Set<string>();
+  const containers = new NameTable();
+  const services = new NameTable();
+  const others = new NameTable();
+  const servicesWithVip = new Set<string>();
   for (const { key, serviceName, virtualAddresses } of endpoints) {
     for (const { networkId, address, aliases } of virtualAddresses) {
       if (networkId !== network.id) continue;
-      virtual.add(key);
-      for (const one of addressesOf({ address, ipv6: ipv6On(network, address) })) {
-        for (const name of [serviceName, ...aliases]) services.add(name, one, serviceTtlSeconds);
+      servicesWithVip.add(key);
+      for (const virtualIp of listAddresses({ address, ipv6: ipv6On(network, address) })) {
+        for (const name of [serviceName, ...aliases])
+          services.add(name, virtualIp, serviceTtlSeconds);
       }
     }
   }
   for (const peer of peers) {
     if (!peer.named || peer.networkId !== network.id) continue;
     const ipv6 = peer.ipv6Disabled ? undefined : ipv6On(network, peer.address);
-    for (const address of addressesOf({ address: peer.address, ipv6 })) {
+    for (const address of listAddresses({ address: peer.address, ipv6 })) {
       containers.add(peer.containerName, address, taskTtlSeconds);
       for (const name of [peer.serviceName, ...peer.aliases]) {
         if (name === "") continue;
-        if (!virtual.has(peer.serviceId)) services.add(name, address, taskTtlSeconds);
+        if (!servicesWithVip.has(peer.serviceId)) services.add(name, address, taskTtlSeconds);
         others.add(`tasks.${name}`, address, taskTtlSeconds);
       }
-      others.add(shortIdOf(peer.taskId), address, taskTtlSeconds);
+      others.add(shortContainerId(peer.taskId), address, taskTtlSeconds);
       others.add(peer.hostname, address, taskTtlSeconds);
     }
   }
-  // A container whose host is called as a service does not take its clients away.
-  const records = [containers, services, others].flatMap((names, at, all) =>
-    names.records().filter(({ name }) => !all.slice(0, at).some((earlier) => earlier.has(name))),
+  // Earlier groups take precedence, so a hostname that equals a service's name does not divert that
+  // service's clients.
+  const records = [containers, services, others].flatMap((names, index, all) =>
+    names.records().filter(({ name }) => !all.slice(0, index).some((earlier) => earlier.has(name))),
   );
   return {
     networkId: network.id,
@@ -67,9 +79,11 @@ export function zoneOf(
   };
 }
 
-/** A container that somebody made, as others on its networks know it. */
+/**
+ * The names and addresses of a standalone container, as seen by other containers on its networks.
+ */
 export interface NamedContainer {
-  /** Its own name first, then what else it is called. */
+  /** The container's name, followed by its other DNS names. */
   readonly names: readonly string[];
   readonly attachments: readonly Pick<
     UserAttachment,
@@ -77,18 +91,21 @@ export interface NamedContainer {
   >[];
 }
 
-/** The zone of a network of this node alone: names, aliases, short ids and hosts of its containers. */
-export function localZoneOf(
+/**
+ * Builds the zone of a node-local network from its containers' names, aliases, short IDs and
+ * hostnames.
+ */
+export function buildLocalZone(
   network: Pick<LocalNetwork, "id" | "name">,
   containers: readonly NamedContainer[],
 ): ResolverZone {
-  const all = new Names();
-  const own = new Names();
+  const all = new NameTable();
+  const primaryNames = new NameTable();
   for (const { names, attachments } of containers) {
     for (const attachment of attachments) {
       if (attachment.networkId !== network.id) continue;
-      for (const address of addressesOf(attachment)) {
-        for (const name of names.slice(0, 1)) own.add(name, address, taskTtlSeconds);
+      for (const address of listAddresses(attachment)) {
+        for (const name of names.slice(0, 1)) primaryNames.add(name, address, taskTtlSeconds);
         for (const name of [...names, ...attachment.aliases]) {
           all.add(name, address, taskTtlSeconds);
         }
@@ -100,33 +117,34 @@ export function localZoneOf(
     networkId: network.id,
     networkName: network.name.toLowerCase(),
     records: [
-      ...records.filter(({ name }) => own.has(name)),
-      ...records.filter(({ name }) => !own.has(name)),
+      ...records.filter(({ name }) => primaryNames.has(name)),
+      ...records.filter(({ name }) => !primaryNames.has(name)),
     ],
   };
 }
 
-/** The names that one container alone has for others (`--link CONTAINER:ALIAS`). */
-export function linkZoneOf(
+/** Builds the private zone for one container's links (`--link CONTAINER:ALIAS`). */
+export function buildLinkZone(
   id: string,
   attachments: readonly UserAttachment[],
   containers: readonly NamedContainer[],
 ): ResolverZone {
-  const names = new Names();
+  const names = new NameTable();
   for (const { links = [], networkId } of attachments) {
     for (const link of links) {
       const [target = "", alias = target] = link.split(":");
       const linked = containers.find((container) => container.names.includes(target));
-      const there = linked?.attachments.find((item) => item.networkId === networkId);
-      if (there === undefined) continue;
-      for (const address of addressesOf(there)) names.add(alias, address, taskTtlSeconds);
+      const targetAttachment = linked?.attachments.find((item) => item.networkId === networkId);
+      if (targetAttachment === undefined) continue;
+      for (const address of listAddresses(targetAttachment))
+        names.add(alias, address, taskTtlSeconds);
     }
   }
   return { networkId: id, networkName: "links", records: names.records() };
 }
 
-/** Of IPv4 and, where it has one, of IPv6. */
-function addressesOf({
+/** Returns the IPv4 address, followed by the IPv6 address if there is one. */
+function listAddresses({
   address,
   ipv6,
 }: {
@@ -136,23 +154,24 @@ function addressesOf({
   return ipv6 === undefined ? [address] : [address, ipv6.address];
 }
 
-class Names {
-  readonly #answers = new Map<string, Answer>();
+class NameTable {
+  readonly #recordSets = new Map<string, RecordSet>();
 
   add(name: string, address: string, ttlSeconds: number): void {
     const key = name.toLowerCase().replace(/\.$/, "");
     if (!isDnsName(key)) return;
-    const known = this.#answers.get(key);
-    if (known === undefined) this.#answers.set(key, { addresses: new Set([address]), ttlSeconds });
-    else known.addresses.add(address);
+    const existing = this.#recordSets.get(key);
+    if (existing === undefined)
+      this.#recordSets.set(key, { addresses: new Set([address]), ttlSeconds });
+    else existing.addresses.add(address);
   }
 
   has(name: string): boolean {
-    return this.#answers.has(name);
+    return this.#recordSets.has(name);
   }
 
   records(): ResolverZone["records"] {
-    return [...this.#answers]
+    return [...this.#recordSets]
       .map(([name, { addresses, ttlSeconds }]) => ({
         name,
         addresses: [...addresses].sort(),

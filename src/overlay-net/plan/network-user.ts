@@ -1,4 +1,7 @@
-/** Users of a node's networks: tasks and containers with their interfaces, and the way by which each gets out. */
+/**
+ * Describes the users of a node's networks, which are tasks and containers, and selects the egress
+ * network of each.
+ */
 import type { InterfaceSettings } from "../../model/endpoint-options.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -6,24 +9,27 @@ import type { Attachment } from "../../model/task.ts";
 import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 
-/** Without `interfaceName`, the interface is named `eth` followed by the attachment's index. */
+/**
+ * An attachment with its interface settings. Without `interfaceName`, the interface is named `eth`
+ * followed by the attachment's index.
+ */
 export interface UserAttachment extends Attachment, Partial<InterfaceSettings> {
-  /** `CONTAINER:ALIAS`: its own names for others on the network. Absent: none. */
+  /** The container's links to other containers on this network, each as `CONTAINER:ALIAS`. */
   readonly links?: readonly string[];
-  /** Further addresses of its interface, from 169.254.0.0/16. Absent: none. */
+  /** Additional link-local addresses for the interface, from 169.254.0.0/16. */
   readonly linkLocal?: readonly string[];
   /** True for the attachment to `docker_gwbridge` that the node added. It has the default route. */
   readonly isGateway?: true;
 }
-/** A task of this node, or a container that somebody made, and that needs its networks. */
+/** A task or standalone container on this node that needs networks. */
 export interface NetworkUser {
-  /** The task's, or the container's. */
+  /** The task ID, or the ID of a standalone container. */
   readonly id: string;
-  /** Null until its container is there. */
+  /** The container ID, or null until the container has been created. */
   readonly containerId: string | null;
-  /** In the order of its interfaces; a task's one on the node's own network comes last. */
+  /** The attachments in interface order. A task's attachment to a node-local network comes last. */
   readonly attachments: readonly UserAttachment[];
-  /** Each with its number. */
+  /** The published host ports, each with its assigned number. */
   readonly hostPorts: readonly PublishedPort[];
 }
 
@@ -36,8 +42,11 @@ export function withInterface(
   return { ...(settings?.ipv6Disabled ? ipv4Only : attachment), ...settings };
 }
 
-/** Gateways of the networks that lead out, by network: those that are neither internal nor the ingress network. */
-export function gatewaysOf(
+/**
+ * Returns the gateways of the networks that provide egress, keyed by network ID. Internal networks
+ * and the ingress network are excluded.
+ */
+export function egressGateways(
   networks: readonly Network[],
   locals: readonly LocalNetwork[],
 ): ReadonlyMap<string, string> {
@@ -49,8 +58,8 @@ export function gatewaysOf(
   ]);
 }
 
-/** As `gatewaysOf`, for IPv6. */
-export function ipv6GatewaysOf(
+/** Like `egressGateways`, but for IPv6. */
+export function ipv6EgressGateways(
   networks: readonly Network[],
   locals: readonly LocalNetwork[],
 ): ReadonlyMap<string, string> {
@@ -65,57 +74,73 @@ export function ipv6GatewaysOf(
   );
 }
 
-/** Users with the IPv6 addresses that follow from those of IPv4, which are all that managers tell. */
+/**
+ * Adds IPv6 addresses to the users' attachments. They are derived from the IPv4 addresses, because
+ * the managers send only those.
+ */
 export function withIpv6(
   users: readonly NetworkUser[],
   networks: readonly Network[],
 ): readonly NetworkUser[] {
-  const dual = new Map(
+  const dualStackNetworks = new Map(
     networks.flatMap((network) =>
       network.ipv6 === undefined ? [] : [[network.id, network] as const],
     ),
   );
-  if (dual.size === 0) return users;
+  if (dualStackNetworks.size === 0) return users;
   return users.map((user) => ({
     ...user,
     attachments: user.attachments.map((attachment) => {
-      const network = dual.get(attachment.networkId);
+      const network = dualStackNetworks.get(attachment.networkId);
       const ipv6 = network && ipv6On(network, attachment.address);
       return ipv6 === undefined || attachment.ipv6Disabled ? attachment : { ...attachment, ipv6 };
     }),
   }));
 }
 
-/** Where a user's default route leads. */
-export interface WayOut {
+/** The attachment and gateway of a user's default route. */
+export interface Egress {
   readonly attachment: UserAttachment;
   readonly gateway: string;
-  /** By the ingress network. Absent: false. */
+  /** True if the default route uses the ingress network. */
   readonly isIngress?: true;
 }
-/** The way out of a task whose ports show the client's address: answers leave by the network that the requests came by. `gateway` is this node's address there. */
-export function answerWay(
+/**
+ * Returns the egress of a task whose ports preserve the client's address. Its replies must leave
+ * through the ingress network, where the requests arrived. `gateway` is this node's address on that
+ * network.
+ */
+export function findIngressEgress(
   user: Pick<NetworkUser, "attachments">,
   ingressId: string,
   gateway: string,
-): WayOut | null {
+): Egress | null {
   const attachment = user.attachments.find(({ networkId }) => networkId === ingressId);
   return attachment === undefined ? null : { attachment, gateway, isIngress: true };
 }
 
-/** Returns the first network with an IPv6 gateway on which the user has IPv6 enabled, or null. */
-export function ipv6WayOut(
+/**
+ * Returns the egress through the first network that has an IPv6 gateway and on which the user has
+ * IPv6 enabled, or null.
+ */
+export function findIpv6Egress(
   { attachments }: Pick<NetworkUser, "attachments">,
   gateways: ReadonlyMap<string, string>,
-): WayOut | null {
-  return wayOut({ attachments: attachments.filter(({ ipv6Disabled }) => !ipv6Disabled) }, gateways);
+): Egress | null {
+  return findEgress(
+    { attachments: attachments.filter(({ ipv6Disabled }) => !ipv6Disabled) },
+    gateways,
+  );
 }
 
-/** Returns `docker_gwbridge` if the node added it, or else the first network with a gateway, or null. */
-export function wayOut(
+/**
+ * Returns the egress through `docker_gwbridge` if the node attached it, or else through the first
+ * network with a gateway. Returns null if there is none.
+ */
+export function findEgress(
   user: Pick<NetworkUser, "attachments">,
   gateways: ReadonlyMap<string, string>,
-): WayOut | null {
+): Egress | null {
   const preferred = user.attachments.filter(({ isGateway }) => isGateway);
   for (const attachment of [...preferred, ...user.attachments]) {
     const gateway = gateways.get(attachment.networkId);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
-import { localNetworkOf, planLocalNetwork } from "./plan-local.ts";
+import { buildLocalNetwork, planLocalNetwork } from "./plan-local.ts";
 import { aLocalNetwork } from "./testing/local-networks.ts";
 
 const bridge = aLocalNetwork();
@@ -35,7 +35,7 @@ const option = (name: string, value: string) => ({
   driverOptions: { [`com.docker.network.${name}`]: value },
 });
 
-describe("the numbers of a network", () => {
+describe("a network's number and subnet", () => {
   const second = aLocalNetwork({ number: 1, name: "a", subnet: "172.18.0.0/16" });
   test.each([
     ["the first free pool", [bridge], [], "172.18.0.0/16", 1],
@@ -45,7 +45,7 @@ describe("the numbers of a network", () => {
   ])("%s", (_, others, routes, subnet, number) => {
     expect(plan({}, others, routes)).toMatchObject({ subnet, number });
   });
-  test("none is left", () => {
+  test("fails when no subnet is free", () => {
     expect(plan({}, [bridge], ["172.18.0.0/16", "192.168.0.0/16"])).toBe(
       "invalid: all predefined address pools have been fully subnetted",
     );
@@ -55,7 +55,7 @@ describe("the numbers of a network", () => {
 test.each([
   [{ subnet: "10.1.0.0/24" }, { subnet: "10.1.0.0/24", gateway: "10.1.0.1", number: 1 }],
   [{ subnet: "10.1.0.0/24", gateway: "10.1.0.9" }, { gateway: "10.1.0.9" }],
-])("%j is as asked for", (over, planned) => {
+])("%j is planned as requested", (over, planned) => {
   expect(plan(over)).toMatchObject(planned);
 });
 
@@ -66,20 +66,20 @@ test.each([
   [{ subnet: "10.1.0.0/24", gateway: "10.2.0.1" }, /^invalid: .*invalid gateway 10.2.0.1/],
   [{ subnet: "10.1.0.0/24", addressRange: "10.0.0.0/8" }, /bigger than its parent subnet/],
   [option("driver.mtu", "many"), /^invalid: failed to parse com.docker.network.driver.mtu value/],
-  [option("bridge.enable_icc", "maybe"), /^invalid: .*"maybe" \(it is true or false\)/],
+  [option("bridge.enable_icc", "maybe"), /^invalid: .*"maybe" \(expected true or false\)/],
   [
     { ...option("bridge.enable_ip_masquerade", "false"), ipv6: { subnet: null, gateway: null } },
     /^not-implemented: .*together with IPv6/,
   ],
   [option("bridge.gateway_mode_ipv4", "routed"), /^not-implemented: .*gateway_mode_ipv4=routed/],
-  [option("bridge.name", "a bridge"), /^invalid: .*"a bridge" \(it is the name of an interface/],
+  [option("bridge.name", "a bridge"), /^invalid: .*"a bridge" \(expected an interface name/],
   [option("bridge.name", "shoal-local2"), /^invalid: /],
   [option("bridge.inhibit_ipv4", "true"), /^not-implemented: .*inhibit_ipv4/],
 ])("%j is refused", (over, why) => {
   expect(plan(over)).toMatch(why);
 });
 
-describe("a network beside an interface of the machine", () => {
+describe("a macvlan network", () => {
   const macvlan = (options: Record<string, string>) => ({
     driver: "macvlan" as const,
     driverOptions: options,
@@ -111,28 +111,28 @@ describe("a network beside an interface of the machine", () => {
     ["bridge", "bridge", /^0$/],
     ["bridge", "passthru", /^forbidden: cannot use mode passthru, macvlan network lan is already/],
     ["passthru", "private", /^forbidden: macvlan network lan is already using .* in mode passthru/],
-  ] as const)("%s beside %s", (first, second, answer) => {
+  ] as const)("mode %s on a parent that is already used in mode %s", (first, second, answer) => {
     const planned = plan(macvlan({ parent: "eth0", macvlan_mode: second }), [other(first)]);
     expect(typeof planned === "string" ? planned : "0").toMatch(answer);
   });
   test.each([
     [{ parent: "eth0" }, { parent: "eth0", mode: "bridge" }, false],
     [{ macvlan_mode: "private" }, { parent: null, mode: "private" }, true],
-  ])("%j leads out: %j", (options, wanted, internal) => {
+  ])("%j has external connectivity: %j", (options, wanted, internal) => {
     const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
-    const network = localNetworkOf("id", asked(macvlan(options)), numbers);
+    const network = buildLocalNetwork("id", asked(macvlan(options)), numbers);
     expect(network).toMatchObject({ macvlan: wanted, internal, mtu: 65_535 });
   });
 });
 
-test("two networks cannot have one device", () => {
+test("two networks cannot use the same device name", () => {
   const first = aLocalNetwork({ name: "a", deviceName: "br-web" });
   expect(plan(option("bridge.name", "br-web"), [first])).toMatch(
     /^forbidden: cannot create network net: conflicts with network a: networks have same bridge name/,
   );
 });
 
-test("a network is made as its options say", () => {
+test("driver options are applied to the network", () => {
   const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
   const driverOptions = {
     "com.docker.network.driver.mtu": "1400",
@@ -143,7 +143,7 @@ test("a network is made as its options say", () => {
     "of.somebody.else": "kept",
   };
   const spec = asked({ driverOptions, internal: true, reservedAddresses: { r: "10.1.0.5" } });
-  expect(localNetworkOf("id", spec, numbers)).toEqual({
+  expect(buildLocalNetwork("id", spec, numbers)).toEqual({
     id: "id",
     name: "net",
     ...numbers,

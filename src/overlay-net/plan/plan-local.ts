@@ -1,4 +1,7 @@
-/** A new network of one node alone: its numbers, and its driver's options in docker's words (moby daemon/libnetwork/drivers/bridge). */
+/**
+ * Plans a new node-local network: allocates its number and subnet, and validates its driver options
+ * with Docker's error messages (moby daemon/libnetwork/drivers/bridge).
+ */
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
@@ -9,74 +12,86 @@ import {
   parseBoolean,
 } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
-import { bridgeNameOf, type MachineNetworks } from "./host-bridges.ts";
-import { planIpv6, subnetOfNumber } from "./ipv6.ts";
+import { defaultBridgeName, type HostNetworkInfo } from "./host-bridges.ts";
+import { localIpv6Subnet, planIpv6 } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
 import { checkSubnet, planGateway, type UsedSubnet } from "./subnets.ts";
 
-/** Longest prefix that leaves an address for a container. */
+/** The longest prefix that leaves an address for a container. */
 const prefixLengthMax = 30;
-/** Networks of one node; their numbers stay below the VNIs of the cluster's. */
+/**
+ * The maximum number of networks on one node. It keeps their numbers below the VNIs of swarm
+ * networks.
+ */
 export const localNetworksMax = 4_000;
 const mtuDefault = 1_500;
 const mtuMin = 68;
 const mtuMax = 65_535;
 
-const bridge = "com.docker.network.bridge";
-const reachOption = `${bridge}.enable_icc`;
-const masqueradeOption = `${bridge}.enable_ip_masquerade`;
-const portAddressOption = `${bridge}.host_binding_ipv4`;
-const gatewayModeOptions = [`${bridge}.gateway_mode_ipv4`, `${bridge}.gateway_mode_ipv6`];
-const nameOption = `${bridge}.name`;
+const bridgeOptionPrefix = "com.docker.network.bridge";
+const iccOption = `${bridgeOptionPrefix}.enable_icc`;
+const masqueradeOption = `${bridgeOptionPrefix}.enable_ip_masquerade`;
+const portAddressOption = `${bridgeOptionPrefix}.host_binding_ipv4`;
+const gatewayModeOptions = [
+  `${bridgeOptionPrefix}.gateway_mode_ipv4`,
+  `${bridgeOptionPrefix}.gateway_mode_ipv6`,
+];
+const nameOption = `${bridgeOptionPrefix}.name`;
 const commonOptions = [mtuOption, enableIpv4Option, enableIpv6Option];
-const known: Readonly<Record<LocalNetworkSpec["driver"], readonly string[]>> = {
+const supportedOptions: Readonly<Record<LocalNetworkSpec["driver"], readonly string[]>> = {
   bridge: [
     ...commonOptions,
     ...gatewayModeOptions,
-    reachOption,
+    iccOption,
     masqueradeOption,
     portAddressOption,
     nameOption,
   ],
   macvlan: [...commonOptions, "parent", "macvlan_mode"],
 };
-/** Names of interfaces that a user may choose: `shoal` begins those that nobody has chosen. */
-const deviceNames = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
+/**
+ * Matches the interface names that a user may choose. The prefix `shoal` is reserved for generated
+ * names.
+ */
+const deviceNamePattern = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
 
-/** Blocks of addresses, each cut into subnets with prefixes of `size` bits. */
+/** An address pool that is divided into subnets with a prefix length of `size`. */
 export interface SubnetPool {
   readonly base: string;
   readonly size: number;
 }
-/** The numbers that a node gives a network for life. */
-export type LocalNumbers = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
+/** The number and addresses that a node permanently assigns to a network. */
+export type LocalAllocation = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
 
-/** Numbers for a network that somebody asks for beside `others`, or why it cannot be. */
+/**
+ * Allocates the number and subnet of a new network, or returns an error. `others` lists the
+ * existing networks.
+ */
 export function planLocalNetwork(
   spec: LocalNetworkSpec,
   others: readonly LocalNetwork[],
-  { interfaces, nameServers = [], routes }: MachineNetworks,
+  { interfaces, nameServers = [], routes }: HostNetworkInfo,
   pools: readonly SubnetPool[],
-): LocalNumbers | ShoalError {
+): LocalAllocation | ShoalError {
   const options = readOptions(spec);
   if (options instanceof ShoalError) return options;
   const { deviceName, macvlan } = options;
   const problem = macvlan === undefined ? null : parentProblem(macvlan, others, interfaces);
   if (problem !== null) return problem;
-  const namesake = others.find((other) =>
+  const sameBridgeNetwork = others.find((other) =>
     [other.deviceName, other.bridgeName].includes(deviceName),
   );
-  if (deviceName !== undefined && namesake !== undefined) {
+  if (deviceName !== undefined && sameBridgeNetwork !== undefined) {
     return failure(
       "forbidden",
-      `cannot create network ${spec.name}: conflicts with network ${namesake.name}: networks have same bridge name`,
+      `cannot create network ${spec.name}: conflicts with network ${sameBridgeNetwork.name}: networks have same bridge name`,
     );
   }
   if (others.length > localNetworksMax) {
     return failure(
       "unavailable",
-      `this node has ${localNetworksMax} networks, the most there may be`,
+      `this node has reached the limit of ${localNetworksMax} networks`,
     );
   }
   const taken = others.flatMap(({ name, subnet }): readonly UsedSubnet[] => {
@@ -95,36 +110,36 @@ export function planLocalNetwork(
   while (numbers.has(number)) number++;
   const planned = { number, subnet: formatCidr(subnet), gateway };
   if (spec.ipv6 === undefined) return planned;
-  const taken6 = new Map(
+  const takenIpv6 = new Map(
     others.flatMap(({ ipv6, name }) => (ipv6 === undefined ? [] : [[name, ipv6.subnet] as const])),
   );
   const ipv6 = planIpv6(
     spec.name,
     spec.ipv6,
     { block: subnet, gateway },
-    subnetOfNumber(number),
-    taken6,
+    localIpv6Subnet(number),
+    takenIpv6,
   );
   return ipv6 instanceof ShoalError ? ipv6 : { ...planned, ipv6 };
 }
 
-/** The network as the node makes it. Its spec was planned before. */
-export function localNetworkOf(
+/** Builds a local network from a spec that `planLocalNetwork` has accepted. */
+export function buildLocalNetwork(
   id: string,
   spec: LocalNetworkSpec,
-  numbers: LocalNumbers,
+  numbers: LocalAllocation,
 ): LocalNetwork {
   const options = readOptions(spec);
   if (options instanceof ShoalError) throw options;
   return {
     id,
     name: spec.name,
-    bridgeName: options.deviceName ?? bridgeNameOf(id),
+    bridgeName: options.deviceName ?? defaultBridgeName(id),
     ...numbers,
     addressRange: spec.addressRange,
     reservedAddresses: Object.values(spec.reservedAddresses),
     isStatic: spec.subnet !== null,
-    // Without a parent nothing leads out.
+    // A macvlan network without a parent interface has no external connectivity.
     internal: spec.internal || options.macvlan?.parent === null,
     ...options,
   };
@@ -132,18 +147,20 @@ export function localNetworkOf(
 
 /** Returns a warning for each driver option that is accepted but has no effect. */
 export function optionWarnings(spec: LocalNetworkSpec): readonly string[] {
-  // The driver of a network that is created from this configuration may be another one.
+  // A network that is created from this configuration may use a different driver.
   if (spec.configOnly) return [];
   return Object.keys(spec.driverOptions)
-    .filter((name) => !known[spec.driver].includes(name))
+    .filter((name) => !supportedOptions[spec.driver].includes(name))
     .map((name) => `the driver option ${name} has no effect on a ${spec.driver} network`);
 }
 
-/** Returns why a bridge network cannot have these driver options, or null. */
+/** Returns the reason why these driver options are invalid for a bridge network, or null. */
 export function driverOptionsProblem(
   driverOptions: LocalNetworkSpec["driverOptions"],
 ): string | null {
-  const unknown = Object.keys(driverOptions).find((name) => !known.bridge.includes(name));
+  const unknown = Object.keys(driverOptions).find(
+    (name) => !supportedOptions.bridge.includes(name),
+  );
   if (unknown !== undefined) return `the driver option ${unknown} is not supported; remove it`;
   const hasIpv6 = parseBoolean(driverOptions[enableIpv6Option] ?? "false");
   if (hasIpv6 && parseBoolean(driverOptions[masqueradeOption] ?? "true") === false) {
@@ -191,28 +208,29 @@ type Options = Pick<
 function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
   const options = spec.driverOptions;
   const unknown = Object.keys(options).find(
-    (name) => name.startsWith("com.docker.network.") && !known[spec.driver].includes(name),
+    (name) =>
+      name.startsWith("com.docker.network.") && !supportedOptions[spec.driver].includes(name),
   );
   if (unknown !== undefined) {
     return failure(
       "not-implemented",
-      `network create: the driver option ${unknown} is not supported; leave it out`,
+      `network create: the driver option ${unknown} is not supported; remove it`,
     );
   }
-  // Beside an interface of the machine it is that one's at most.
+  // For macvlan, the MTU is capped at that of the parent interface, so the default is the maximum.
   const mtu = Number(options[mtuOption] ?? (spec.driver === "macvlan" ? mtuMax : mtuDefault));
   if (!Number.isInteger(mtu) || mtu < mtuMin || mtu > mtuMax) {
-    return unparsed(mtuOption, options, `a number of bytes from ${mtuMin} to ${mtuMax}`);
+    return invalidOptionError(mtuOption, options, `a number of bytes from ${mtuMin} to ${mtuMax}`);
   }
   if (spec.driver === "macvlan") {
     const macvlan = readMacvlan(spec);
     if (macvlan instanceof ShoalError) return macvlan;
     return { mtu, isolated: false, portAddress: null, macvlan };
   }
-  for (const name of [reachOption, masqueradeOption]) {
+  for (const name of [iccOption, masqueradeOption]) {
     const text = options[name];
     if (text !== undefined && parseBoolean(text) === null) {
-      return unparsed(name, options, "true or false");
+      return invalidOptionError(name, options, "true or false");
     }
   }
   const routed = parseBoolean(options[masqueradeOption] ?? "true") === false;
@@ -223,11 +241,11 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
     );
   }
   const deviceName = options[nameOption];
-  if (deviceName !== undefined && !deviceNames.test(deviceName)) {
-    return unparsed(
+  if (deviceName !== undefined && !deviceNamePattern.test(deviceName)) {
+    return invalidOptionError(
       nameOption,
       options,
-      "the name of an interface: 1 to 15 letters, digits, dots and dashes, not shoal and more",
+      "an interface name of 1 to 15 letters, digits, dots and dashes that does not start with shoal",
     );
   }
   const mode = gatewayModeOptions.find((name) => (options[name] ?? "nat") !== "nat");
@@ -235,20 +253,24 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
     return failure("not-implemented", `network create: ${mode}=${options[mode]} is not supported`);
   }
   const address = options[portAddressOption] ?? "0.0.0.0";
-  if (parseIpv4(address) === null) return unparsed(portAddressOption, options, "an IPv4 address");
+  if (parseIpv4(address) === null)
+    return invalidOptionError(portAddressOption, options, "an IPv4 address");
   return {
     mtu,
-    isolated: parseBoolean(options[reachOption] ?? "true") === false,
+    isolated: parseBoolean(options[iccOption] ?? "true") === false,
     portAddress: address === "0.0.0.0" ? null : address,
     ...(deviceName !== undefined && { deviceName }),
     ...(routed && { routed }),
   };
 }
 
-function unparsed(
+function invalidOptionError(
   name: string,
   options: Readonly<Record<string, string>>,
-  wanted: string,
+  expected: string,
 ): ShoalError {
-  return failure("invalid", `failed to parse ${name} value: "${options[name]}" (it is ${wanted})`);
+  return failure(
+    "invalid",
+    `failed to parse ${name} value: "${options[name]}" (expected ${expected})`,
+  );
 }

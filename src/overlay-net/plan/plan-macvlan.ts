@@ -1,4 +1,7 @@
-/** Networks whose containers stand beside an interface of the machine: their options, in docker's words (moby daemon/libnetwork/drivers/macvlan). */
+/**
+ * Validates the options of macvlan networks, with Docker's error messages (moby
+ * daemon/libnetwork/drivers/macvlan).
+ */
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
 import type { NativeMacvlan } from "../../wire/native.ts";
@@ -12,12 +15,12 @@ const vlanIdMax = 4094;
 export function readMacvlan({
   driverOptions: options,
 }: LocalNetworkSpec): NativeMacvlan | ShoalError {
-  const asked = options[modeOption] || "bridge";
-  const mode = modes.find((one) => one === asked);
+  const requested = options[modeOption] || "bridge";
+  const mode = modes.find((candidate) => candidate === requested);
   if (mode === undefined) {
     return failure(
       "invalid",
-      `requested macvlan mode '${asked}' is not valid, 'bridge' mode is the macvlan driver default`,
+      `requested macvlan mode '${requested}' is not valid, 'bridge' mode is the macvlan driver default`,
     );
   }
   const parent = options[parentOption] || null;
@@ -27,7 +30,10 @@ export function readMacvlan({
   return { parent, mode };
 }
 
-/** The reason why a new network cannot stand on its parent; null when it can. `interfaces`: names of those that the machine has. */
+/**
+ * Returns an error if a new network cannot use its parent interface, or null. `interfaces` lists
+ * the names of the host's interfaces.
+ */
 export function parentProblem(
   { mode, parent }: NativeMacvlan,
   others: readonly LocalNetwork[],
@@ -50,13 +56,16 @@ export function parentProblem(
   return interfaces.includes(parent) ? null : vlanProblem(parent, interfaces);
 }
 
-/** `eth0.50` is made on `eth0` once a container needs it. */
+/**
+ * Validates the name of a VLAN subinterface such as `eth0.50`, which is created on `eth0` when a
+ * container first needs it.
+ */
 function vlanProblem(name: string, interfaces: readonly string[]): ShoalError | null {
-  const [below = "", id = "", ...more] = name.split(".");
-  if (id === "" || more.length > 0) {
+  const [baseInterface = "", id = "", ...extraParts] = name.split(".");
+  if (id === "" || extraParts.length > 0) {
     return failure(
       "invalid",
-      `invalid subinterface vlan name ${name}, example formatting is eth0.10: this machine has no interface ${name}`,
+      `invalid subinterface vlan name ${name}, example formatting is eth0.10: this host has no interface ${name}`,
     );
   }
   if (!/^\d+$/.test(id)) {
@@ -68,7 +77,7 @@ function vlanProblem(name: string, interfaces: readonly string[]): ShoalError | 
   if (Number(id) < 1 || Number(id) > vlanIdMax) {
     return failure("invalid", `vlan id must be between 1-${vlanIdMax}, received: ${id}`);
   }
-  return interfaces.includes(below)
+  return interfaces.includes(baseInterface)
     ? null
-    : failure("invalid", `-o parent interface was not found on the host: ${below}`);
+    : failure("invalid", `-o parent interface was not found on the host: ${baseInterface}`);
 }

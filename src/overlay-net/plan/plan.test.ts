@@ -86,7 +86,7 @@ const empty = plan({ users: [] });
 const all = [network, internal, ingress];
 
 describe("plan", () => {
-  test("one sandbox for each network in use, paths to remote endpoints only", () => {
+  test("plans one sandbox for each network in use, with paths only to remote endpoints", () => {
     const peers = [peer(2, "n1"), peer(3, "n2"), peer(4, "n3", { named: false })];
     const state = plan({ peers });
     expect([...state.sandboxes.keys()]).toEqual(["ov-001001"]);
@@ -103,7 +103,7 @@ describe("plan", () => {
     expect(portName("a".repeat(64)).length).toBeLessThan(16);
   });
 
-  test("on a network with IPv6 each address has its counterpart: of containers, services and paths", () => {
+  test("on an IPv6 network, containers, services and paths each get the matching IPv6 address", () => {
     const ipv6 = { subnet: "fd00::/64", gateway: "fd00::1" };
     const state = plan({
       networks: [{ ...network, ipv6 }],
@@ -122,12 +122,12 @@ describe("plan", () => {
     expect([...state.published.keys()]).toEqual(["tcp/8080", "tcp/:::8080"]);
   });
 
-  test("a task without container has its sandbox, and no port yet", () => {
+  test("a task without a container has a sandbox but no port yet", () => {
     const state = plan({ users: [task({ containerId: null })] });
     expect(state.sandboxes.get("ov-001001")?.ports).toEqual([]);
   });
 
-  test("a virtual address leads to the tasks that serve; to none it is there, too", () => {
+  test("a virtual IP routes to the serving tasks, and exists even if there are none", () => {
     const services = (peers: readonly NetworkPeer[]) =>
       Object.fromEntries(
         plan({ peers, endpoints: [web] }).sandboxes.get("ov-001001")?.services ?? [],
@@ -154,7 +154,7 @@ describe("plan", () => {
       [on("ingress", "10.0.0.2"), bridge],
       [null, "172.17.0.1"],
     ],
-  ])("the way out of %j", (attachments, gateways) => {
+  ])("the egress of %j", (attachments, gateways) => {
     const state = plan({
       networks: all,
       peers: [ownIngress],
@@ -167,7 +167,7 @@ describe("plan", () => {
     expect(byName.map((port) => port.gateway)).toEqual(gateways);
   });
 
-  test("an internal network has no way to its machine, the local one no VXLAN", () => {
+  test("an internal network has no uplink, and a local network has no VXLAN device", () => {
     const attachments = [on("in", "10.0.2.2"), bridge];
     const locals = [{ ...local, overlapsHost: true as const }];
     const { sandboxes } = plan({ locals, users: [task({ attachments })] });
@@ -180,7 +180,7 @@ describe("plan", () => {
     expect(new Set(links).size).toBe(links.length);
   });
 
-  test("published ports are open on a node without tasks, once it has its own address", () => {
+  test("published ports are open on a node without tasks once it has an ingress address", () => {
     const peers = [ingressPeer(3, "n2"), ingressPeer(4, "n3", { named: false })];
     const without = plan({ networks: all, peers, endpoints: [web], users: [] });
     expect([without.sandboxes.size, without.published.size]).toEqual([0, 0]);
@@ -199,7 +199,7 @@ describe("plan", () => {
     ]);
   });
 
-  test("with the client's address, a port leads to all tasks or to those of the node, and answers leave by the ingress network", () => {
+  test("a port that preserves client addresses routes to all tasks or to local ones, and replies leave through the ingress network", () => {
     const attachments = [on("ingress", "10.0.0.4"), on("net", "10.0.1.2")];
     const own = { ...published, mode: "host", published: 8090 } as const;
     const peers = [ownIngress, ingressPeer(3, "n2"), ingressPeer(4, "n1", { taskId: "t2" })];
@@ -236,7 +236,7 @@ describe("plan", () => {
     ]);
     const ipv6 = { subnet: "fd00::/64", gateway: "fd00::1" };
     expect(gateways(stateOf("keep", [{ ...network, ipv6 }, ingress]))).toEqual(["10.0.0.9", null]);
-    // The containers of a service that is changed stay, and get the other way out.
+    // When the service is updated, its containers keep running and their egress changes.
     for (const [from, to, by] of [
       [nat, keep, "10.0.0.9"],
       [keep, nat, "10.0.1.1"],
@@ -249,7 +249,7 @@ describe("plan", () => {
     }
   });
 
-  test("host ports lead to their task by its way out; who comes second is refused", () => {
+  test("host ports route to their task through its egress network, and a second user of a port is rejected", () => {
     const port: PublishedPort = { ...published, mode: "host" };
     const state = plan({
       users: [task({ hostPorts: [port] }), task({ id: "late", hostPorts: [port] })],
@@ -261,7 +261,7 @@ describe("plan", () => {
   });
 });
 
-test("a port names its sandbox where a network of the node has the addresses of another", () => {
+test("a port specifies its sandbox if a local network overlaps another network", () => {
   const own = aLocalNetwork({
     id: "own",
     number: 1,
@@ -282,7 +282,7 @@ test("a port names its sandbox where a network of the node has the addresses of 
   expect(names(plan({ locals: [local, own], users: users.slice(0, 1) }))).toEqual([undefined]);
 });
 
-/** The kernel's state after `ops`. */
+/** Returns the kernel's state after applying `ops`. */
 function apply(have: KernelState, ops: readonly NetworkOp[]): KernelState {
   type Mutable = { -readonly [K in keyof NativeSandbox]: NativeSandbox[K] };
   const boxes = new Map<string, Mutable>(
@@ -429,7 +429,7 @@ describe("diff", () => {
       }),
     ),
   ];
-  test("from any state to any state, and then nothing is left to do", () => {
+  test("converges from any state to any other, after which the diff is empty", () => {
     for (const from of states) {
       for (const to of states) {
         const ops = diffNetworks(toKernelState(from), to);
@@ -455,13 +455,13 @@ describe("diff", () => {
     expect(ops).toMatchObject(expected);
   });
 
-  test("a moved endpoint: the old path goes before the new one comes", () => {
+  test("for a moved endpoint, the old path is removed before the new one is added", () => {
     const at = (node: string) => plan({ peers: [peer(3, node)] });
     const ops = diffNetworks(toKernelState(at("n2")), at("n3"));
     expect(ops.map((op) => op.op)).toEqual(["fdb-remove", "fdb-put"]);
   });
 
-  test("a replaced task: its successor's path, then the address leads there, then the old path goes", () => {
+  test("for a replaced task, adds the new path, updates the virtual IP, then removes the old path", () => {
     const at = (digit: number) => plan({ peers: [peer(digit, "n2")], endpoints: [web] });
     const ops = diffNetworks(toKernelState(at(3)), at(4));
     expect(ops.map((op) => op.op)).toEqual([
@@ -473,7 +473,7 @@ describe("diff", () => {
     ]);
   });
 
-  test("another owner's sandboxes are left alone, half-made ones finished", () => {
+  test("other programs' sandboxes are left alone, and incomplete sandboxes are completed", () => {
     expect(diffNetworks({ ...toKernelState(empty), sandboxes: [bare("mine")] }, empty)).toEqual([]);
     const ops = diffNetworks({ ...toKernelState(empty), sandboxes: [bare("ov-001001")] }, plan());
     expect(ops.map((op) => op.op)).toEqual([

@@ -1,4 +1,7 @@
-/** From what a node was assigned to the networks and ports it should have: pure, so that the same rule runs in the simulator. */
+/**
+ * Computes the desired networks and ports of a node from its assignment. The code is pure, so the
+ * simulator runs the same logic.
+ */
 import { assert } from "../../lib/assert.ts";
 import { formatIpv4, overlaps, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
@@ -10,17 +13,17 @@ import { backendsByService } from "./backends.ts";
 import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
 import { ingressAddressOn, isDisjoint } from "./gateway-network.ts";
 import { groupBy } from "./group-by.ts";
-import { hostBridgeOf, prefixOf, type WantedHostBridge } from "./host-bridges.ts";
+import { planHostBridge, prefixLengthText, type WantedHostBridge } from "./host-bridges.ts";
 import { ipv6On } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import {
-  answerWay,
-  gatewaysOf,
-  ipv6GatewaysOf,
-  ipv6WayOut,
+  type Egress,
+  egressGateways,
+  findEgress,
+  findIngressEgress,
+  findIpv6Egress,
+  ipv6EgressGateways,
   type NetworkUser,
-  type WayOut,
-  wayOut,
   withIpv6,
 } from "./network-user.ts";
 import { publishHost, publishIngress, type WantedPublication } from "./published-ports.ts";
@@ -28,46 +31,55 @@ import type { WantedPort } from "./wanted-port.ts";
 
 export interface PlanInput {
   readonly nodeId: string;
-  /** VTEP of this node: IPv4. */
+  /** The IPv4 address of this node's VXLAN tunnel endpoint (VTEP). */
   readonly localAddress: string;
-  /** No interface has `localAddress`, as behind 1:1 NAT. The kernel then chooses the source address of VXLAN packets. */
+  /**
+   * True if no local interface has `localAddress`, for example behind 1:1 NAT. The kernel then
+   * chooses the source address of VXLAN packets.
+   */
   readonly isExternal?: boolean;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
   readonly endpoints: readonly ServiceEndpoint[];
-  /** Networks that this node has for itself. */
+  /** The node-local networks. */
   readonly locals: readonly LocalNetwork[];
   readonly users: readonly NetworkUser[];
-  /** For encrypted networks. Absent: not known yet. */
+  /** The secrets for encrypted networks. Absent if they are not known yet. */
   readonly secrets?: NetworkSecrets;
-  /** The kernel's current links. Running containers, and their connections, keep those that they use. Absent: none. */
+  /**
+   * The links that currently exist in the kernel. The plan keeps those that running containers and
+   * their connections use.
+   */
   readonly existing?: ExistingLinks;
 }
 export interface ExistingLinks {
   readonly sandboxes: readonly Pick<NativeSandbox, "sandbox" | "ports" | "uplink">[];
   readonly bridges: readonly Pick<NativeHostBridge, "device" | "ports">[];
 }
-/** One network on this node. */
+/** The desired state of one network's sandbox on this node. */
 export interface WantedSandbox {
   readonly sandbox: string;
   readonly networkId: string;
-  /** Null for a network whose containers stand beside an interface of the machine. */
+  /** The sandbox's bridge. Null for a macvlan network. */
   readonly bridge: {
     readonly address: string;
     readonly mac: string | null;
     readonly mtu: number;
   } | null;
-  /** Null for a network of this node alone. */
+  /** The VXLAN device. Null for a node-local network. */
   readonly vxlan: {
     readonly vni: number;
     readonly local: string;
     readonly port: number;
     readonly mtu: number;
-    /** Absent: packets are sent as they are. */
+    /** True if the packets are encrypted. */
     readonly encrypted?: true;
   } | null;
-  /** Null for an internal network, and for an overlay network whose containers use `docker_gwbridge`. */
+  /**
+   * The link to the host. Null for an internal network, and for an overlay network whose containers
+   * use `docker_gwbridge`.
+   */
   readonly uplink: {
     readonly device: string;
     readonly address: string;
@@ -77,44 +89,59 @@ export interface WantedSandbox {
     readonly bridge?: string;
   } | null;
   readonly ports: readonly WantedPort[];
-  /** MAC -> VTEP of its node; remote endpoints only. */
+  /** Maps the MAC address of each remote endpoint to the VTEP of its node. */
   readonly fdb: ReadonlyMap<string, string>;
-  /** Address -> MAC; remote endpoints only. */
+  /** Maps the IP address of each remote endpoint to its MAC address. */
   readonly neighbours: ReadonlyMap<string, string>;
-  /** Virtual address -> addresses of the tasks that serve it. */
+  /** Maps each virtual IP to the addresses of the tasks that serve it. */
   readonly services: ReadonlyMap<string, readonly string[]>;
-  /** The bridge's address, with its prefix length. Absent: it has IPv4 alone. */
+  /** The bridge's IPv6 address with its prefix length. Absent for an IPv4-only network. */
   readonly ipv6?: string;
 }
 export interface NetworkState {
-  /** By name. */
+  /** The sandboxes, keyed by name. */
   readonly sandboxes: ReadonlyMap<string, WantedSandbox>;
-  /** By the name of the device. */
+  /** The host bridges, keyed by device name. */
   readonly bridges: ReadonlyMap<string, WantedHostBridge>;
-  /** Null: no network is encrypted. */
+  /** The encryption state, or null if no network is encrypted. */
   readonly encryption: WantedEncryption | null;
-  /** By port key. */
+  /** The published ports, keyed by `portKey`. */
   readonly published: ReadonlyMap<string, WantedPublication>;
-  /** Ports that somebody else has already, by the user who wants one. */
+  /**
+   * The requested ports that are already in use, keyed by the ID of the requesting task or
+   * container.
+   */
   readonly refused: ReadonlyMap<string, PublishedPort>;
 }
 
-/** Prefix of all our sandboxes: what has it and is not wanted is removed. */
+/**
+ * The name prefix of Shoal's sandboxes. Any sandbox with this prefix that is not in the plan is
+ * removed.
+ */
 export const sandboxPrefix = "ov-";
-/** Prefix of the default names of uplinks. */
+/** The prefix of the default uplink names. */
 export const uplinkPrefix = "shoal";
-/** Interface names have at most 15 characters: one letter and these digits of the container's id. */
+/**
+ * The number of container ID digits in a port name. Interface names are limited to 15 characters.
+ */
 const portDigits = 12;
-/** Sandboxes' ends of their uplinks, up to 169.254.126.255: link-local, so that no address of a user is taken, and below those of clouds' own services (169.254.169.254). */
+/**
+ * The range for the sandbox ends of uplinks, which extends to 169.254.126.255. It is link-local so
+ * that it cannot conflict with users' addresses, and it stays below the address of cloud metadata
+ * services (169.254.169.254).
+ */
 const firstLinkAddress = "169.254.1.1";
-const linkAddresses: number = 126 * 256 - 1;
+const linkAddressCount: number = 126 * 256 - 1;
 
-/** `ov-001000` for VNI 4096. */
+/** Returns the sandbox name of an overlay network, such as `ov-001000` for VNI 4096. */
 export function sandboxName(vni: number): string {
   return `${sandboxPrefix}${hexVni(vni)}`;
 }
 
-/** `ov-local` for `bridge`, `ov-local1` for the next network of this node alone. */
+/**
+ * Returns the sandbox name of a node-local network: `ov-local` for `bridge`, `ov-local1` for the
+ * next one, and so on.
+ */
 export function localSandboxName({ number }: Pick<LocalNetwork, "number">): string {
   return `${sandboxPrefix}${localName(number)}`;
 }
@@ -124,43 +151,57 @@ export function localUplinkName({ number }: Pick<LocalNetwork, "number">): strin
   return `${uplinkPrefix}-${localName(number)}`;
 }
 
-/** Name of a container's port in a sandbox. */
+/** Returns the name of a container's port in a sandbox. */
 export function portName(containerId: string): string {
   return `v${containerId.slice(0, portDigits)}`;
 }
 
-/** Every bridge network, the overlay networks that `users` need, and the ingress network. One that a user names and that is not known yet is left out: its user waits. */
+/**
+ * Plans every bridge network, the ingress network, and the overlay networks that `users` need. A
+ * network that is not known yet is omitted, and its users wait for it.
+ */
 export function planNetworks(input: PlanInput): NetworkState {
   const sandboxes = new Map<string, WantedSandbox>();
-  const peersOf = groupBy(input.peers, (peer) => peer.networkId);
+  const peersByNetwork = groupBy(input.peers, (peer) => peer.networkId);
   const links = new LinkAddresses();
-  const gateways = gatewaysOf(input.networks, input.locals);
+  const gateways = egressGateways(input.networks, input.locals);
   const users = withIpv6(input.users, input.networks);
-  const answers = answerWays({ ...input, users }, peersOf);
-  const ways = new Map(users.map((user) => [user, answers.get(user.id) ?? wayOut(user, gateways)]));
+  const ingressEgress = planIngressEgress({ ...input, users }, peersByNetwork);
+  const egressByUser = new Map(
+    users.map((user) => [user, ingressEgress.get(user.id) ?? findEgress(user, gateways)]),
+  );
   const isUsed = (id: string) =>
     input.users.some(({ attachments }) => attachments.some(({ networkId }) => networkId === id));
-  const gateways6 = ipv6GatewaysOf(input.networks, input.locals);
-  const ways6 = new Map(users.map((user) => [user, ipv6WayOut(user, gateways6)]));
+  const ipv6Gateways = ipv6EgressGateways(input.networks, input.locals);
+  const ipv6EgressByUser = new Map(users.map((user) => [user, findIpv6Egress(user, ipv6Gateways)]));
   const macvlans = new Set(input.locals.filter(({ macvlan }) => macvlan).map(({ id }) => id));
-  /** The machine cannot lead its ports to containers that stand beside its interfaces. */
-  const reachable = (all: ReadonlyMap<NetworkUser, WayOut | null>) =>
-    new Map([...all].map(([user, way]) => [user, isOn(way, macvlans) ? null : way] as const));
+  /**
+   * Removes egress through macvlan networks, because the host cannot forward published ports to
+   * those containers.
+   */
+  const withoutMacvlanEgress = (all: ReadonlyMap<NetworkUser, Egress | null>) =>
+    new Map(
+      [...all].map(
+        ([user, egress]) => [user, usesAnyNetwork(egress, macvlans) ? null : egress] as const,
+      ),
+    );
   const portsOn = (id: string, mtu: number) =>
-    [...ways].flatMap(([user, way]) => portOf(user, id, mtu, way, ways6.get(user) ?? null));
+    [...egressByUser].flatMap(([user, egress]) =>
+      planPort(user, id, mtu, egress, ipv6EgressByUser.get(user) ?? null),
+    );
 
   const { bridges, gateway } = planLocals(input, { sandboxes, links, portsOn, isUsed });
   const needingUplinks = new Set(
-    [...ways, ...ways6].flatMap(([{ containerId, hostPorts }, way]) =>
-      way === null || (containerId === null && hostPorts.length === 0)
+    [...egressByUser, ...ipv6EgressByUser].flatMap(([{ containerId, hostPorts }, egress]) =>
+      egress === null || (containerId === null && hostPorts.length === 0)
         ? []
-        : [way.attachment.networkId],
+        : [egress.attachment.networkId],
     ),
   );
   for (const network of input.networks.toSorted((a, b) => a.vni - b.vni)) {
     const { id, mtu, vni, spec } = network;
-    const peers = peersOf.get(id) ?? [];
-    const bridge = bridgeOf(network, peers, input.nodeId);
+    const peers = peersByNetwork.get(id) ?? [];
+    const bridge = planOverlayBridge(network, peers, input.nodeId);
     if (bridge === null) continue;
     if (!spec.ingress && !isUsed(id)) continue;
     const linkAddress = spec.internal ? null : links.take(vni);
@@ -185,48 +226,63 @@ export function planNetworks(input: PlanInput): NetworkState {
       fdb: new Map(remote.map((peer) => [peer.mac, peer.nodeAddress])),
       neighbours: new Map(
         remote.flatMap(({ address, mac }) =>
-          bothOf(network, address).map((one) => [one, mac] as const),
+          dualStackAddresses(network, address).map((item) => [item, mac] as const),
         ),
       ),
       services: servicesOn(network, peers, input.endpoints),
       ...(network.ipv6 !== undefined && {
-        ipv6: `${network.ipv6.gateway}/${prefixOf(network.ipv6.subnet)}`,
+        ipv6: `${network.ipv6.gateway}/${prefixLengthText(network.ipv6.subnet)}`,
       }),
     });
   }
   const ingress = input.networks.find(
     ({ spec, vni }) => spec.ingress && sandboxes.has(sandboxName(vni)),
   );
-  const shared = withSharedAddresses(input.locals, sandboxes);
+  const overlappingSandboxes = findOverlappingSandboxes(input.locals, sandboxes);
   const published = new Map<string, WantedPublication>();
   if (ingress !== undefined) {
-    const sandbox = shared.get(ingress.id);
-    const peers = peersOf.get(ingress.id) ?? [];
+    const sandbox = overlappingSandboxes.get(ingress.id);
+    const peers = peersByNetwork.get(ingress.id) ?? [];
     publishIngress(published, input.nodeId, peers, input.endpoints, sandbox);
   }
   const onHost = new Set([...bridges.values()].map(({ networkId }) => networkId));
-  const refused = publishHost(published, reachable(ways), reachable(ways6), shared, onHost);
-  const here = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
-  return { sandboxes, bridges, encryption: planEncryption(input, here), published, refused };
+  const refused = publishHost(
+    published,
+    withoutMacvlanEgress(egressByUser),
+    withoutMacvlanEgress(ipv6EgressByUser),
+    overlappingSandboxes,
+    onHost,
+  );
+  const activeNetworks = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
+  return {
+    sandboxes,
+    bridges,
+    encryption: planEncryption(input, activeNetworks),
+    published,
+    refused,
+  };
 }
 
 interface LocalsContext {
-  /** Receives the networks that are in sandboxes. */
+  /** The map to which networks that need a sandbox are added. */
   readonly sandboxes: Map<string, WantedSandbox>;
   readonly links: LinkAddresses;
   readonly portsOn: (networkId: string, mtu: number) => readonly WantedPort[];
   readonly isUsed: (networkId: string) => boolean;
 }
 
-/** Plans the networks of this node. Returns the bridges on the host, and `docker_gwbridge` if it is among them. */
+/**
+ * Plans the node-local networks. Returns the bridges on the host, and `docker_gwbridge` if it is
+ * one of them.
+ */
 function planLocals(
   { existing, locals }: PlanInput,
   { isUsed, links, portsOn, sandboxes }: LocalsContext,
 ): { readonly bridges: NetworkState["bridges"]; readonly gateway: LocalNetwork | null } {
   const bridges = new Map<string, WantedHostBridge>();
   let gateway: LocalNetwork | null = null;
-  const hasAny = (there: readonly string[] = [], ports: readonly WantedPort[]) => {
-    const names = new Set(there);
+  const hasAny = (existingPorts: readonly string[] = [], ports: readonly WantedPort[]) => {
+    const names = new Set(existingPorts);
     return ports.some(({ port }) => names.has(port));
   };
   for (const network of locals) {
@@ -238,8 +294,8 @@ function planLocals(
       ...(isolated && { isolated: true as const }),
       ...(macvlan !== undefined && { macvlan }),
     }));
-    const bridge = hostBridgeOf(network, ports);
-    const inSandbox = existing?.sandboxes.find((one) => one.sandbox === sandbox)?.ports;
+    const bridge = planHostBridge(network, ports);
+    const inSandbox = existing?.sandboxes.find((item) => item.sandbox === sandbox)?.ports;
     const onHost = existing?.bridges.find(({ device }) => device === bridge.device)?.ports;
     const needsSandbox =
       macvlan !== undefined ||
@@ -255,7 +311,10 @@ function planLocals(
   return { bridges, gateway };
 }
 
-/** The ingress sandbox is a port of `docker_gwbridge`. An existing point-to-point link stays, because replacing it would reset connections. */
+/**
+ * Plans the uplink of an overlay network. The ingress sandbox is connected to `docker_gwbridge`,
+ * unless it already has a point-to-point link. Replacing that link would reset connections.
+ */
 function overlayUplink(
   network: Network,
   linkAddress: string,
@@ -271,56 +330,68 @@ function overlayUplink(
     : { ...link, address: linkAddress };
 }
 
-function isOn(way: WayOut | null, networkIds: ReadonlySet<string>): boolean {
-  return way !== null && networkIds.has(way.attachment.networkId);
+function usesAnyNetwork(egress: Egress | null, networkIds: ReadonlySet<string>): boolean {
+  return egress !== null && networkIds.has(egress.attachment.networkId);
 }
 
-/** By task, the ways out of those that serve a port which shows the client's address. */
-function answerWays(
+/**
+ * Returns the egress through the ingress network, keyed by task ID, for the tasks of services that
+ * preserve client addresses.
+ */
+function planIngressEgress(
   { endpoints, networks, nodeId, users }: PlanInput,
-  peersOf: ReadonlyMap<string, readonly NetworkPeer[]>,
-): ReadonlyMap<string, WayOut> {
-  const found = new Map<string, WayOut>();
-  const keeping = new Set(
+  peersByNetwork: ReadonlyMap<string, readonly NetworkPeer[]>,
+): ReadonlyMap<string, Egress> {
+  const found = new Map<string, Egress>();
+  const preservingServices = new Set(
     endpoints
       .filter(({ ingressPorts }) => ingressPorts.some((port) => port.clientAddress !== undefined))
       .map(({ key }) => key),
   );
   const ingress = networks.find(({ spec }) => spec.ingress);
-  const peers = peersOf.get(ingress?.id ?? "") ?? [];
-  const own = ownPeer(peers, nodeId);
-  if (ingress === undefined || own === undefined || keeping.size === 0) return found;
+  const peers = peersByNetwork.get(ingress?.id ?? "") ?? [];
+  const nodePeer = findNodePeer(peers, nodeId);
+  if (ingress === undefined || nodePeer === undefined || preservingServices.size === 0)
+    return found;
   const tasks = new Set(
-    peers.filter(({ serviceId }) => keeping.has(serviceId)).map(({ taskId }) => taskId),
+    peers.filter(({ serviceId }) => preservingServices.has(serviceId)).map(({ taskId }) => taskId),
   );
   for (const user of users) {
-    const way = tasks.has(user.id) ? answerWay(user, ingress.id, own.address) : null;
-    if (way !== null) found.set(user.id, way);
+    const egress = tasks.has(user.id)
+      ? findIngressEgress(user, ingress.id, nodePeer.address)
+      : null;
+    if (egress !== null) found.set(user.id, egress);
   }
   return found;
 }
 
-/** Sandboxes, by network, in whose subnets another one has addresses, too: users choose subnets on their node without asking the managers. */
-function withSharedAddresses(
+/**
+ * Returns the sandboxes whose subnet overlaps another sandbox's, keyed by network ID. This can
+ * happen because the subnets of node-local networks are chosen without the managers.
+ */
+function findOverlappingSandboxes(
   locals: readonly LocalNetwork[],
   sandboxes: ReadonlyMap<string, WantedSandbox>,
 ): ReadonlyMap<string, string> {
-  const own = new Set(locals.map(({ id }) => id));
+  const localIds = new Set(locals.map(({ id }) => id));
   const blocks = [...sandboxes.values()].flatMap(({ networkId, sandbox, uplink }) => {
     const block = uplink === null ? undefined : parseCidr(uplink.subnet)?.block;
     return block === undefined ? [] : [{ networkId, sandbox, block }];
   });
   const found = new Map<string, string>();
-  for (const one of blocks.filter(({ networkId }) => own.has(networkId))) {
+  for (const item of blocks.filter(({ networkId }) => localIds.has(networkId))) {
     for (const other of blocks) {
-      if (other === one || !overlaps(one.block, other.block)) continue;
-      found.set(one.networkId, one.sandbox).set(other.networkId, other.sandbox);
+      if (other === item || !overlaps(item.block, other.block)) continue;
+      found.set(item.networkId, item.sandbox).set(other.networkId, other.sandbox);
     }
   }
   return found;
 }
 
-/** A network of this node alone has no paths and no services: it is a bridge with a way out, or has neither. */
+/**
+ * Plans the sandbox of a node-local network, which has no remote endpoints and no services. A
+ * macvlan network also has no bridge and no uplink.
+ */
 function localSandbox(
   network: LocalNetwork,
   address: string,
@@ -341,31 +412,38 @@ function localSandbox(
   const uplink = { device, address, subnet, masquerade: false, ...(routed && { routed }) };
   return {
     ...common,
-    bridge: { address: `${gateway}/${prefixOf(subnet)}`, mac: null, mtu },
+    bridge: { address: `${gateway}/${prefixLengthText(subnet)}`, mac: null, mtu },
     uplink: network.internal ? null : uplink,
-    ...(ipv6 !== undefined && { ipv6: `${ipv6.gateway}/${prefixOf(ipv6.subnet)}` }),
+    ...(ipv6 !== undefined && { ipv6: `${ipv6.gateway}/${prefixLengthText(ipv6.subnet)}` }),
   };
 }
 
-/** On the ingress network the bridge is the node itself, with its own address there; null before it has one. */
-function bridgeOf(
+/**
+ * Plans the bridge of an overlay network. On the ingress network the bridge uses the node's own
+ * address, and the result is null until that is allocated.
+ */
+function planOverlayBridge(
   { spec, gateway, subnet, mtu }: Network,
   peers: readonly NetworkPeer[],
   nodeId: string,
 ): WantedSandbox["bridge"] | null {
-  const prefix = prefixOf(subnet);
+  const prefix = prefixLengthText(subnet);
   if (!spec.ingress) return { address: `${gateway}/${prefix}`, mac: null, mtu };
-  const own = ownPeer(peers, nodeId);
-  return own === undefined ? null : { address: `${own.address}/${prefix}`, mac: own.mac, mtu };
+  const nodePeer = findNodePeer(peers, nodeId);
+  return nodePeer === undefined
+    ? null
+    : { address: `${nodePeer.address}/${prefix}`, mac: nodePeer.mac, mtu };
 }
 
-/** The node itself on the ingress network; undefined before it has an address there. */
-function ownPeer(peers: readonly NetworkPeer[], nodeId: string): NetworkPeer | undefined {
+/**
+ * Returns the node's own peer on the ingress network, or undefined if it has no address there yet.
+ */
+function findNodePeer(peers: readonly NetworkPeer[], nodeId: string): NetworkPeer | undefined {
   return peers.find((peer) => peer.taskId === "" && peer.nodeId === nodeId);
 }
 
-/** An address and, where the network has IPv6, the one that goes with it. */
-function bothOf(network: Network, address: string): readonly string[] {
+/** Returns an IPv4 address, followed by the matching IPv6 address if the network has IPv6. */
+function dualStackAddresses(network: Network, address: string): readonly string[] {
   const ipv6 = ipv6On(network, address);
   return ipv6 === undefined ? [address] : [address, ipv6.address];
 }
@@ -381,57 +459,63 @@ function servicesOn(
     for (const item of virtualAddresses) {
       if (item.networkId !== network.id) continue;
       const backends = (serving.get(key) ?? []).map((peer) =>
-        peer.ipv6Disabled ? [peer.address] : bothOf(network, peer.address),
+        peer.ipv6Disabled ? [peer.address] : dualStackAddresses(network, peer.address),
       );
-      for (const [at, address] of bothOf(network, item.address).entries()) {
-        services.set(address, backends.flatMap((both) => both[at] ?? []).sort());
+      for (const [index, address] of dualStackAddresses(network, item.address).entries()) {
+        services.set(
+          address,
+          backends.flatMap((backendAddresses) => backendAddresses[index] ?? []).sort(),
+        );
       }
     }
   }
   return services;
 }
 
-function portOf(
+function planPort(
   user: NetworkUser,
   networkId: string,
   mtu: number,
-  way: WayOut | null,
-  way6: WayOut | null,
+  egress: Egress | null,
+  ipv6Egress: Egress | null,
 ): readonly WantedPort[] {
-  const at = user.attachments.findIndex((item) => item.networkId === networkId);
-  const attachment = user.attachments[at];
+  const index = user.attachments.findIndex((item) => item.networkId === networkId);
+  const attachment = user.attachments[index];
   if (user.containerId === null || attachment === undefined) return [];
   return [
     {
       port: portName(user.containerId),
       containerId: user.containerId,
-      name: attachment.interfaceName ?? `eth${at}`,
+      name: attachment.interfaceName ?? `eth${index}`,
       address: `${attachment.address}/${attachment.prefixLength}`,
       mac: attachment.mac,
       mtu,
-      gateway: way?.attachment === attachment ? way.gateway : null,
-      ...(attachment.linkLocal && { linkLocal: attachment.linkLocal.map((one) => `${one}/16`) }),
+      gateway: egress?.attachment === attachment ? egress.gateway : null,
+      ...(attachment.linkLocal && { linkLocal: attachment.linkLocal.map((item) => `${item}/16`) }),
       ...(attachment.sysctls && { sysctls: attachment.sysctls }),
       ...(attachment.ipv6 !== undefined && {
         ipv6: {
           address: `${attachment.ipv6.address}/${attachment.ipv6.prefixLength}`,
-          gateway: way6?.attachment === attachment ? way6.gateway : null,
+          gateway: ipv6Egress?.attachment === attachment ? ipv6Egress.gateway : null,
         },
       }),
     },
   ];
 }
 
-/** Link-local addresses by VNI, and by the number of a local network, which is below them all; two that fall on one address get neighbouring ones. */
+/**
+ * Allocates link-local addresses, derived from a VNI or from a local network's number, which is
+ * lower than any VNI. A collision moves on to the next free address.
+ */
 class LinkAddresses {
   readonly #taken = new Set<number>();
 
   take(number: number): string {
-    let offset = number % linkAddresses;
-    while (this.#taken.has(offset)) offset = (offset + 1) % linkAddresses;
+    let offset = number % linkAddressCount;
+    while (this.#taken.has(offset)) offset = (offset + 1) % linkAddressCount;
     this.#taken.add(offset);
     const first = parseIpv4(firstLinkAddress);
-    assert(first !== null, "the first link address is one");
+    assert(first !== null, "the first link address is a valid IPv4 address");
     return formatIpv4(first + offset);
   }
 }

@@ -1,20 +1,26 @@
-/** Which ports of this machine lead to which containers. */
+/** Plans which host ports are forwarded to which containers. */
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { NativePort, NativeTarget } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { backendsByService } from "./backends.ts";
-import type { NetworkUser, WayOut } from "./network-user.ts";
+import type { Egress, NetworkUser } from "./network-user.ts";
 
 export interface WantedPublication extends NativePort {
-  /** The user whose port it is; null for one that every node has. */
+  /**
+   * The task or container that owns the port. Null for an ingress port, which is open on every
+   * node.
+   */
   readonly userId: string | null;
-  /** The sandbox of its targets, where their addresses alone do not tell it. */
+  /** The sandbox of the targets. Set only if their addresses are ambiguous. */
   readonly sandbox?: string;
-  /** True: its target is a container on a host bridge. */
+  /** True if the target is a container on a host bridge. */
   readonly direct?: true;
 }
 
-/** Ports that are open on every node lead to every task that serves, or to those of this node alone. */
+/**
+ * Adds the ingress ports, which are open on every node. Each forwards to all serving tasks, or only
+ * to those on this node if the port is configured that way.
+ */
 export function publishIngress(
   published: Map<string, WantedPublication>,
   nodeId: string,
@@ -40,48 +46,51 @@ export function publishIngress(
 }
 
 /**
- * Answers the ports that somebody else has already. `sandboxes`, by network: those to name. `onHost`: the networks whose bridge is on the host.
- * `ipv6Ways`: of those who have IPv6, too. What is open on every address is then open on every IPv6 address as well.
+ * Adds the users' host ports, and returns those that are already in use, keyed by user ID.
+ *
+ * `sandboxes` maps network IDs to the sandboxes that must be named explicitly. `onHost` lists the
+ * networks whose bridge is on the host. For a user with IPv6 egress, a port that is open on all
+ * addresses is also opened on all IPv6 addresses.
  */
 export function publishHost(
   published: Map<string, WantedPublication>,
-  ways: ReadonlyMap<NetworkUser, WayOut | null>,
-  ipv6Ways: ReadonlyMap<NetworkUser, WayOut | null>,
+  egressByUser: ReadonlyMap<NetworkUser, Egress | null>,
+  ipv6EgressByUser: ReadonlyMap<NetworkUser, Egress | null>,
   sandboxes: ReadonlyMap<string, string>,
   onHost: ReadonlySet<string>,
 ): ReadonlyMap<string, PublishedPort> {
   const refused = new Map<string, PublishedPort>();
   const open = new OpenPorts([...published.values()].map(publishedPort));
-  for (const [user, way] of ways) {
+  for (const [user, egress] of egressByUser) {
     const { id, hostPorts } = user;
-    const ipv6 = ipv6Ways.get(user)?.attachment.ipv6;
+    const ipv6 = ipv6EgressByUser.get(user)?.attachment.ipv6;
     for (const port of hostPorts) {
-      if (open.bar(port)) {
+      if (open.conflictsWith(port)) {
         refused.set(id, port);
         continue;
       }
-      const isOfIpv6 = isIpv6(port.hostAddress ?? "");
-      if (way !== null && !isOfIpv6) {
-        const target = { address: way.attachment.address, port: port.target };
-        const sandbox = sandboxes.get(way.attachment.networkId);
-        const how = { userId: id, sandbox, keepsClient: way.isIngress === true };
-        const direct = onHost.has(way.attachment.networkId) && { direct: true as const };
-        published.set(portKey(port), { ...publication(port, [target], how), ...direct });
+      const isIpv6Port = isIpv6(port.hostAddress ?? "");
+      if (egress !== null && !isIpv6Port) {
+        const target = { address: egress.attachment.address, port: port.target };
+        const sandbox = sandboxes.get(egress.attachment.networkId);
+        const options = { userId: id, sandbox, keepsClient: egress.isIngress === true };
+        const direct = onHost.has(egress.attachment.networkId) && { direct: true as const };
+        published.set(portKey(port), { ...publication(port, [target], options), ...direct });
       }
-      // Behind that of IPv4, whose socket reserves the port for both.
-      if (ipv6 !== undefined && (isOfIpv6 || port.hostAddress === undefined)) {
-        const one = { ...port, hostAddress: port.hostAddress ?? anyIpv6Address };
+      // Add the IPv6 port after the IPv4 port, whose socket reserves the port for both families.
+      if (ipv6 !== undefined && (isIpv6Port || port.hostAddress === undefined)) {
+        const ipv6Port = { ...port, hostAddress: port.hostAddress ?? anyIpv6Address };
         const target = { address: ipv6.address, port: port.target };
-        const how = { userId: id, sandbox: undefined, keepsClient: false };
-        published.set(portKey(one), publication(one, [target], how));
+        const options = { userId: id, sandbox: undefined, keepsClient: false };
+        published.set(portKey(ipv6Port), publication(ipv6Port, [target], options));
       }
-      if (way !== null || ipv6 !== undefined) open.add(port);
+      if (egress !== null || ipv6 !== undefined) open.add(port);
     }
   }
   return refused;
 }
 
-/** Every IPv6 address of the machine. */
+/** The IPv6 wildcard address. */
 const anyIpv6Address = "::";
 
 export function isIpv6(address: string): boolean {
@@ -90,9 +99,9 @@ export function isIpv6(address: string): boolean {
 
 type OpenPort = Pick<PublishedPort, "protocol" | "published" | "hostAddress">;
 
-/** Ports of this machine that somebody has. */
+/** The set of host ports that are in use. */
 export class OpenPorts {
-  /** Addresses by protocol and number; empty: every one. */
+  /** The bound addresses, keyed by protocol and port. An empty string means all addresses. */
   readonly #addresses = new Map<string, Set<string>>();
 
   constructor(ports: Iterable<OpenPort> = []) {
@@ -105,15 +114,18 @@ export class OpenPorts {
     this.#addresses.set(key, addresses.add(hostAddress));
   }
 
-  /** True when `port` cannot be open beside them: one of both is on every address, or both are on the same. */
-  bar({ protocol, published, hostAddress = "" }: OpenPort): boolean {
+  /**
+   * Returns true if the port conflicts with one in the set, because they use the same address or
+   * either is bound to all addresses.
+   */
+  conflictsWith({ protocol, published, hostAddress = "" }: OpenPort): boolean {
     const addresses = this.#addresses.get(portKey({ protocol, published }));
     if (addresses === undefined) return false;
     return hostAddress === "" || addresses.has("") || addresses.has(hostAddress);
   }
 }
 
-/** The core's words for a port in those of the model. */
+/** Converts a port from the core's format to the model's. */
 export function publishedPort({
   protocol,
   port,
@@ -125,7 +137,7 @@ export function publishedPort({
 function publication(
   { protocol, published, hostAddress }: PublishedPort,
   targets: readonly NativeTarget[],
-  how: {
+  options: {
     readonly userId: string | null;
     readonly sandbox: string | undefined;
     readonly keepsClient: boolean;
@@ -135,9 +147,9 @@ function publication(
     protocol,
     port: published,
     ...(hostAddress !== undefined && { address: hostAddress }),
-    ...(how.sandbox !== undefined && { sandbox: how.sandbox }),
+    ...(options.sandbox !== undefined && { sandbox: options.sandbox }),
     targets,
-    ...(how.keepsClient && { keepsClient: true }),
-    userId: how.userId,
+    ...(options.keepsClient && { keepsClient: true }),
+    userId: options.userId,
   };
 }

@@ -14,7 +14,7 @@ import type {
 } from "../../../wire/native.ts";
 import { FakeClock } from "../../../worker/testing/fake-clock.ts";
 import { noManagers } from "../../../worker/testing/fakes.ts";
-import { hostBridgeOf } from "../../plan/host-bridges.ts";
+import { planHostBridge } from "../../plan/host-bridges.ts";
 import type { LocalNetwork } from "../../plan/local-network.ts";
 import { aLocalNetwork } from "../../plan/testing/local-networks.ts";
 import type { Networks } from "../networks.ts";
@@ -24,7 +24,7 @@ import type { AttachmentClient } from "../overlay-attachments.ts";
 const bridge = aLocalNetwork({ id: "local" });
 
 /** The kernel already has the default bridge. */
-const bridges = [hostBridgeOf(bridge, [])].map(({ device, settings }) => ({
+const bridges = [planHostBridge(bridge, [])].map(({ device, settings }) => ({
   device,
   settings,
   ports: [],
@@ -48,7 +48,7 @@ export interface NetworkFixture {
   readonly setDump: (value: readonly NativeSandbox[]) => void;
   readonly setRefuse: (value: (op: NetworkOp) => NativeFailure | null) => void;
   readonly setBadClient: (value: string) => void;
-  readonly setAway: (value: boolean) => void;
+  readonly setDisconnected: (value: boolean) => void;
   readonly reconnect: () => void;
 }
 
@@ -136,7 +136,7 @@ export function createNetworkFixture(
     setBadClient: (value: string) => {
       badClient = value;
     },
-    setAway: (value: boolean) => {
+    setDisconnected: (value: boolean) => {
       isDisconnected = value;
     },
     reconnect: () => {
