@@ -46,7 +46,7 @@ const noAuthority: CertificateAuthority = {
   createRoot: () => Promise.reject(new Error("the simulator signs nothing")),
   sign: () => Promise.reject(new Error("the simulator signs nothing")),
   crossSign: () => Promise.reject(new Error("the simulator signs nothing")),
-  reach: () => Promise.reject(new Error("the simulator signs nothing")),
+  verifyExternalCa: () => Promise.reject(new Error("the simulator signs nothing")),
   readRoot() {
     throw new Error("the simulator signs nothing");
   },

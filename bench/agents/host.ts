@@ -8,7 +8,7 @@ import { systemClock } from "../../src/io/host/system-clock.ts";
 import { systemRandom } from "../../src/io/host/system-random.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { Semaphore } from "../../src/lib/semaphore.ts";
-import { digestOfToken } from "../../src/manager/ca/join-token.ts";
+import { parseTokenDigest } from "../../src/manager/ca/join-token.ts";
 import { currentLevel } from "../../src/model/feature-level.ts";
 import type { CertificateDigests, NodeDescription } from "../../src/model/node.ts";
 import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
@@ -104,7 +104,7 @@ async function obey(order: Order): Promise<void> {
     return;
   }
   const { hostnames, managers, token } = order;
-  const caPem = await fetchRoot(managers[0] ?? "", digestOfToken(token));
+  const caPem = await fetchRoot(managers[0] ?? "", parseTokenDigest(token));
   const turns = new Semaphore(joinsAtOnceMax);
   await Promise.all(
     hostnames.map((name, index) =>

@@ -1,4 +1,4 @@
-/** Takes nodes into the cluster, and renews their certificates. */
+/** Admits nodes to the cluster and renews their certificates. */
 
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -11,8 +11,8 @@ import type { Node, NodeRole } from "../model/node.ts";
 import type { Store } from "../store/types.ts";
 import type { JoinReply, JoinRequest, RenewReply, RenewRequest } from "../wire/session.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
-import { admissionOf } from "./ca/join-token.ts";
-import { issuerOf } from "./ca/root-rotation.ts";
+import { verifyJoinToken } from "./ca/join-token.ts";
+import { currentIssuer } from "./ca/root-rotation.ts";
 import { commit } from "./control/commit.ts";
 import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
@@ -23,36 +23,39 @@ import { requireManagerCandidate } from "./feature-levels.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
 
-/** The parts that a manager is made of. */
-export interface ManagerParts {
+/** The components and dependencies of a manager. */
+export interface ManagerContext {
   readonly store: Store;
   readonly raft: RaftNode;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly authority: CertificateAuthority;
-  /** Checks the host of a stopped daemon. */
+  /** Checks whether the host of a stopped daemon is still reachable. */
   readonly probeHost?: ProbeHost;
   readonly timeouts: Timeouts;
   /** Opens a relay connection to the manager at `address`. Rejects with ShoalError("not-found") if it runs an earlier release. */
   readonly dialRelay: (address: string) => Promise<RelayChannel>;
 }
 
-/** The role of this node now: a demoted manager stays one until it has left the Raft membership. */
+/**
+ * Returns the node's current role. A demoted manager remains a manager until it has left the Raft
+ * membership.
+ */
 function effectiveRole(node: Pick<Node, "manager">): NodeRole {
   return node.manager === null ? "worker" : "manager";
 }
 
-/** Takes in a node that shows a good token. Any manager can. */
+/** Admits a node that presents a valid join token. Any manager can handle this request. */
 export async function admitNode(
-  { store, raft, clock, random, log, authority }: ManagerParts,
+  { store, raft, clock, random, log, authority }: ManagerContext,
   request: JoinRequest,
   seenAddress: string,
 ): Promise<JoinReply> {
   checkJoin(request);
   await raft.linearize();
   const cluster = theCluster(store.view());
-  const { role, made } = admissionOf(cluster, request.token, clock.now());
+  const { role, customToken } = verifyJoinToken(cluster, request.token, clock.now());
   if (role === "manager") {
     // The first two releases send identical join requests, so assume the later one.
     const level = request.featureLevel ?? featureLevels.secrets;
@@ -63,18 +66,24 @@ export async function admitNode(
   const clusterAddress = reachableAddress(request.clusterAddress, seenAddress);
   const certificatePem = await certifyNode(cluster, id, role, request.csrPem, authority, clock);
   const address = clusterAddress.replace(/:\d+$/, "");
-  const availability = made?.availability ?? request.availability;
-  const labels = made?.labels ?? {};
+  const availability = customToken?.availability ?? request.availability;
+  const labels = customToken?.labels ?? {};
   const node = { id, role, availability, labels, address, clusterAddress, raftId };
   await retryOnConflict(
     async () => {
       const view = store.view();
       const join = joinNode(node, view.index);
-      if (made === null) return join;
-      // Others may have used the token up meanwhile.
-      const present = theCluster(view);
-      const { made: left } = admissionOf(present, request.token, clock.now());
-      return left === null ? join : [...join, ...useJoinToken(present, left)];
+      if (customToken === null) return join;
+      // Other nodes may have used up the token in the meantime.
+      const currentCluster = theCluster(view);
+      const { customToken: currentToken } = verifyJoinToken(
+        currentCluster,
+        request.token,
+        clock.now(),
+      );
+      return currentToken === null
+        ? join
+        : [...join, ...useJoinToken(currentCluster, currentToken)];
     },
     async (group) => {
       await commit(raft, group, id);
@@ -93,9 +102,9 @@ export async function admitNode(
   };
 }
 
-/** A new certificate with the role that the rows give the node now. */
+/** Issues a new certificate with the node's current role in the store. */
 export async function renewCertificate(
-  { store, raft, clock, authority }: ManagerParts,
+  { store, raft, clock, authority }: ManagerContext,
   request: RenewRequest,
   peer: Identity,
 ): Promise<RenewReply> {
@@ -123,11 +132,12 @@ export async function renewCertificate(
 }
 
 /**
- * A certificate for this manager's own node from the rows as they are here, perhaps old ones: one whose certificate
- * has expired reaches nobody who knows more, and has the root's key anyway. Null when the rows do not know the node.
+ * Issues a certificate for this manager's own node from the local store, which may be stale. A
+ * manager with an expired certificate cannot reach its peers, and it has the root key anyway.
+ * Returns null if the node is not in the store.
  */
 export async function certifyOwnNode(
-  { store, clock, authority }: ManagerParts,
+  { store, clock, authority }: ManagerContext,
   csrPem: string,
   nodeId: string,
 ): Promise<string | null> {
@@ -137,7 +147,10 @@ export async function certifyOwnNode(
   return await certifyNode(theCluster(view), nodeId, effectiveRole(node), csrPem, authority, clock);
 }
 
-/** A certificate by the root that signs now, with the bridges that go with it. */
+/**
+ * Signs a node certificate with the current signing root, and appends the cross-signed
+ * intermediates.
+ */
 export async function certifyNode(
   cluster: Cluster,
   nodeId: string,
@@ -148,11 +161,14 @@ export async function certifyNode(
 ): Promise<string> {
   const subject = { nodeId, clusterId: cluster.id, role };
   const validMs = cluster.spec.nodeCertExpiryNs / nsPerMs;
-  const { root, bridgesPem } = issuerOf(cluster);
+  const { root, bridgesPem } = currentIssuer(cluster);
   return (await authority.sign(root, csrPem, subject, validMs, clock.now())) + bridgesPem;
 }
 
-/** The joiner's listening address, with the host as it was seen where it did not say one. */
+/**
+ * Returns the joining node's listen address, with an unspecified host replaced by the request's
+ * source address.
+ */
 function reachableAddress(listening: string, seenHost: string): string {
   const colon = listening.lastIndexOf(":");
   const host = listening.slice(0, colon);
@@ -162,9 +178,9 @@ function reachableAddress(listening: string, seenHost: string): string {
 }
 
 function checkJoin(request: JoinRequest): void {
-  const text = (value: unknown) => typeof value === "string" && value.length <= 16_384;
+  const isValidString = (value: unknown) => typeof value === "string" && value.length <= 16_384;
   const fields = [request?.token, request?.csrPem, request?.clusterAddress, request?.hostname];
-  if (!fields.every(text)) throw failure("invalid", "joining: the request lacks a field");
+  if (!fields.every(isValidString)) throw failure("invalid", "joining: the request lacks a field");
   if (!Number.isSafeInteger(request.featureLevel ?? 0)) {
     throw failure("invalid", "joining: the feature level is not an integer");
   }

@@ -1,27 +1,30 @@
-/** Answers nodes that ask for places of their users' containers on the cluster's networks. Any manager can. */
+/**
+ * Handles nodes' requests to attach standalone containers to cluster networks. Any manager can
+ * handle them.
+ */
 import { failure } from "../lib/errors.ts";
 import type { ActionGroup, View } from "../store/types.ts";
 import type { AttachmentRequest, AttachRequest } from "../wire/session.ts";
-import type { ManagerParts } from "./admission.ts";
+import type { ManagerContext } from "./admission.ts";
 import type { Identity } from "./ca/authority.ts";
 import { attachContainer, detachContainers, findAttachable } from "./control/attachments.ts";
 import { commit } from "./control/commit.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
 
-/** Longest name, id or address, in characters. */
+/** Maximum length of a name, ID or address. */
 const textLengthMax = 1_024;
-/** Names of one container on one network. */
+/** Maximum number of aliases of one container on one network. */
 const aliasesMax = 1_024;
-/** Places that one request gives back. */
+/** Maximum number of attachments that one request can release. */
 const detachedMax = 1_024;
 
-export async function answerAttachment(
-  { store, raft, clock, random }: ManagerParts,
+export async function handleAttachmentRequest(
+  { store, raft, clock, random }: ManagerContext,
   body: unknown,
   { nodeId }: Identity,
 ): Promise<unknown> {
-  const request = checked(body);
-  const change = <T extends { readonly group: ActionGroup }>(decide: (view: View) => T) =>
+  const request = parseRequest(body);
+  const commitChange = <T extends { readonly group: ActionGroup }>(decide: (view: View) => T) =>
     retryOnConflict(
       async () => {
         await raft.linearize();
@@ -38,27 +41,31 @@ export async function answerAttachment(
       return { id, name: spec.name };
     }
     case "attach":
-      return (await change((view) => attachContainer(view, nodeId, request, random, clock.now())))
-        .reply;
+      return (
+        await commitChange((view) => attachContainer(view, nodeId, request, random, clock.now()))
+      ).reply;
     case "detach":
-      await change((view) => detachContainers(view, nodeId, request.taskIds));
+      await commitChange((view) => detachContainers(view, nodeId, request.taskIds));
       return {};
     default:
       return request satisfies never;
   }
 }
 
-/** The request in the shape it must have: a node may run another release. Throws invalid. */
-function checked(body: unknown): AttachmentRequest {
+/**
+ * Validates the request body, because the node may run a different release. Throws
+ * ShoalError("invalid").
+ */
+function parseRequest(body: unknown): AttachmentRequest {
   const request = (body ?? {}) as Partial<Record<string, unknown>>;
   const { kind, network, taskIds } = request;
   if (kind === "find" && isText(network)) return { kind, network };
-  if (kind === "detach" && areTexts(taskIds, detachedMax)) return { kind, taskIds };
+  if (kind === "detach" && isTextList(taskIds, detachedMax)) return { kind, taskIds };
   if (kind === "attach" && isText(network)) {
     const { address, aliases, container, ipv6Disabled, mac } = request as Partial<AttachRequest>;
     const { id, name, hostname } = container ?? {};
     const isOptional = (value: unknown): value is string | null => value === null || isText(value);
-    if (isText(id) && isText(name) && isText(hostname) && areTexts(aliases, aliasesMax)) {
+    if (isText(id) && isText(name) && isText(hostname) && isTextList(aliases, aliasesMax)) {
       if (isOptional(address) && isOptional(mac)) {
         return {
           kind,
@@ -79,6 +86,6 @@ function isText(value: unknown): value is string {
   return typeof value === "string" && value.length <= textLengthMax;
 }
 
-function areTexts(value: unknown, most: number): value is readonly string[] {
-  return Array.isArray(value) && value.length <= most && value.every(isText);
+function isTextList(value: unknown, lengthMax: number): value is readonly string[] {
+  return Array.isArray(value) && value.length <= lengthMax && value.every(isText);
 }

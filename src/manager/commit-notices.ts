@@ -1,17 +1,20 @@
-/** Delays appends that only tell the commit index, so that the next append with entries can carry it. */
+/**
+ * Delays appends that carry only the commit index, so that the next append with entries can carry
+ * it instead.
+ */
 import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Message, PeerId, Transport } from "../raft/types.ts";
 import { commitNoticeMs } from "./limits.ts";
 
 /**
- * Sends a core's messages; but an append that only tells the commit index waits a moment for the next one with entries.
- * Under load that saves half of all messages; with one write at a time, the two of each that followers wake for while the
- * leader's own disk is still at work.
+ * Sends a core's messages, but briefly holds back appends that carry only the commit index. Under
+ * load, this saves half of all messages. With one write at a time, it avoids waking the followers
+ * while the leader's disk is still busy.
  */
 export class CommitNotices {
   readonly #transport: Transport;
   readonly #clock: Clock;
-  /** For each peer the newest append that only tells the commit index, and since when one waits. */
+  /** The latest delayed notice for each peer, and the time at which the delay began. */
   readonly #waiting = new Map<PeerId, { readonly message: Message; readonly sinceMs: InstantMs }>();
   #cancelTimer: (() => void) | null = null;
   #stopped = false;
@@ -22,29 +25,31 @@ export class CommitNotices {
   }
 
   send(messages: readonly Message[]): void {
-    const now: Message[] = [];
+    const immediate: Message[] = [];
     for (const message of messages) {
-      if (tellsCommit(message)) {
+      if (isCommitNotice(message)) {
         const sinceMs = this.#waiting.get(message.to)?.sinceMs ?? this.#clock.now();
         this.#waiting.set(message.to, { message, sinceMs });
       } else {
         if (message.kind === "append") this.#waiting.delete(message.to);
-        now.push(message);
+        immediate.push(message);
       }
     }
     if (this.#waiting.size > 0) {
       this.#cancelTimer ??= this.#wakeAfter(this.#clock.now(), commitNoticeMs);
     }
-    if (now.length > 0) this.#transport.send(now);
+    if (immediate.length > 0) this.#transport.send(immediate);
   }
 
-  /** Forgets what waits: nothing is sent by itself any more. */
+  /** Drops the delayed notices and stops the timer. */
   stop(): void {
     this.#stopped = true;
     this.#cancelTimer?.();
   }
 
-  /** Sends the notices that have waited long enough; newer ones may still be merged into an append. */
+  /**
+   * Sends the notices that have waited long enough. Newer ones may still be replaced by an append.
+   */
   #sendDue(): void {
     this.#cancelTimer = null;
     if (this.#stopped) return;
@@ -58,8 +63,8 @@ export class CommitNotices {
       } else oldest = oldest === null || sinceMs < oldest ? sinceMs : oldest;
     }
     if (oldest !== null) {
-      const waitsMs = Math.max(1, after(oldest, commitNoticeMs) - now);
-      this.#cancelTimer = this.#wakeAfter(now, waitsMs);
+      const remainingMs = Math.max(1, after(oldest, commitNoticeMs) - now);
+      this.#cancelTimer = this.#wakeAfter(now, remainingMs);
     }
     if (messages.length > 0) this.#transport.send(messages);
   }
@@ -69,6 +74,6 @@ export class CommitNotices {
   }
 }
 
-function tellsCommit(message: Message): boolean {
+function isCommitNotice(message: Message): boolean {
   return message.kind === "append" && message.entries.length === 0;
 }

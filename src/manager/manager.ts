@@ -12,11 +12,11 @@ import type {
   ToAgent,
   ToManager,
 } from "../wire/session.ts";
-import { admitNode, certifyOwnNode, type ManagerParts, renewCertificate } from "./admission.ts";
+import { admitNode, certifyOwnNode, type ManagerContext, renewCertificate } from "./admission.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
-import { answerAttachment } from "./attachments.ts";
+import { handleAttachmentRequest } from "./attachments.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
@@ -61,7 +61,7 @@ export interface Manager {
 }
 
 /** Wires a manager; nothing happens before start(). */
-export function createManager(options: ManagerParts): Manager {
+export function createManager(options: ManagerContext): Manager {
   return new ClusterManager(options);
 }
 
@@ -69,7 +69,7 @@ class ClusterManager implements Manager {
   readonly store: Store;
   readonly raft: RaftNode;
   readonly authority: CertificateAuthority;
-  readonly #options: ManagerParts;
+  readonly #options: ManagerContext;
   readonly #controllers: readonly Controller[];
   readonly #sessions: ManagerSessions;
   #leadership: { readonly loop: ControllerLoop; readonly dispatcher: Dispatcher } | null = null;
@@ -77,7 +77,7 @@ class ClusterManager implements Manager {
   #cancelLook: () => void = () => {};
   #running = false;
 
-  constructor(options: ManagerParts) {
+  constructor(options: ManagerContext) {
     this.store = options.store;
     this.raft = options.raft;
     this.authority = options.authority;
@@ -136,7 +136,7 @@ class ClusterManager implements Manager {
   }
 
   attachment(request: unknown, peer: Identity): Promise<unknown> {
-    return answerAttachment(this.#options, request, peer);
+    return handleAttachmentRequest(this.#options, request, peer);
   }
 
   leaderAddress(): string | null {

@@ -6,7 +6,7 @@ import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import { digestOfToken } from "../manager/ca/join-token.ts";
+import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { firstManager } from "./join.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
@@ -82,7 +82,7 @@ export class AutoJoin {
     if (token === this.#refusedToken) return this.#problem;
     try {
       // A join blocks other swarm commands, so it starts only when a manager responds.
-      const address = await findManager(managers, digestOfToken(token));
+      const address = await findManager(managers, parseTokenDigest(token));
       if (this.#isStopped) return null;
       await swarm.join({
         remoteAddresses: [address, ...managers.filter((other) => other !== address)],

@@ -6,7 +6,7 @@ import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
-import { digestOfToken } from "../manager/ca/join-token.ts";
+import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { JoinReply, JoinRequest } from "../wire/session.ts";
@@ -30,7 +30,7 @@ export async function joinCluster(
   if (request.joinToken === "") {
     throw failure("invalid", "join token is required to join a swarm");
   }
-  const digest = digestOfToken(request.joinToken);
+  const digest = parseTokenDigest(request.joinToken);
   const interfaces = await thisHost.interfaces();
   const listen = resolveListen(request.listenAddress, interfaces);
   const advertised =

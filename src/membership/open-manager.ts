@@ -19,7 +19,7 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
-import type { ManagerParts } from "../manager/admission.ts";
+import type { ManagerContext } from "../manager/admission.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../manager/limits.ts";
 import { createManager, type Manager } from "../manager/manager.ts";
 import { peerObjection } from "../manager/raft-identity.ts";
@@ -51,7 +51,7 @@ export interface OpenManagerOptions {
   /** The log was made before: its files must be there. */
   readonly begun: boolean;
   readonly dial: Dial;
-  readonly dialRelay: ManagerParts["dialRelay"];
+  readonly dialRelay: ManagerContext["dialRelay"];
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;

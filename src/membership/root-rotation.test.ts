@@ -7,7 +7,7 @@ import { certificateAuthority, createNodeKey, validityOf } from "../io/cluster/c
 import { requestRenewal } from "../io/cluster/client.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
-import { changeOfRoot, rotationNotes } from "../manager/ca/root-rotation.ts";
+import { planRootChange, rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { commit } from "../manager/control/commit.ts";
 import { theCluster, updateCluster } from "../manager/control/swarm.ts";
 import type { ExternalCa, RootCa } from "../model/cluster.ts";
@@ -39,7 +39,7 @@ async function rotate(
   const forceRotate = (cluster.spec.forceRotate ?? 0) + (given.certificatePem === "" ? 1 : 0);
   const now = systemClock.now();
   const spec = { ...cluster.spec, forceRotate, externalCas };
-  const root = await changeOfRoot(cluster, spec, given, node.manager().authority, now);
+  const root = await planRootChange(cluster, spec, given, node.manager().authority, now);
   if (nodeCertExpiryNs !== undefined) {
     // Shorter than a swarm's settings allow.
     const { meta, ...row } = cluster;
@@ -127,7 +127,7 @@ test("who was away during rotations comes back by its own key; others with the o
       () => first.identity().caPem === clusterOf(first).rootCa.certificatePem,
     );
   }
-  expect(rotationNotes(viewOf(first), systemClock.now()).join()).toContain(
+  expect(rotationWarnings(viewOf(first), systemClock.now()).join()).toContain(
     "node test missed a rotation",
   );
 
@@ -150,7 +150,7 @@ test("who was away during rotations comes back by its own key; others with the o
     "it trusts the root",
     () => again.identity().caPem === clusterOf(first).rootCa.certificatePem,
   );
-  expect(rotationNotes(viewOf(first), systemClock.now())).toEqual([]);
+  expect(rotationWarnings(viewOf(first), systemClock.now())).toEqual([]);
 }, 90_000);
 
 /** A server of cfssl's protocol that signs for `root`; answers its URL, and notes the profiles that it was asked for. */

@@ -9,8 +9,8 @@ import { present } from "../lib/assert.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
 import { Timeouts } from "../lib/timeouts.ts";
-import { digestOfToken } from "../manager/ca/join-token.ts";
-import { rotationNotes } from "../manager/ca/root-rotation.ts";
+import { parseTokenDigest } from "../manager/ca/join-token.ts";
+import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { readUnlockKey } from "../manager/ca/unlock-key.ts";
 import { theCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
@@ -239,7 +239,7 @@ class NodeInSwarm implements SwarmNode {
   /** Joining the swarm that it is in tells a node that has lost its managers where they are: its id, labels and tasks stay. */
   async #findManagers(before: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
     if (before.isLocked || !before.isAlone) throw failure("unavailable", alreadyText);
-    const digest = digestOfToken(request.joinToken);
+    const digest = parseTokenDigest(request.joinToken);
     if (digest !== rootDigest(before.identity.caPem)) throw failure("unavailable", alreadyText);
     const address = await firstManager(request.remoteAddresses, digest);
     await before.close();
@@ -308,7 +308,7 @@ class NodeInSwarm implements SwarmNode {
         if (rows === undefined) return [];
         return [
           ...massOutageWarnings(rows),
-          ...rotationNotes(rows, clock.now()),
+          ...rotationWarnings(rows, clock.now()),
           ...swarmLabelWarnings(rows),
           ...encryptionWarnings(rows),
           ...mtuWarnings(rows),

@@ -257,7 +257,7 @@ class Plan implements ScheduleResult {
   #updatedAffinity(
     { services, excludedServices: shunned }: NodeView,
     { serviceName, affinity: { apart } }: TaskRequirements,
-  ): Partial<NodeView> {
+  ): Pick<NodeView, "services" | "excludedServices"> {
     return {
       services: this.#servicesInRules.has(serviceName)
         ? new Set([...services, serviceName])

@@ -243,9 +243,9 @@ describe("encodeLinkFrame() and decodeLinkFrame()", () => {
   test("an oversized snapshot or chunk is rejected before memory is allocated", () => {
     const [, offer, chunk] = everyLinkFrame as [LinkFrame, LinkFrame, LinkFrame];
     const large = encodeLinkFrame({ ...offer, bytes: raftSnapshotBytesMax + 1 } as LinkFrame);
-    expect(errorOf(() => decodeLinkFrame(large))).toContain("the largest is");
+    expect(errorOf(() => decodeLinkFrame(large))).toContain("the maximum is");
     const piece = encodeLinkFrame({ ...chunk, data: Buffer.alloc(300 * 1024) } as LinkFrame);
-    expect(errorOf(() => decodeLinkFrame(piece))).toContain("a piece of");
+    expect(errorOf(() => decodeLinkFrame(piece))).toContain("a chunk of");
   });
 });
 

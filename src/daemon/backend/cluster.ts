@@ -9,7 +9,7 @@ import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
-import { changeOfRoot } from "../../manager/ca/root-rotation.ts";
+import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { commit } from "../../manager/control/commit.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { removeNode, updateNode } from "../../manager/control/nodes.ts";
@@ -86,7 +86,13 @@ export function createClusterBackend(
     inspect: async () => theCluster((await current()).view),
     async update(version, spec, rotate, root) {
       const { manager, view } = await current();
-      const next = await changeOfRoot(theCluster(view), spec, root, manager.authority, clock.now());
+      const next = await planRootChange(
+        theCluster(view),
+        spec,
+        root,
+        manager.authority,
+        clock.now(),
+      );
       await change("default", (view) => ({
         // Another version than the one just read is refused, so the next root fits the present one.
         group: updateCluster(view, version, spec, rotate, random, next),

@@ -5,7 +5,7 @@ import { type Clock, sleep } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
-import { removedNetworkInTheWay } from "../../manager/allocator/plan-network.ts";
+import { findBlockingRemovedNetwork } from "../../manager/allocator/plan-network.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
@@ -39,7 +39,7 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
   async function createOverlay(spec: NetworkSpec): Promise<string> {
     for (let waited = 0; waited < removalWaitMs; waited += removalPollMs) {
       const rows = swarm.managerOrNull()?.store.view();
-      if (rows === undefined || removedNetworkInTheWay(rows, spec) === null) break;
+      if (rows === undefined || findBlockingRemovedNetwork(rows, spec) === null) break;
       await sleep(clock, removalPollMs);
     }
     return (await change(spec.name, (rows) => createNetwork(rows, spec, random))).id;

@@ -7,7 +7,7 @@ import { after } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import {
-  copiesWanted,
+  manifestsToReplicate,
   publishManifest,
   removeManifest,
   untagManifest,
@@ -133,7 +133,7 @@ export class SwarmCopies {
     const { swarmId, nodeId } = manager;
     const view = await manager.view();
     // Read the view now, because it is stale after the next `await`.
-    const wanted = copiesWanted(view, nodeId);
+    const wanted = manifestsToReplicate(view, nodeId);
     const rows = new Map([...view.table("hostedManifests").all()].map((row) => [row.id, row]));
     for (const repository of repositories.all()) {
       if (!repository.isCopy) await this.#reconcileRepository(repository, rows, swarmId);

@@ -61,7 +61,8 @@ export const certificateAuthority: CertificateAuthority = {
   },
   readRoot,
   crossSign,
-  reach: () => Promise.reject(failure("invalid", "there is no manager yet to ask an external CA")),
+  verifyExternalCa: () =>
+    Promise.reject(failure("invalid", "there is no manager yet to ask an external CA")),
 
   async sign(root, csrPem, identity, lifetimeMs, now) {
     let request: x509.Pkcs10CertificateRequest;

@@ -51,7 +51,7 @@ export function authorityWith(identity: () => TlsIdentity): CertificateAuthority
       }
       return bridge;
     },
-    async reach(root) {
+    async verifyExternalCa(root) {
       const problems: string[] = [];
       for (const url of root.urls ?? []) {
         try {

@@ -1,4 +1,7 @@
-/** The allocator on a real store: what it gives, what it says when it cannot, and that no address is ever given twice. */
+/**
+ * Tests the allocator on a real store: its allocations, the reasons it reports, and that no address
+ * is allocated twice.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -35,7 +38,7 @@ function putNetwork(row: Network): Action {
 function on(...networks: string[]): Task["spec"] {
   return aTaskSpec({ networks: networks.map((target) => ({ target, aliases: [`at-${target}`] })) });
 }
-/** A network for five tasks. */
+/** Creates a network with room for five tasks. */
 function small(id: string, third: number): Network {
   const over = { vni: 4096 + third, subnet: `10.0.${third}.0/29`, gateway: `10.0.${third}.1` };
   return aNetwork(id, { ...over, cursor: `10.0.${third}.1` });
@@ -51,7 +54,7 @@ function addresses(store: Store, id: string): string[] {
   return get(store, id).attachments.map((attachment) => attachment.address);
 }
 
-test("a task without networks becomes pending, in a group of its own", () => {
+test("a task without networks becomes pending, in its own action group", () => {
   const store = createStore();
   commit(store, [put(aTask("a"), null), put(aTask("b"), null)]);
   const groups = decide(store);
@@ -64,7 +67,7 @@ test("a task without networks becomes pending, in a group of its own", () => {
   expect(decide(store)).toEqual([]);
 });
 
-test("a task gets an address, a hardware address and its aliases on each of its networks", () => {
+test("a task gets an IP address, a MAC address and its aliases on each of its networks", () => {
   const store = createStore();
   commit(store, [putNetwork(small("x", 1)), putNetwork(small("y", 2))]);
   commit(store, [put(aTask("t", { spec: on("x", "y", "x") }), null)]);
@@ -88,7 +91,7 @@ test("a task gets an address, a hardware address and its aliases on each of its 
   expect(store.view().table("networks").get("x")?.cursor).toBe("10.0.1.2");
 });
 
-test("tasks that share networks, also through a third one, are written in one group; others apart", () => {
+test("tasks that share networks directly or transitively are written in one action group", () => {
   const store = createStore();
   commit(
     store,
@@ -125,7 +128,7 @@ describe("a full network", () => {
     return store;
   }
 
-  test("leaves a task new, with the reason in its row, written once", () => {
+  test("leaves a task in the new state and records the reason once", () => {
     const store = full();
     expect(get(store, "t5")).toMatchObject({
       attachments: [],
@@ -138,7 +141,7 @@ describe("a full network", () => {
     expect(decide(store)).toEqual([]);
   });
 
-  test("takes nothing from another network for a task that waits", () => {
+  test("does not allocate an address on another network for the waiting task", () => {
     const store = full();
     commit(store, [put(aTask("u", { spec: on("y", "x") }), null)]);
     commit(store, ...decide(store));
@@ -153,7 +156,7 @@ describe("a full network", () => {
       "a task is removed",
       (s) => ({ table: "tasks", kind: "remove", id: "t1", expect: get(s, "t1").meta.version }),
     ],
-  ])("is looked at again when %s, and gives its address on", (_name, free) => {
+  ])("is checked again when %s, and the freed address is reused", (_name, free) => {
     const store = full();
     expect(wakes(store, [free(store)])).toBe(true);
     commit(store, ...decide(store));
@@ -161,7 +164,7 @@ describe("a full network", () => {
     expect(get(store, "t5").status).toMatchObject({ state: "pending", error: null });
   });
 
-  test("is not looked at again for what frees nothing", () => {
+  test("is not checked again after a change that frees no address", () => {
     const store = full();
     const running = { status: aStatus({ state: "running" }) };
     expect(wakes(store, [rewrite(store, "t1", running)])).toBe(false);
@@ -170,7 +173,7 @@ describe("a full network", () => {
   });
 });
 
-test("a task that is to go before it has an address gets none; one on a network that is gone says so", () => {
+test("a task that is already stopping gets no address, and a task on a removed network reports the reason", () => {
   const store = createStore();
   commit(store, [
     put(aTask("a", { desired: "remove" }), null),
@@ -184,7 +187,7 @@ test("a task that is to go before it has an address gets none; one on a network 
 test.each<[string, number, number, number[]]>([
   ["400 small tasks", 1000, 0, [400, 400, 200]],
   ["half a megabyte of large ones", 12, 100_000, [6, 6, 0]],
-])("a decision takes %s, and the next one comes at once", (_name, count, filler, sizes) => {
+])("one pass handles %s, and the next pass starts immediately", (_name, count, filler, sizes) => {
   const store = createStore();
   commit(store, [putNetwork(aNetwork("n", { subnet: "10.16.0.0/16", gateway: "10.16.0.1" }))]);
   const container = { ...aTaskSpec().container, env: [`A=${"x".repeat(filler)}`] };
@@ -198,7 +201,7 @@ test.each<[string, number, number, number[]]>([
     const decision = allocatorController.reconcile("addresses", store.view(), now, random);
     expect(decision.requeueAt).toBe(taken.length < sizes.length - 1 ? now : null);
     commit(store, ...decision.groups);
-    // Beside the tasks, a group writes its network.
+    // Each action group also writes the network's row.
     taken.push(decision.groups.reduce((sum, group) => sum + group.length - 1, 0));
     expect(taken.at(-1)).toBe(size);
   }
@@ -207,11 +210,11 @@ test.each<[string, number, number, number[]]>([
 });
 
 /**
- * Tasks come, end and go at random on three small networks, while two leaders decide on views of different age and
- * their entries arrive late and in any order. At no index do two live tasks share an address, and at the end the loop
- * becomes quiet with every task pending or told why not.
+ * Tasks are created, stopped and removed at random on three small networks. Two leaders allocate
+ * from views of different ages, and their entries are applied late and in any order. No two live
+ * tasks may ever share an address, and in the end every task must be pending or have a reason.
  */
-test("no address is given twice, whatever comes, goes and arrives late", () => {
+test("no address is allocated twice, despite random changes and delayed entries", () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant("create" as const), networks: fc.subarray(["x", "y", "z"]) }),
     fc.record({ kind: fc.constantFrom("end" as const, "remove" as const), which: fc.nat() }),

@@ -1,4 +1,7 @@
-/** The allocator: gives services their endpoints and new tasks their addresses, and makes those pending that have all they need. */
+/**
+ * The allocator assigns endpoints to services and addresses to new tasks. It then moves those tasks
+ * to the pending state.
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { needsEndpointAllocation, publishesIngress } from "../../model/endpoint.ts";
@@ -9,57 +12,73 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../controller.ts";
 import { ingressNetwork } from "../ingress.ts";
-import { endpointFor } from "./endpoints.ts";
+import { allocateEndpoint } from "./endpoints.ts";
 import { NetworkAddresses } from "./network-addresses.ts";
 import { PublishedPorts } from "./published-ports.ts";
 
-/** Tasks that one decision gives addresses to; more are taken up by the next one. */
+/** The maximum number of tasks that get addresses in one pass. The next pass handles the rest. */
 const tasksPerDecisionMax = 400;
-/** Characters of JSON of all rows of one decision: they may have to go in one group, and a group in one log entry (manager/limits.ts entryBytesMax). */
+/**
+ * The maximum JSON size of the rows written in one pass. They may all end up in one action group,
+ * which must fit in one log entry (entryBytesMax in manager/limits.ts).
+ */
 const decisionCharactersMax: number = 512 * 1024;
 
-/** There is one key: all that waits is looked at together, because it may share networks. */
-const everything = "addresses";
+/**
+ * The controller has a single key, because waiting tasks and services may share networks and must
+ * be handled together.
+ */
+const controllerKey = "addresses";
 
 export const allocatorController: Controller = {
   name: "allocator",
-  keysForChange: (change, view) => (matters(change, view) ? [everything] : []),
-  keysAtStart: () => [everything],
+  keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
+  keysAtStart: () => [controllerKey],
   reconcile: (_key, view, now): Decision => decide(view, now),
 };
 
-/** Something came to wait, an address or a port came free while something waits, or a network changed under it. */
-function matters(change: Change, view: View): boolean {
+/**
+ * Returns whether the change needs an allocation, or frees an address or port or changes a network
+ * while an allocation is waiting.
+ */
+function isRelevantChange(change: Change, view: View): boolean {
   if (change.table === "tasks") {
     const { before, after } = change;
-    if (after?.status.state === "new") return !isOnlyTold(before, after);
-    return holdsAddress(before) && !holdsAddress(after) && someWait(view);
+    if (after?.status.state === "new") return !onlyReasonChanged(before, after);
+    return holdsAddress(before) && !holdsAddress(after) && hasWaitingAllocations(view);
   }
   if (change.table === "services") {
     const { before, after } = change;
     if (after !== null && needsEndpointAllocation(after)) return true;
-    return before?.endpoint !== after?.endpoint && someWait(view);
+    return before?.endpoint !== after?.endpoint && hasWaitingAllocations(view);
   }
   if (change.table === "nodes") {
-    return change.before?.ingressAddress != null && change.after === null && someWait(view);
+    return (
+      change.before?.ingressAddress != null && change.after === null && hasWaitingAllocations(view)
+    );
   }
   if (change.table !== "networks") return false;
-  // Where the next search starts is the allocator's own business.
-  return change.before?.subnet !== change.after?.subnet && someWait(view);
+  // Ignore changes to the network's cursor, which the allocator writes itself.
+  return change.before?.subnet !== change.after?.subnet && hasWaitingAllocations(view);
 }
 
-/** True when a task that waited for an address waits on, with another reason at most. */
-function isOnlyTold(before: Task | null, after: Task): boolean {
+/**
+ * Returns whether a task was already waiting for an address, and at most its reason has changed.
+ */
+function onlyReasonChanged(before: Task | null, after: Task): boolean {
   return before?.status.state === "new" && before.desired === after.desired;
 }
 
-function someWait(view: View): boolean {
+function hasWaitingAllocations(view: View): boolean {
   const newTasks = view.table("tasks").by("state", "new");
   const services = view.table("services").by("lacks-endpoint", "yes");
   return newTasks.next().done !== true || services.next().done !== true;
 }
 
-/** An address is free again as soon as its task's row is gone or its process is over. */
+/**
+ * Returns whether the task holds an address. The address is released when the task ends or its row
+ * is removed.
+ */
 function holdsAddress(task: Task | null): boolean {
   return task !== null && task.attachments.length > 0 && !isTerminal(task.status.state);
 }
@@ -67,46 +86,58 @@ function holdsAddress(task: Task | null): boolean {
 function decide(view: View, now: InstantMs): Decision {
   const addresses = new NetworkAddresses(view);
   const bundles = new Bundles();
-  const told: ActionGroup[] = [];
-  const services = giveEndpoints(view, addresses, bundles);
-  let given = 0;
+  const reasonUpdates: ActionGroup[] = [];
+  const services = allocateEndpoints(view, addresses, bundles);
+  let allocatedCount = 0;
   let { characters } = services;
   for (const task of view.table("tasks").by("state", "new")) {
-    // A task that is to stop before it was placed needs no address.
+    // A task that must stop before it is placed needs no address.
     if (!isBefore(task.desired, "complete")) continue;
-    if (given === tasksPerDecisionMax || characters >= decisionCharactersMax) break;
+    if (allocatedCount === tasksPerDecisionMax || characters >= decisionCharactersMax) break;
     const service = view.table("services").get(task.serviceId);
     const reason = services.waiting.get(task.serviceId);
-    // Its endpoint is being written: the task is looked at once that is there.
+    // The service's endpoint is being written. The task is handled after that write.
     if (reason === undefined && service !== undefined && needsEndpointAllocation(service)) continue;
     const result =
-      reason === undefined ? addresses.attach(networksOf(task, service, view)) : { reason };
+      reason === undefined ? addresses.attach(taskNetworks(task, service, view)) : { reason };
     if ("reason" in result) {
-      if (task.status.error !== result.reason) told.push([waiting(task, result.reason, now)]);
+      if (task.status.error !== result.reason)
+        reasonUpdates.push([waiting(task, result.reason, now)]);
       continue;
     }
-    given++;
+    allocatedCount++;
     characters += JSON.stringify(task).length;
     const networkIds = result.attachments.map((attachment) => attachment.networkId);
-    bundles.add(networkIds, pending({ ...task, attachments: result.attachments }, now));
+    bundles.add(networkIds, markPending({ ...task, attachments: result.attachments }, now));
   }
-  const isCutShort = given === tasksPerDecisionMax || characters >= decisionCharactersMax;
-  return { groups: [...told, ...bundles.groups(addresses)], requeueAt: isCutShort ? now : null };
+  const reachedLimit =
+    allocatedCount === tasksPerDecisionMax || characters >= decisionCharactersMax;
+  return {
+    groups: [...reasonUpdates, ...bundles.groups(addresses)],
+    requeueAt: reachedLimit ? now : null,
+  };
 }
 
-/** Of each service that waits on, why; and how much was written for the others. */
-interface Services {
+/**
+ * The reason for each service that is still waiting, and the JSON size of the services that were
+ * written.
+ */
+interface EndpointAllocation {
   readonly waiting: ReadonlyMap<string, string>;
   readonly characters: number;
 }
 
-function giveEndpoints(view: View, addresses: NetworkAddresses, bundles: Bundles): Services {
+function allocateEndpoints(
+  view: View,
+  addresses: NetworkAddresses,
+  bundles: Bundles,
+): EndpointAllocation {
   const ports = new PublishedPorts(view);
   const waiting = new Map<string, string>();
   let characters = 0;
   for (const service of view.table("services").by("lacks-endpoint", "yes")) {
     if (characters >= decisionCharactersMax) break;
-    const result = endpointFor(service, view, addresses, ports);
+    const result = allocateEndpoint(service, view, addresses, ports);
     if (result.kind === "waits") {
       waiting.set(service.id, result.reason);
       continue;
@@ -118,21 +149,24 @@ function giveEndpoints(view: View, addresses: NetworkAddresses, bundles: Bundles
   return { waiting, characters };
 }
 
-/** The networks of a task: first the ingress network where its service is published on every node. */
-function networksOf(
+/**
+ * Returns a task's networks. The ingress network comes first if the service publishes an ingress
+ * port.
+ */
+function taskNetworks(
   task: Task,
   service: Service | undefined,
   view: View,
 ): readonly NetworkAttachmentSpec[] {
   if (service === undefined || !publishesIngress(service.spec)) return task.spec.networks;
   const ingress = ingressNetwork(view);
-  // Its service has an address there, so it is there.
+  // The ingress network should exist, because the service has a virtual IP on it.
   return ingress === null
     ? task.spec.networks
     : [{ target: ingress.id, aliases: [] }, ...task.spec.networks];
 }
 
-function pending(task: Task, now: InstantMs): Action {
+function markPending(task: Task, now: InstantMs): Action {
   const status = {
     ...task.status,
     state: "pending",
@@ -155,14 +189,17 @@ interface Bundle {
   readonly actions: Action[];
 }
 
-/** Actions by what must be written with them: those that touch one network, directly or through a third, go together; those that touch none go alone. */
+/**
+ * Collects actions that must be written atomically. Actions that share a network, directly or
+ * transitively, form one bundle. An action without networks forms its own.
+ */
 class Bundles {
-  readonly #alone: Bundle[] = [];
+  readonly #withoutNetworks: Bundle[] = [];
   readonly #byNetwork = new Map<string, Bundle>();
 
   add(networkIds: readonly string[], action: Action): void {
     if (networkIds.length === 0) {
-      this.#alone.push({ networkIds: new Set(), actions: [action] });
+      this.#withoutNetworks.push({ networkIds: new Set(), actions: [action] });
       return;
     }
     const touched = new Set(networkIds.flatMap((id) => this.#byNetwork.get(id) ?? []));
@@ -176,11 +213,13 @@ class Bundles {
     for (const id of bundle.networkIds) this.#byNetwork.set(id, bundle);
   }
 
-  /** One group for each bundle, with the rows of its networks: they keep two leaders, or two entries under way, from giving one address twice. */
+  /**
+   * Returns one action group per bundle. Each also writes its networks' rows, so that two leaders
+   * or two concurrent entries cannot allocate the same address.
+   */
   groups(addresses: NetworkAddresses): readonly ActionGroup[] {
-    return [...this.#alone, ...new Set(this.#byNetwork.values())].map(({ networkIds, actions }) => [
-      ...addresses.cursorsOf(networkIds),
-      ...actions,
-    ]);
+    return [...this.#withoutNetworks, ...new Set(this.#byNetwork.values())].map(
+      ({ networkIds, actions }) => [...addresses.cursorUpdates(networkIds), ...actions],
+    );
   }
 }

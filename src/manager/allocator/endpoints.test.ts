@@ -1,4 +1,7 @@
-/** Endpoints on a real store: which ports and virtual addresses a service has, keeps and frees, and who waits for them. */
+/**
+ * Tests how ports and virtual IPs are allocated, kept and released on a real store, and which tasks
+ * wait for them.
+ */
 import { describe, expect, test } from "vitest";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -20,7 +23,7 @@ const random = {
 function commit(store: Store, ...groups: ActionGroup[]): Committed {
   return store.apply(store.view().index + 1, { proposalId: "p", at: now, groups });
 }
-/** Decides and commits until nothing is left to do. */
+/** Runs the controllers and commits their changes until nothing is left to do. */
 function settle(store: Store): void {
   for (let rounds = 0; rounds < 20; rounds++) {
     const groups = [allocatorController, nodeAddressController].flatMap(
@@ -31,7 +34,7 @@ function settle(store: Store): void {
   }
   expect.fail("the allocator comes to rest");
 }
-/** A network for five endpoints. */
+/** Creates a network with room for five endpoints. */
 function small(id: string, third: number, ingress = false): Network {
   const numbers = { vni: 4096 + third, subnet: `10.0.${third}.0/29`, gateway: `10.0.${third}.1` };
   const network = aNetwork(id, { ...numbers, cursor: `10.0.${third}.1` });
@@ -85,7 +88,7 @@ describe("a virtual address", () => {
     expect(addressesOf(store, "web")).toEqual(expected);
   });
 
-  test("is kept while its network is, and free when it or the service goes", () => {
+  test("is kept while the service uses the network, and released when the network or service is removed", () => {
     const store = setUp();
     commit(store, [insertRow("networks", small("y", 2))]);
     create(store, "web", on("x", "y"));
@@ -100,7 +103,7 @@ describe("a virtual address", () => {
 });
 
 describe("a port", () => {
-  test("that is not named is chosen from 30000 on, past what is open on some node, and stays", () => {
+  test("without a number is allocated from 30000, skips host-mode ports, and stays stable", () => {
     const store = setUp();
     create(store, "host", { ports: [port({ mode: "host", published: 30_000 })] });
     create(store, "a", { ports: [port(), port({ target: 81 }), port({ protocol: "udp" })] });
@@ -115,7 +118,7 @@ describe("a port", () => {
     expect(portsOf(store, "a")).toEqual([30_002, 30_004, 30_001]);
   });
 
-  test("that another service has lets the tasks wait, with the reason, until it is free", () => {
+  test("that another service uses blocks the tasks with a reason until it is released", () => {
     const store = setUp();
     create(store, "a", { ports: [port({ published: 80 })] });
     settle(store);
@@ -141,7 +144,7 @@ describe("a port", () => {
   });
 });
 
-test("a task of a published service is on the ingress network first", () => {
+test("a task of a service with ingress ports has the ingress network first", () => {
   const store = setUp();
   create(store, "web", { ...on("x"), ports: [port()] });
   commit(store, [
@@ -155,8 +158,8 @@ test("a task of a published service is on the ingress network first", () => {
   ]);
 });
 
-describe("a node's own address", () => {
-  test("is on the ingress network, its alone, and free when the node goes", () => {
+describe("a node's ingress address", () => {
+  test("is unique on the ingress network and is released when the node is removed", () => {
     const store = setUp();
     for (const id of ["a", "b"]) commit(store, [insertRow("nodes", testNode(id))]);
     create(store, "web", { ports: [port()] });
@@ -172,7 +175,7 @@ describe("a node's own address", () => {
     expect(nodes()).not.toContain(null);
   });
 
-  test("goes with the network and comes anew with another one", () => {
+  test("is released with the network and allocated again on a new one", () => {
     const store = setUp();
     commit(store, [insertRow("nodes", testNode("a"))]);
     settle(store);

@@ -1,4 +1,7 @@
-/** Endpoints of services: ports on the nodes, and a virtual address on each network. */
+/**
+ * Allocates a service's endpoint, which consists of its published ports and a virtual IP on each
+ * network.
+ */
 import { formatIpv4 } from "../../lib/ipv4.ts";
 import { noEndpoint, publishesIngress, virtualNetworks } from "../../model/endpoint.ts";
 import type { Endpoint, Service, VirtualAddress } from "../../model/service.ts";
@@ -11,17 +14,23 @@ export type EndpointResult =
   | {
       readonly kind: "given";
       readonly endpoint: Endpoint;
-      /** Networks that gave an address for it. */
+      /** The networks on which a new address was allocated. */
       readonly networkIds: readonly string[];
     }
-  /** Nothing was taken from a network, and this is why, in words for the user. */
+  /** Nothing was allocated. `reason` is shown to the user. */
   | { readonly kind: "waits"; readonly reason: string };
 
-/** Says that a service with ingress ports has to wait until somebody makes an ingress network. */
+/**
+ * The reason reported while a service with ingress ports waits for an ingress network to be
+ * created.
+ */
 export const noIngressNetwork = "service needs ingress network, but no ingress network is present";
 
-/** The endpoint that the service's spec asks for. What it has and still needs, it keeps. */
-export function endpointFor(
+/**
+ * Allocates the endpoint that the service's spec requires. Existing allocations that are still
+ * needed are kept.
+ */
+export function allocateEndpoint(
   service: Pick<Service, "id" | "spec" | "endpoint">,
   view: View,
   addresses: NetworkAddresses,
@@ -33,20 +42,21 @@ export function endpointFor(
     if (ingress === null) return { kind: "waits", reason: noIngressNetwork };
     wanted.unshift(ingress.id);
   }
-  const had = (service.endpoint ?? noEndpoint).virtualAddresses;
-  const isNew = (networkId: string): boolean => !had.some((one) => one.networkId === networkId);
+  const existing = (service.endpoint ?? noEndpoint).virtualAddresses;
+  const isNew = (networkId: string): boolean =>
+    !existing.some((vip) => vip.networkId === networkId);
   const networkIds = wanted.filter(isNew);
   for (const networkId of networkIds) {
-    const reason = addresses.whyNone(networkId);
+    const reason = addresses.unavailableReason(networkId);
     if (reason !== null) return { kind: "waits", reason };
   }
-  const given = ports.give(service);
-  if (given.kind === "waits") return given;
+  const portsResult = ports.allocate(service);
+  if (portsResult.kind === "waits") return portsResult;
   const virtualAddresses = wanted.map((networkId): VirtualAddress => {
-    const kept = had.find((one) => one.networkId === networkId);
+    const kept = existing.find((vip) => vip.networkId === networkId);
     if (kept !== undefined) return kept;
     const { address, prefixLength } = addresses.take(networkId);
     return { networkId, address: formatIpv4(address), prefixLength };
   });
-  return { kind: "given", endpoint: { ports: given.ports, virtualAddresses }, networkIds };
+  return { kind: "given", endpoint: { ports: portsResult.ports, virtualAddresses }, networkIds };
 }

@@ -1,4 +1,4 @@
-/** The free addresses of all networks, as one decision finds and takes them. */
+/** Tracks and allocates the free addresses of all networks during one allocator pass. */
 
 import { assert } from "../../lib/assert.ts";
 import { type Cidr, formatIpv4, type Ipv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
@@ -18,86 +18,94 @@ import type { Action, View } from "../../store/types.ts";
 
 export type AttachResult =
   | { readonly kind: "given"; readonly attachments: readonly Attachment[] }
-  /** Nothing was taken, and this is why, in words for the user. */
+  /** Nothing was allocated. `reason` is shown to the user. */
   | { readonly kind: "waits"; readonly reason: string };
 
 export class NetworkAddresses {
   readonly #view: View;
-  readonly #networks = new Map<string, OpenNetwork | null>();
+  readonly #networks = new Map<string, LoadedNetwork | null>();
 
-  /** Used within one reading of `view`. */
+  /** The instance is valid only as long as `view` is. */
   constructor(view: View) {
     this.#view = view;
   }
 
-  /** An address on each of these networks, or on none of them. */
+  /** Allocates an address on each of these networks, or on none of them. */
   attach(specs: readonly NetworkAttachmentSpec[]): AttachResult {
     const wanted = distinct(specs.filter(isClusterNetwork));
     for (const { target } of wanted) {
-      const reason = this.whyNone(target);
+      const reason = this.unavailableReason(target);
       if (reason !== null) return { kind: "waits", reason };
     }
     const attachments = wanted.map(({ target, aliases }) => ({
-      ...this.#attachmentOf(target, this.take(target)),
+      ...this.#createAttachment(target, this.take(target)),
       aliases,
     }));
     return { kind: "given", attachments };
   }
 
-  /** The address that is asked for, or a free one for null; or why there is none, in words for the user. */
+  /**
+   * Allocates the requested address, or a free one if `wanted` is null. On failure, returns a
+   * reason for the user.
+   */
   attachOne(networkId: string, wanted: string | null): Attachment | { readonly reason: string } {
     if (wanted === null) {
-      const reason = this.whyNone(networkId);
-      return reason === null ? this.#attachmentOf(networkId, this.take(networkId)) : { reason };
+      const reason = this.unavailableReason(networkId);
+      return reason === null ? this.#createAttachment(networkId, this.take(networkId)) : { reason };
     }
-    const network = this.#open(networkId);
+    const network = this.#load(networkId);
     if (network === null) return { reason: `network ${networkId} does not exist` };
     const { row, subnet } = network;
     const address = parseIpv4(wanted);
     if (address === null || !isHostAddress(subnet, address)) {
       return { reason: `no configured subnet or ip-range contain the IP address ${wanted}` };
     }
-    const others = [row.gateway, ...Object.values(row.spec.reservedAddresses)].map(parseIpv4);
-    if (others.includes(address) || [...usedAddresses(this.#view, row)].includes(address)) {
+    const reservedAddresses = [row.gateway, ...Object.values(row.spec.reservedAddresses)].map(
+      parseIpv4,
+    );
+    if (
+      reservedAddresses.includes(address) ||
+      [...usedAddresses(this.#view, row)].includes(address)
+    ) {
       return { reason: "Address already in use" };
     }
-    return this.#attachmentOf(networkId, { address, prefixLength: subnet.prefixLength });
+    return this.#createAttachment(networkId, { address, prefixLength: subnet.prefixLength });
   }
 
-  /** Why the network has no address to give, in words for the user; null when it has. */
-  whyNone(networkId: string): string | null {
-    const network = this.#open(networkId);
+  /** Returns the reason why the network has no free address, or null if it has one. */
+  unavailableReason(networkId: string): string | null {
+    const network = this.#load(networkId);
     if (network === null) return `network ${networkId} does not exist`;
     const { capacity, usedCount } = network.pool;
     if (usedCount < capacity) return null;
     return `no free IP in network ${network.row.spec.name} (${usedCount}/${capacity} in use)`;
   }
 
-  /** The next free address of a network that has one. */
+  /** Allocates the next free address. The network must have one. */
   take(networkId: string): { readonly address: Ipv4; readonly prefixLength: number } {
-    const network = this.#open(networkId);
+    const network = this.#load(networkId);
     const address = network?.pool.take() ?? null;
-    assert(network !== null && address !== null, `network ${networkId} has room, as was seen`);
+    assert(network !== null && address !== null, `network ${networkId} has a free address`);
     return { address, prefixLength: network.subnet.prefixLength };
   }
 
-  /** Writes where the next search on these networks starts. */
-  cursorsOf(networkIds: Iterable<string>): readonly Action[] {
+  /** Returns the actions that store the allocation cursors of these networks. */
+  cursorUpdates(networkIds: Iterable<string>): readonly Action[] {
     const actions: Action[] = [];
     for (const id of networkIds) {
-      const network = this.#open(id);
-      assert(network !== null, `network ${id} gave an address`);
+      const network = this.#load(id);
+      assert(network !== null, `network ${id} exists`);
       const cursor = formatIpv4(network.pool.cursor);
       actions.push(updateRow("networks", network.row, { cursor }));
     }
     return actions;
   }
 
-  #attachmentOf(
+  #createAttachment(
     networkId: string,
     { address, prefixLength }: { readonly address: Ipv4; readonly prefixLength: number },
   ): Attachment {
-    const row = this.#open(networkId)?.row;
+    const row = this.#load(networkId)?.row;
     return {
       networkId,
       address: formatIpv4(address),
@@ -108,24 +116,24 @@ export class NetworkAddresses {
     };
   }
 
-  #open(id: string): OpenNetwork | null {
-    const known = this.#networks.get(id);
-    if (known !== undefined) return known;
+  #load(id: string): LoadedNetwork | null {
+    const cached = this.#networks.get(id);
+    if (cached !== undefined) return cached;
     const row = this.#view.table("networks").get(id);
-    const opened =
-      row === undefined || row.removed ? null : open(row, usedAddresses(this.#view, row));
-    this.#networks.set(id, opened);
-    return opened;
+    const loaded =
+      row === undefined || row.removed ? null : loadNetwork(row, usedAddresses(this.#view, row));
+    this.#networks.set(id, loaded);
+    return loaded;
   }
 }
 
-interface OpenNetwork {
+interface LoadedNetwork {
   readonly row: Network;
   readonly subnet: Cidr;
   readonly pool: AddressPool;
 }
 
-function open(row: Network, used: Iterable<Ipv4>): OpenNetwork {
+function loadNetwork(row: Network, used: Iterable<Ipv4>): LoadedNetwork {
   const subnet = parseCidr(row.subnet)?.block;
   const gateway = parseIpv4(row.gateway);
   assert(
@@ -142,7 +150,10 @@ function open(row: Network, used: Iterable<Ipv4>): OpenNetwork {
   return { row, subnet, pool };
 }
 
-/** Addresses on the network of tasks that are not over, of services, and on the ingress network of nodes. */
+/**
+ * Yields the addresses in use on a network by live tasks, services and, on the ingress network,
+ * nodes.
+ */
 export function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv4> {
   for (const task of view.table("tasks").by("network", id)) {
     if (isTerminal(task.status.state)) continue;
@@ -165,13 +176,13 @@ function* addressesOn(
   networkId: string,
   held: readonly Pick<Task["attachments"][number], "networkId" | "address">[],
 ): Generator<Ipv4> {
-  for (const one of held) {
-    const address = one.networkId === networkId ? parseIpv4(one.address) : null;
+  for (const attachment of held) {
+    const address = attachment.networkId === networkId ? parseIpv4(attachment.address) : null;
     if (address !== null) yield address;
   }
 }
 
-/** A network that is named twice gives one address. */
+/** Removes duplicates, so that a network that is listed twice yields only one address. */
 function distinct(specs: readonly NetworkAttachmentSpec[]): readonly NetworkAttachmentSpec[] {
   return [...new Map(specs.map((spec) => [spec.target, spec])).values()];
 }

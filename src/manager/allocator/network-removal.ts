@@ -1,4 +1,4 @@
-/** Removes the rows of networks that their users removed, once the last task that was stopping has left them. */
+/** Deletes the row of a removed network once the last stopping task has left it. */
 
 import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -6,7 +6,7 @@ import { removeRow } from "../../store/actions.ts";
 import type { Change, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 
-/** Keys are ids of networks. */
+/** The controller's keys are network IDs. */
 export const networkRemovalController: Controller = {
   name: "network-removal",
   keysForChange: (change, view) => keysForChange(change, view),
@@ -20,15 +20,22 @@ export const networkRemovalController: Controller = {
   },
 };
 
-/** True while a task on some node has an address on the network, on its way out too. */
+/**
+ * Returns whether any task on a node has an address on the network, including tasks that are
+ * stopping.
+ */
 export function isAttached(view: View, networkId: string): boolean {
   for (const task of view.table("tasks").by("network", networkId)) {
-    if (holds(task) && task.attachments.some((one) => one.networkId === networkId)) return true;
+    if (
+      isLiveOnNode(task) &&
+      task.attachments.some((attachment) => attachment.networkId === networkId)
+    )
+      return true;
   }
   return false;
 }
 
-function holds({ status: { state } }: Task): boolean {
+function isLiveOnNode({ status: { state } }: Task): boolean {
   return !isBefore(state, "assigned") && !isTerminal(state);
 }
 
@@ -38,7 +45,7 @@ function* keysForChange(change: Change, view: View): Iterable<string> {
     return;
   }
   if (change.table !== "tasks" || change.before === null) return;
-  if (change.after !== null && holds(change.after)) return;
+  if (change.after !== null && isLiveOnNode(change.after)) return;
   for (const { networkId } of change.before.attachments) {
     if (view.table("networks").get(networkId)?.removed) yield networkId;
   }

@@ -1,4 +1,6 @@
-/** The numbers of new networks, by a table of clusters and wishes. */
+/**
+ * Tests the VNI, subnet and gateway that are allocated for different clusters and network specs.
+ */
 import { expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
@@ -142,11 +144,11 @@ test.each<[string, Partial<NetworkSpec>, string]>([
     { driverOptions: { [vniOption]: "5000,5001" } },
     'invalid: network new: VNI "5000,5001" is not one number',
   ],
-])("%s is refused", (_name, over, expected) => {
+])("%s is rejected", (_name, over, expected) => {
   expect(planned(busy, over)).toContain(expected);
 });
 
-test("pools that are used up are named", () => {
+test("the error names the exhausted pools", () => {
   const view = viewOf([aNetwork("web", { subnet: "10.0.0.0/24" })], [], ["10.0.0.0/24"]);
   expect(planned(view, {})).toBe(
     "unavailable: network new: no free /24 subnet is left in the address pools 10.0.0.0/24; remove a network, or ask for a subnet elsewhere with --subnet",

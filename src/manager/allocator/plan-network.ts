@@ -1,4 +1,7 @@
-/** The numbers of a new network: its VNI, its subnet and its gateway, none of which anything else in the cluster uses. */
+/**
+ * Allocates the VNI, subnet and gateway of a new network, so that they do not conflict with
+ * anything else in the cluster.
+ */
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
@@ -10,28 +13,32 @@ import { type Ipv6Subnet, overlayIpv6Subnet, planIpv6 } from "../../overlay-net/
 import { checkSubnet, planGateway, type UsedSubnet } from "../../overlay-net/plan/subnets.ts";
 import type { View } from "../../store/types.ts";
 
-/** Below are the numbers that Windows keeps for VLANs (moby daemon/libnetwork/drivers/overlay/ovmanager). */
+/** Windows reserves lower numbers for VLANs (moby daemon/libnetwork/drivers/overlay/ovmanager). */
 const vniMin = 4096;
 const vniMax: number = 2 ** 24 - 1;
-/** Longest prefix of an overlay subnet; it leaves five addresses for tasks. */
+/** The longest prefix of an overlay subnet. It leaves five addresses for tasks. */
 export const prefixLengthMax = 29;
 
-export interface NetworkNumbers {
+export interface NetworkAllocation {
   readonly vni: number;
-  /** CIDR, host bits zero. */
+  /** The subnet in CIDR notation, with all host bits zero. */
   readonly subnet: string;
   readonly gateway: string;
   readonly ipv6?: Ipv6Subnet;
 }
 
 /**
- * Numbers for a network with this spec, or why there are none: ShoalError "invalid" for a malformed wish, "forbidden"
- * for a subnet that overlaps another (docker's status for it), "conflict" for a VNI in use, "unavailable" when the pools
- * or the VNIs are used up. Of two networks that are planned from one view, the store refuses the second
- * as "stale": plan it again from a fresh view.
+ * Allocates the values for a network, or returns a ShoalError:
+ * - "invalid" for a malformed spec.
+ * - "forbidden" for an overlapping subnet, as in Docker.
+ * - "conflict" for a VNI that is in use.
+ * - "unavailable" if the pools or VNIs are exhausted.
+ *
+ * If two networks are planned from the same view, the store rejects the second as "stale". Plan it
+ * again from a new view.
  */
-export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | ShoalError {
-  const removed = removedNetworkInTheWay(view, spec);
+export function planNetwork(view: View, spec: NetworkSpec): NetworkAllocation | ShoalError {
+  const removed = findBlockingRemovedNetwork(view, spec);
   if (removed !== null) {
     return failure(
       "conflict",
@@ -44,8 +51,8 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | Sho
   if (subnet instanceof ShoalError) return subnet;
   const gateway = planGateway(spec, subnet);
   if (gateway instanceof ShoalError) return gateway;
-  const numbers = { vni, subnet: formatCidr(subnet), gateway };
-  if (spec.ipv6 === undefined) return numbers;
+  const allocation = { vni, subnet: formatCidr(subnet), gateway };
+  if (spec.ipv6 === undefined) return allocation;
   const taken = new Map(
     [...view.table("networks").all()].flatMap(({ ipv6, spec: { name } }) =>
       ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
@@ -53,11 +60,14 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkNumbers | Sho
   );
   const free = overlayIpv6Subnet(vni);
   const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, free, taken);
-  return ipv6 instanceof ShoalError ? ipv6 : { ...numbers, ipv6 };
+  return ipv6 instanceof ShoalError ? ipv6 : { ...allocation, ipv6 };
 }
 
-/** Returns a removed network that holds a subnet or VNI that the spec asks for until its last task has stopped, or null. */
-export function removedNetworkInTheWay(view: View, spec: NetworkSpec): Network | null {
+/**
+ * Returns a removed network that still holds a subnet or VNI that the spec requests, or null. It
+ * holds them until its last task has stopped.
+ */
+export function findBlockingRemovedNetwork(view: View, spec: NetworkSpec): Network | null {
   const ipv4 = parseCidr(spec.subnet ?? "")?.block;
   const ipv6 = parseCidr6(spec.ipv6?.subnet ?? "")?.block;
   for (const network of view.table("networks").all()) {
@@ -97,11 +107,11 @@ function checkVni(
       `network ${spec.name}: VNI "${text}" is not one number from ${vniMin} to ${vniMax}; change or leave out ${vniOption}`,
     );
   }
-  const user = usedBy.get(vni);
-  if (user === undefined) return vni;
+  const networkName = usedBy.get(vni);
+  if (networkName === undefined) return vni;
   return failure(
     "conflict",
-    `network ${spec.name}: VNI ${vni} is in use by network ${user}; choose another one or leave out ${vniOption}`,
+    `network ${spec.name}: VNI ${vni} is in use by network ${networkName}; choose another one or leave out ${vniOption}`,
   );
 }
 
@@ -131,12 +141,15 @@ function nameServerBlocks(view: View): readonly Cidr[] {
   return [...new Set(servers)].flatMap((address) => parseCidr(`${address}/32`)?.block ?? []);
 }
 
-/** Subnets of networks, and what the nodes reach by their own routes: a subnet over one of those would cut it off. */
+/**
+ * Returns the subnets of existing networks and the nodes' own routes. A new subnet that overlapped
+ * a route would make its destinations unreachable.
+ */
 function takenBlocks(view: View): readonly UsedSubnet[] {
   const taken: UsedSubnet[] = [];
   const add = (text: string, by: string): void => {
     const parsed = parseCidr(text);
-    // A default route covers everything and clashes with nothing.
+    // Ignore the default route, which would overlap every subnet.
     if (parsed !== null && parsed.block.prefixLength > 0) taken.push({ block: parsed.block, by });
   };
   for (const network of view.table("networks").all()) {

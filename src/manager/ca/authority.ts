@@ -1,4 +1,7 @@
-/** The certificate authority as the managers need it; io/cluster/certificates.ts implements it with X.509. */
+/**
+ * The certificate authority interface that managers use. io/cluster/certificates.ts implements it
+ * with X.509.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { RootCa } from "../../model/cluster.ts";
 import type { NodeRole } from "../../model/node.ts";
@@ -12,22 +15,35 @@ export interface Identity {
 }
 export interface NodeKey {
   readonly keyPem: string;
-  /** PKCS#10 request for that key. */
+  /** The PKCS#10 certificate signing request for the key. */
   readonly csrPem: string;
 }
-/** A root and, where its key is kept outside the swarm, the authorities there that sign for it. */
+/**
+ * A root CA. If its key is kept outside the swarm, `urls` lists the external CAs that sign for it.
+ */
 export interface Signer extends RootCa {
   readonly urls?: readonly string[];
 }
 export interface CertificateAuthority {
   createRoot(now: InstantMs): Promise<RootCa>;
-  /** The root in what a user gave; `keyPem` is empty where another authority has the key. Throws ShoalError("invalid"). */
+  /**
+   * Parses a root that a user provided. `keyPem` is empty if an external CA has the key. Throws
+   * ShoalError("invalid").
+   */
   readRoot(certificatePem: string, keyPem: string, now: InstantMs): RootCa;
-  /** The certificate of `next`, signed by `root`: who trusts only `root` accepts what `next` signs. */
+  /**
+   * Signs the certificate of `next` with `root`, so that nodes that trust only `root` accept
+   * certificates from `next`.
+   */
   crossSign(root: Signer, next: RootCa): Promise<string>;
-  /** Resolves when one of the root's external authorities is there and proves to be of it. */
-  reach(root: Signer): Promise<void>;
-  /** Certifies the request's key for `identity`. Throws ShoalError("invalid") on a broken request. */
+  /**
+   * Resolves if one of the root's external CAs is reachable and proves that it signs for this root.
+   */
+  verifyExternalCa(root: Signer): Promise<void>;
+  /**
+   * Issues a certificate for `identity` with the request's key. Throws ShoalError("invalid") for a
+   * malformed request.
+   */
   sign(
     root: Signer,
     csrPem: string,

@@ -3,7 +3,7 @@ import { ShoalError } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { JoinToken } from "../../model/join-token.ts";
 import { instant } from "../../model/testing/rows.ts";
-import { admissionOf, createToken, digestOfToken } from "./join-token.ts";
+import { createToken, parseTokenDigest, verifyJoinToken } from "./join-token.ts";
 
 const digest = "d".repeat(50);
 const ids = (letter: string) => ({ below: () => 0, id: () => letter.repeat(25) });
@@ -32,17 +32,17 @@ const cluster = {
   joinTokens: { worker, manager },
   madeTokens,
 } as unknown as Cluster;
-const roleOfToken = (text: string) => admissionOf(cluster, text, instant(100)).role;
+const roleOfToken = (text: string) => verifyJoinToken(cluster, text, instant(100)).role;
 
-test("a token tells the role", () => {
+test("a token determines the role", () => {
   expect(roleOfToken(worker)).toBe("worker");
   expect(roleOfToken(` ${manager}\n`)).toBe("manager");
   expect(roleOfToken(createToken(digest, ids("a")))).toBe("worker");
   expect(roleOfToken(createToken(digest, ids("b")))).toBe("manager");
 });
 
-test("refuses each wrong token in its own words", () => {
-  // How: a table of spoiled tokens and what the refusal must say.
+test("rejects each kind of invalid token with a specific message", () => {
+  // Each row has an invalid token and the expected error.
   const table: [string, string, string][] = [
     ["SWMTKN-1-nonsense", "invalid", "invalid join token"],
     ["", "invalid", "invalid join token"],
@@ -63,6 +63,6 @@ test("refuses each wrong token in its own words", () => {
   }
 });
 
-test("digestOfToken is the part that pins the CA", () => {
-  expect(digestOfToken(worker)).toBe(digest);
+test("parseTokenDigest returns the digest that pins the CA", () => {
+  expect(parseTokenDigest(worker)).toBe(digest);
 });

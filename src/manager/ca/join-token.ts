@@ -1,4 +1,7 @@
-/** Join tokens: `SWMTKN-1-<digest of the root CA, 50>-<secret, 25>`, base 36 (swarmkit ca/config.go). */
+/**
+ * Join tokens have the form `SWMTKN-1-DIGEST-SECRET`. The root CA's digest has 50 base-36 digits,
+ * and the secret has 25 (swarmkit ca/config.go).
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -8,63 +11,70 @@ import type { NodeRole } from "../../model/node.ts";
 
 const pattern = /^SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})$/;
 
-/** A new token that pins the root with `digest`. */
+/** Creates a token that pins the root CA with the given digest. */
 export function createToken(digest: string, random: Random): string {
   return `SWMTKN-1-${digest}-${random.id()}`;
 }
 
-/** The digest of the root CA that a token pins. Throws ShoalError("invalid") when it is no token. */
-export function digestOfToken(token: string): string {
+/**
+ * Returns the root CA digest in a token. Throws ShoalError("invalid") if the token is malformed.
+ */
+export function parseTokenDigest(token: string): string {
   const digest = pattern.exec(token.trim())?.[1];
   if (digest === undefined) throw failure("invalid", "invalid join token");
   return digest;
 }
 
-/** The place that a token gives the node that shows it. */
+/** What a join token grants to the node that presents it. */
 export interface Admission {
   readonly role: NodeRole;
-  /** Null: one of the two tokens that docker knows. */
-  readonly made: JoinToken | null;
+  /**
+   * The user-created token that matched, or null for Docker's standard worker and manager tokens.
+   */
+  readonly customToken: JoinToken | null;
 }
 
 /**
- * The role that `token` gives in this cluster. Each way of being wrong has its own refusal:
- * no token at all, a token of another cluster (digest), a token that was rotated away (secret).
+ * Verifies a join token and returns the role that it grants. It throws different errors for a
+ * malformed token, a token of another cluster, and a token that has expired or been rotated.
  */
-export function admissionOf(cluster: Cluster, token: string, now: InstantMs): Admission {
-  const given = token.trim();
-  const digest = digestOfToken(given);
-  if (!equal(digest, cluster.rootCa.digest)) {
+export function verifyJoinToken(cluster: Cluster, token: string, now: InstantMs): Admission {
+  const trimmed = token.trim();
+  const digest = parseTokenDigest(trimmed);
+  if (!constantTimeEqual(digest, cluster.rootCa.digest)) {
     throw failure(
       "unauthorized",
-      "joining: the token belongs to another cluster: its CA digest does not match this one's; get a fresh one with `docker swarm join-token` on a manager of this cluster",
+      "joining: the token belongs to another cluster: its CA digest does not match this cluster's; get a new token with `docker swarm join-token` on a manager of this cluster",
     );
   }
-  const manager = equal(given, cluster.joinTokens.manager);
-  const worker = equal(given, cluster.joinTokens.worker);
-  const made = (cluster.madeTokens ?? []).filter((one) => equal(given, one.token))[0] ?? null;
-  if (manager) return { role: "manager", made: null };
-  if (worker) return { role: "worker", made: null };
-  const end = made === null ? null : tokenInvalidReason(made, now);
-  if (end !== null) {
+  const isManagerToken = constantTimeEqual(trimmed, cluster.joinTokens.manager);
+  const isWorkerToken = constantTimeEqual(trimmed, cluster.joinTokens.worker);
+  const customToken =
+    (cluster.madeTokens ?? []).filter((candidate) =>
+      constantTimeEqual(trimmed, candidate.token),
+    )[0] ?? null;
+  if (isManagerToken) return { role: "manager", customToken: null };
+  if (isWorkerToken) return { role: "worker", customToken: null };
+  const invalidReason = customToken === null ? null : tokenInvalidReason(customToken, now);
+  if (invalidReason !== null) {
     throw failure(
       "unauthorized",
-      `joining: the token is ${end}; make another with \`shoal swarm join-token create\` on a manager`,
+      `joining: the token is ${invalidReason}; create a new one with \`shoal swarm join-token create\` on a manager`,
     );
   }
-  if (made !== null) return { role: made.role, made };
+  if (customToken !== null) return { role: customToken.role, customToken };
   throw failure(
     "unauthorized",
-    "A valid join token is necessary to join this cluster: the token's secret matches neither the worker's nor the manager's (it may have been rotated); get a fresh one with `docker swarm join-token` on a manager",
+    "A valid join token is necessary to join this cluster: the token's secret matches neither the worker token nor the manager token (it may have been rotated); get a new token with `docker swarm join-token` on a manager",
   );
 }
 
-/** Compares without telling by its time how much was right. */
-function equal(left: string, right: string): boolean {
+/** Compares two strings in constant time. */
+function constantTimeEqual(left: string, right: string): boolean {
   if (left.length !== right.length) return false;
   let difference = 0;
-  for (let at = 0; at < left.length; at += 1) {
-    difference |= left.charCodeAt(at) ^ right.charCodeAt(at);
+  for (let index = 0; index < left.length; index += 1) {
+    difference |= left.charCodeAt(index) ^ right.charCodeAt(index);
   }
   return difference === 0;
 }

@@ -1,7 +1,8 @@
 /**
- * Rotation of the root certificate. The next root signs from the start, and its bridge, signed by the present one, goes
- * with every certificate. When each node that is here has one of those, the next root takes the place of the present
- * one. Nodes that are away do not hold it up: they are known by their key when they come back.
+ * Rotates the root certificate. The next root starts signing immediately, and each certificate
+ * includes its bridge, which is the next root cross-signed by the current one. When every available
+ * node has such a certificate, the next root replaces the current one. Unavailable nodes do not
+ * block the rotation, because they are recognized by their key when they return.
  */
 
 import { present } from "../../lib/assert.ts";
@@ -17,27 +18,29 @@ import { clusterOf } from "../dispatcher/node-rows.ts";
 import type { CertificateAuthority, Signer } from "./authority.ts";
 import { createToken } from "./join-token.ts";
 
-/** Roots that are remembered: a node that missed more rotations than this joins anew. */
-const earlierMax = 3;
-/** How long a rotation waits for a node that has joined and not yet been heard of, in ms. */
-const arrivalMs = 60_000;
+/**
+ * The number of previous roots that are kept. A node that missed more rotations must join again.
+ */
+const previousRootsMax = 3;
+/** How long a rotation waits for a node that has joined but not connected yet, in ms. */
+const firstSessionWaitMs = 60_000;
 
 export type RootChange = Pick<Cluster, "rootCa" | "nextRoot">;
-/** A root that a user gave, as PEM; empty texts where none was. */
-export interface GivenRoot {
+/** A root that a user provided, in PEM format. Missing values are empty strings. */
+export interface ProvidedRoot {
   readonly certificatePem: string;
   readonly keyPem: string;
 }
 
-/** The change of roots that an update of the swarm to `spec` asks for; null when it asks for none. */
-export async function changeOfRoot(
+/** Returns the root change that updating the swarm to `spec` requires, or null if there is none. */
+export async function planRootChange(
   cluster: Cluster,
   spec: Pick<ClusterSpec, "forceRotate" | "externalCas">,
-  given: GivenRoot,
+  provided: ProvidedRoot,
   authority: CertificateAuthority,
   now: InstantMs,
 ): Promise<RootChange | null> {
-  const { keyPem, certificatePem } = given;
+  const { keyPem, certificatePem } = provided;
   if (certificatePem === "" && keyPem !== "") {
     throw failure(
       "invalid",
@@ -48,28 +51,31 @@ export async function changeOfRoot(
   const current = withUrls(rootCa, spec.externalCas, true);
   const isForced = (spec.forceRotate ?? 0) !== (cluster.spec.forceRotate ?? 0);
   if (certificatePem === "" && !isForced) {
-    await mustSign(current, "current", authority);
-    if (nextRoot !== null) await mustSign(withUrls(nextRoot, spec.externalCas), "next", authority);
+    await requireCanSign(current, "current", authority);
+    if (nextRoot !== null)
+      await requireCanSign(withUrls(nextRoot, spec.externalCas), "next", authority);
     return null;
   }
   const root =
     certificatePem === ""
       ? await authority.createRoot(now)
       : authority.readRoot(certificatePem, keyPem, now);
-  const keyDigest = digestOf(root);
-  // A root of an earlier release does not say its key.
-  const known = {
+  const keyDigest = requireKeyDigest(root);
+  // A root from an earlier release has no key digest, so compute it.
+  const currentWithDigest = {
     ...rootCa,
-    keyDigest: digestOf(authority.readRoot(rootCa.certificatePem, rootCa.keyPem, 0 as InstantMs)),
+    keyDigest: requireKeyDigest(
+      authority.readRoot(rootCa.certificatePem, rootCa.keyPem, 0 as InstantMs),
+    ),
   };
-  const isPresent = root.digest === rootCa.digest;
-  await mustSign(withUrls(root, spec.externalCas, isPresent), "desired", authority);
-  if (isPresent) return { rootCa: { ...known, keyPem: root.keyPem }, nextRoot: null };
-  if (keyDigest === known.keyDigest) {
+  const isCurrent = root.digest === rootCa.digest;
+  await requireCanSign(withUrls(root, spec.externalCas, isCurrent), "desired", authority);
+  if (isCurrent) return { rootCa: { ...currentWithDigest, keyPem: root.keyPem }, nextRoot: null };
+  if (keyDigest === currentWithDigest.keyDigest) {
     throw failure("invalid", "Cannot update to a cert with an identical key");
   }
   if (root.digest === nextRoot?.digest) {
-    return { rootCa: known, nextRoot: { ...nextRoot, keyPem: root.keyPem } };
+    return { rootCa: currentWithDigest, nextRoot: { ...nextRoot, keyPem: root.keyPem } };
   }
   if (root.keyPem === "" && rootCa.keyPem === "") {
     throw failure(
@@ -77,21 +83,24 @@ export async function changeOfRoot(
       "rotating from one external CA to a different external CA is not supported",
     );
   }
-  await mustSign(current, "current", authority);
+  await requireCanSign(current, "current", authority);
   const signer = rootCa.keyPem === "" ? current : rootCa;
   const bridgePem = await authority.crossSign(signer, root);
-  return { rootCa: known, nextRoot: { ...root, keyDigest, bridgePem } };
+  return { rootCa: currentWithDigest, nextRoot: { ...root, keyDigest, bridgePem } };
 }
 
-/** Refuses a root that nobody could sign with: its key is neither here nor with an authority that answers. */
-async function mustSign(
+/**
+ * Throws if the root cannot sign, because its key is neither stored here nor held by a reachable
+ * external CA.
+ */
+async function requireCanSign(
   root: Signer,
   which: "current" | "desired" | "next",
   authority: CertificateAuthority,
 ): Promise<void> {
   if (root.keyPem !== "") return;
   try {
-    await authority.reach(root);
+    await authority.verifyExternalCa(root);
   } catch (error) {
     throw failure(
       "invalid",
@@ -101,33 +110,42 @@ async function mustSign(
   }
 }
 
-/** The root with the external authorities that sign for it. */
-function withUrls(root: RootCa, all: ClusterSpec["externalCas"], isPresent = false): Signer {
-  const plain = (pem: string): string => pem.replace(/\s/g, "");
-  const own = (all ?? []).filter(({ certificatePem }) =>
-    certificatePem === "" ? isPresent : plain(certificatePem) === plain(root.certificatePem),
+/** Returns the root with the URLs of the external CAs that sign for it. */
+function withUrls(
+  root: RootCa,
+  externalCas: ClusterSpec["externalCas"],
+  isCurrent = false,
+): Signer {
+  const stripWhitespace = (pem: string): string => pem.replace(/\s/g, "");
+  const matching = (externalCas ?? []).filter(({ certificatePem }) =>
+    certificatePem === ""
+      ? isCurrent
+      : stripWhitespace(certificatePem) === stripWhitespace(root.certificatePem),
   );
-  return { ...root, urls: own.map(({ url }) => url) };
+  return { ...root, urls: matching.map(({ url }) => url) };
 }
 
-function digestOf({ keyDigest }: RootCa): string {
+function requireKeyDigest({ keyDigest }: RootCa): string {
   return present(keyDigest, "a root's key digest");
 }
 
-/** Refuses a rotation while a node is here that could not follow it. */
-export function refuseOldNodes(view: View): void {
+/** Throws if a node that is not down runs a release that does not support root rotation. */
+export function requireRotationSupport(view: View): void {
   const old = [...view.table("nodes").all()].filter(
     (node) => node.state !== "down" && isBelowLevel(node, featureLevels.secrets),
   );
   if (old.length === 0) return;
   throw failure(
     "failed-precondition",
-    `rotating the root certificate: ${namesOf(old)} cannot follow; upgrade Shoal there first`,
+    `rotating the root certificate: ${formatNodeNames(old)} must be upgraded first, because the installed Shoal release does not support it`,
   );
 }
 
-/** The root that signs nodes' certificates now, with its external authorities, and the bridges that go with them. */
-export function issuerOf({
+/**
+ * Returns the root that currently signs node certificates, and the bridge certificates to append to
+ * them.
+ */
+export function currentIssuer({
   rootCa,
   nextRoot,
   spec,
@@ -145,26 +163,29 @@ export function issuerOf({
   };
 }
 
-/** Nodes that the rotation waits for. */
+/** Returns the nodes that the rotation is waiting for. */
 export function awaitedNodes(view: View, now: InstantMs): readonly Node[] {
   const issuerKey = clusterOf(view)?.nextRoot?.keyDigest;
   if (issuerKey === undefined) return [];
   return [...view.table("nodes").all()].filter(({ state, description, meta }) => {
-    if (isAway(state)) return false;
-    if (description === null) return now < after(meta.createdAt, arrivalMs);
+    if (isUnavailable(state)) return false;
+    if (description === null) return now < after(meta.createdAt, firstSessionWaitMs);
     return description.certificate?.issuerKey !== issuerKey;
   });
 }
 
-/** Sentences about rotations for `docker info`: whom one waits for, and who has missed one. */
-export function rotationNotes(view: View, now: InstantMs): readonly string[] {
+/**
+ * Returns the warnings for `docker info` about nodes that a rotation is waiting for, or that have
+ * missed one.
+ */
+export function rotationWarnings(view: View, now: InstantMs): readonly string[] {
   const cluster = clusterOf(view);
   if (cluster === null) return [];
-  const issuerKey = issuerOf(cluster).root.keyDigest;
+  const issuerKey = currentIssuer(cluster).root.keyDigest;
   const awaited = awaitedNodes(view, now);
   const absent = [...view.table("nodes").all()].filter(
     ({ state, description }) =>
-      isAway(state) &&
+      isUnavailable(state) &&
       issuerKey !== undefined &&
       description?.certificate !== undefined &&
       description.certificate.issuerKey !== issuerKey,
@@ -172,16 +193,21 @@ export function rotationNotes(view: View, now: InstantMs): readonly string[] {
   return [
     ...(awaited.length === 0
       ? []
-      : [`WARNING: the rotation of the swarm's root certificate waits for ${namesOf(awaited)}`]),
+      : [
+          `WARNING: the rotation of the swarm's root certificate waits for ${formatNodeNames(awaited)}`,
+        ]),
     ...(absent.length === 0
       ? []
       : [
-          `WARNING: ${namesOf(absent)} missed a rotation of the swarm's root certificate, and will follow when back; remove with \`docker node rm\` what is gone for good`,
+          `WARNING: ${formatNodeNames(absent)} missed a rotation of the swarm's root certificate, and will catch up after reconnecting; use \`docker node rm\` to remove nodes that will not return`,
         ]),
   ];
 }
 
-/** Puts the next root in its place when no node is waited for. Tokens pin the root, so there are new ones. */
+/**
+ * Completes the rotation once no node is pending. It creates new join tokens, because tokens pin
+ * the root.
+ */
 export const rootRotationController: Controller = {
   name: "root-rotation",
   *keysForChange({ table }) {
@@ -195,8 +221,8 @@ export const rootRotationController: Controller = {
     if (cluster?.nextRoot == null) return noChange;
     const awaited = awaitedNodes(view, now);
     if (awaited.length > 0) {
-      const isArrival = awaited.every(({ description }) => description === null);
-      return { groups: [], requeueAt: isArrival ? after(now, 1_000) : null };
+      const awaitsOnlyNewNodes = awaited.every(({ description }) => description === null);
+      return { groups: [], requeueAt: awaitsOnlyNewNodes ? after(now, 1_000) : null };
     }
     const { rootCa, nextRoot } = cluster;
     const { bridgePem, ...root } = nextRoot;
@@ -206,7 +232,7 @@ export const rootRotationController: Controller = {
       keyDigest: rootCa.keyDigest ?? "",
       bridgePem,
     };
-    const earlier = [last, ...(rootCa.earlier ?? [])].slice(0, earlierMax);
+    const earlier = [last, ...(rootCa.earlier ?? [])].slice(0, previousRootsMax);
     const joinTokens = {
       worker: createToken(root.digest, random),
       manager: createToken(root.digest, random),
@@ -216,14 +242,14 @@ export const rootRotationController: Controller = {
   },
 };
 
-function namesOf(nodes: readonly Node[]): string {
+function formatNodeNames(nodes: readonly Node[]): string {
   const names = nodes.map(({ id, description }) => description?.hostname || id);
   return `node${names.length === 1 ? "" : "s"} ${names.slice(0, 5).join(", ")}${
     names.length > 5 ? ` and ${names.length - 5} more` : ""
   }`;
 }
 
-/** A node without a running daemon follows the rotation when it returns. */
-function isAway(state: Node["state"]): boolean {
+/** A node without a running daemon catches up with the rotation when it returns. */
+function isUnavailable(state: Node["state"]): boolean {
   return state === "down" || state === "disconnected";
 }

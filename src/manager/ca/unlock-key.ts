@@ -10,7 +10,10 @@ export function createUnlockKey(random: Random): string {
   return `SWMKEY-1-${Buffer.from(bytes).toString("base64").replace(/=+$/, "")}`;
 }
 
-/** The key in what a user typed. Throws ShoalError("invalid") in docker's words when it is none. */
+/**
+ * Validates and trims a key that a user entered. Throws ShoalError("invalid") with Docker's message
+ * if it is malformed.
+ */
 export function readUnlockKey(text: string): string {
   const key = text.trim();
   if (!pattern.test(key)) throw failure("invalid", "invalid key string");

@@ -1,4 +1,7 @@
-/** Goal: a user's container has one place on a network, with an address that nobody else has. How: decisions on one store, committed in turn. */
+/**
+ * Checks that a standalone container has one attachment per network, with a unique address. The
+ * tests commit each change to a real store.
+ */
 import { expect, test } from "vitest";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -51,7 +54,7 @@ function setUp() {
   return { attach, proposer, tasks, view };
 }
 
-test("each container has an address of its own, and the names that it is known by", () => {
+test("each container gets its own address and keeps its names", () => {
   const { attach, tasks, view } = setUp();
   expect(["a", "b"].map((id) => attach(id).address)).toEqual(["10.0.0.2", "10.0.0.3"]);
   expect(attach("c", {}, "n2").address).toBe("10.0.0.4");
@@ -67,7 +70,7 @@ test("each container has an address of its own, and the names that it is known b
   });
 });
 
-test("a container that asks again keeps its address, and has one place", () => {
+test("a container that attaches again keeps its address and has only one attachment", () => {
   const { attach, tasks } = setUp();
   const before = attach("a");
   const after = attach("a", { container: { ...asked("a").container, name: "renamed" } });
@@ -77,7 +80,7 @@ test("a container that asks again keeps its address, and has one place", () => {
   expect(tasks()).toHaveLength(1);
 });
 
-test("addresses are given as they are asked for, unless somebody has them", () => {
+test("a requested address is allocated unless it is in use", () => {
   const { attach } = setUp();
   const mac = "02:42:00:00:00:01";
   expect(attach("a", { address: "10.0.0.77", mac }).attachment).toMatchObject({
@@ -93,7 +96,7 @@ test("addresses are given as they are asked for, unless somebody has them", () =
   }
 });
 
-test("networks that are not for users' containers are refused in docker's words", () => {
+test("a network that is not attachable is rejected with Docker's message", () => {
   const { view } = setUp();
   expect(() => findAttachable(view(), "shut")).toThrow(
     /^rpc error: code = PermissionDenied desc = network shut not manually attachable$/,
@@ -103,7 +106,7 @@ test("networks that are not for users' containers are refused in docker's words"
   );
 });
 
-test("a network in use stays, and a node gives back only its own places", () => {
+test("a network in use cannot be removed, and a node can release only its own attachments", () => {
   const { attach, proposer, tasks, view } = setUp();
   const { taskId } = attach("a");
   expect(() => removeNetwork(view(), "open")).toThrow(`is in use by task ${taskId}`);
@@ -113,7 +116,7 @@ test("a network in use stays, and a node gives back only its own places", () => 
   removeNetwork(view(), "open");
 });
 
-test("the reaper leaves places alone, until their node is gone", () => {
+test("the reaper keeps attachments until their node is removed", () => {
   const { attach, proposer, tasks, view } = setUp();
   attach("a");
   const reap = () => {
@@ -125,7 +128,7 @@ test("the reaper leaves places alone, until their node is gone", () => {
     return tasks().map(({ desired }) => desired);
   };
   expect(reap()).toEqual(["running"]);
-  // A manager of an earlier release takes it for the task of a service that is gone.
+  // A manager of an earlier release treats an attachment as a task of a removed service.
   for (const task of tasks()) proposer.commit([updateRow("tasks", task, { desired: "remove" })]);
   expect(reap()).toEqual(["running"]);
   const node = view().table("nodes").get("n1");
@@ -141,7 +144,7 @@ test("no two endpoints of a network have the same MAC address", () => {
   expect(attach("next").address).toBe("10.0.0.5");
 });
 
-test("a stored task with an impossible interface name is still dispatched", () => {
+test("a stored task with an invalid interface name is still dispatched", () => {
   const { attach, tasks, view } = setUp();
   attach("a");
   const driverOptions = { "com.docker.network.endpoint.ifname": "lo" };

@@ -1,4 +1,7 @@
-/** Places of users' containers on the cluster's networks: one task without service for each, which runs nothing. */
+/**
+ * Attaches standalone containers to cluster networks. Each attachment is a task that has no service
+ * and runs nothing.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -13,14 +16,20 @@ import { NetworkAddresses } from "../allocator/network-addresses.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 
-/** The network if users' containers may join it. Throws in docker's words (swarmkit manager/resourceapi). */
+/**
+ * Returns the network if it is attachable. Otherwise throws with Docker's message (swarmkit
+ * manager/resourceapi).
+ */
 export function findAttachable(view: View, reference: string): Network {
   const network = findNetwork(view, reference);
   if (network.spec.attachable) return network;
   throw rpcError("forbidden", `network ${reference} not manually attachable`);
 }
 
-/** A place on the network for a container of this node. It leaves the one that it had there, whose address it keeps unless it asks for another. */
+/**
+ * Attaches a node's container to a network. Any previous attachment is replaced, and its address is
+ * kept unless another is requested.
+ */
 export function attachContainer(
   view: View,
   nodeId: string,
@@ -32,26 +41,26 @@ export function attachContainer(
   if (node === undefined) throw rpcError("not-found", `node ${nodeId} not found`);
   const network = findAttachable(view, reference);
   if (isEncrypted(network) && !canEncrypt(node)) {
-    const why = node.description?.encryptionProblem ?? "it is of an earlier release";
+    const reason = node.description?.encryptionProblem ?? "it runs an earlier release";
     throw rpcError(
       "failed-precondition",
-      `network ${reference} is encrypted, which this node cannot do: ${why}`,
+      `network ${reference} is encrypted, but this node does not support encryption: ${reason}`,
     );
   }
-  const before = [...view.table("tasks").by("network", network.id)].filter(
+  const previousTasks = [...view.table("tasks").by("network", network.id)].filter(
     (task) => task.nodeId === nodeId && task.attached?.id === container.id,
   );
   const addresses = new NetworkAddresses(view);
-  const [held] = before
+  const [previousAttachment] = previousTasks
     .filter((task) => !isTerminal(task.status.state))
     .flatMap(({ attachments }) => attachments);
-  const given =
-    held !== undefined && (address === null || address === held.address)
-      ? held
+  const allocated =
+    previousAttachment !== undefined && (address === null || address === previousAttachment.address)
+      ? previousAttachment
       : addresses.attachOne(network.id, address);
-  if ("reason" in given) throw rpcError("failed-precondition", given.reason);
-  const attachment = { ...given, aliases, ...(mac === null ? {} : { mac }) };
-  if (mac !== null && isMacInUse(view, network.id, mac, before)) {
+  if ("reason" in allocated) throw rpcError("failed-precondition", allocated.reason);
+  const attachment = { ...allocated, aliases, ...(mac === null ? {} : { mac }) };
+  if (mac !== null && isMacInUse(view, network.id, mac, previousTasks)) {
     throw rpcError(
       "failed-precondition",
       `MAC address ${mac} is already in use on network ${network.spec.name}; choose another one, or leave it out`,
@@ -67,8 +76,8 @@ export function attachContainer(
     slot: 0,
     nodeId,
     spec: {
-      ...nothingToRun,
-      container: { ...noContainer, sysctls },
+      ...emptyTaskSpec,
+      container: { ...emptyContainerSpec, sysctls },
       networks: [{ target: network.id, aliases }],
     },
     specVersion: 0,
@@ -93,32 +102,40 @@ export function attachContainer(
   return {
     reply: { taskId: id, attachment },
     group: [
-      // The network's row keeps two managers from giving one address twice, and the network from being removed meanwhile.
-      ...addresses.cursorsOf([network.id]),
-      ...before.map((task) => removeRow("tasks", task)),
+      // Writing the network's row keeps two managers from allocating the same address, and
+      // conflicts with a concurrent removal.
+      ...addresses.cursorUpdates([network.id]),
+      ...previousTasks.map((task) => removeRow("tasks", task)),
       insertRow("tasks", row),
     ],
   };
 }
 
-/** These places are free again, as far as they are this node's. */
+/** Releases the given attachments. Those of other nodes are ignored. */
 export function detachContainers(
   view: View,
   nodeId: string,
   taskIds: readonly string[],
 ): { readonly group: ActionGroup } {
   const tasks = [...new Set(taskIds)].flatMap((id) => view.table("tasks").get(id) ?? []);
-  const own = tasks.filter((task) => task.attached !== undefined && task.nodeId === nodeId);
-  return { group: own.map((task) => removeRow("tasks", task)) };
+  const releasable = tasks.filter((task) => task.attached !== undefined && task.nodeId === nodeId);
+  return { group: releasable.map((task) => removeRow("tasks", task)) };
 }
 
 /** VXLAN forwards by MAC address, so a duplicate would take the traffic of the endpoint that has it. */
-function isMacInUse(view: View, networkId: string, mac: string, own: readonly Task[]): boolean {
+function isMacInUse(
+  view: View,
+  networkId: string,
+  mac: string,
+  ignoredTasks: readonly Task[],
+): boolean {
   return [...view.table("tasks").by("network", networkId)].some(
     (task) =>
-      !own.includes(task) &&
+      !ignoredTasks.includes(task) &&
       !isTerminal(task.status.state) &&
-      task.attachments.some((one) => one.networkId === networkId && one.mac === mac),
+      task.attachments.some(
+        (attachment) => attachment.networkId === networkId && attachment.mac === mac,
+      ),
   );
 }
 
@@ -131,7 +148,7 @@ function findNetwork(view: View, reference: string): Network {
   }
 }
 
-const noContainer: ContainerSpec = {
+const emptyContainerSpec: ContainerSpec = {
   image: "",
   labels: {},
   command: [],
@@ -163,8 +180,8 @@ const noContainer: ContainerSpec = {
   seccomp: null,
   registryAuth: null,
 };
-const nothingToRun: TaskSpec = {
-  container: noContainer,
+const emptyTaskSpec: TaskSpec = {
+  container: emptyContainerSpec,
   limits: null,
   reservations: null,
   genericReservations: [],

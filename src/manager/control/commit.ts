@@ -1,15 +1,18 @@
-/** From a use case's actions to the user's answer: proposes, and says a conflict in docker's words. */
+/** Proposes the actions of a control operation, and reports conflicts with Docker's messages. */
 
 import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
 import { tableDefinitions } from "../../store/definitions.ts";
 import type { ActionGroup, Committed, GroupResult, Proposer } from "../../store/types.ts";
 
-/** The dependencies of every use case. */
+/** The dependencies of every control operation. */
 export interface Control {
   readonly proposer: Proposer;
 }
 
-/** An error in the form in which dockerd passes on swarmkit's: scripts match on it. */
+/**
+ * Creates an error in the format in which dockerd forwards swarmkit's errors. Scripts match this
+ * format.
+ */
 export function rpcError(code: ErrorCode, text: string): ShoalError {
   return failure(code, `rpc error: code = ${grpcNames[code]} desc = ${text}`);
 }
@@ -27,7 +30,10 @@ const grpcNames: Readonly<Record<ErrorCode, string>> = {
   "failed-precondition": "FailedPrecondition",
 };
 
-/** Commits one group. Throws in docker's words when another write came first or the name is taken. */
+/**
+ * Commits one action group. Throws with Docker's message if a concurrent write conflicts or the
+ * name is taken.
+ */
 export async function commit(
   proposer: Proposer,
   group: ActionGroup,
@@ -35,11 +41,11 @@ export async function commit(
 ): Promise<Committed> {
   const committed = await proposer.propose([group]);
   const result = committed.results[0];
-  if (result !== undefined && !result.ok) throw refusalOf(result, name);
+  if (result !== undefined && !result.ok) throw toConflictError(result, name);
   return committed;
 }
 
-function refusalOf(result: Extract<GroupResult, { ok: false }>, name: string): ShoalError {
+function toConflictError(result: Extract<GroupResult, { ok: false }>, name: string): ShoalError {
   const noun = tableDefinitions[result.table].noun;
   switch (result.reason) {
     case "name-taken":

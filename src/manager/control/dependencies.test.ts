@@ -1,4 +1,4 @@
-/** Goal: services that would wait for each other are refused, when made and when changed. How: two services of a stack. */
+/** Checks that creating or updating a service is rejected if it would cause a dependency cycle. */
 import { expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
@@ -10,7 +10,7 @@ import { createTestRandom } from "../testing/random.ts";
 import { testCluster, testServiceSpec } from "../testing/rows.ts";
 import { createService, updateService } from "./services.ts";
 
-test("a circle of dependencies is refused", () => {
+test("a dependency cycle is rejected", () => {
   const store = createStore();
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();

@@ -1,4 +1,7 @@
-/** Goal: a tag of the registries stands for one manifest, and two managers have it. How: the use cases on a real store. */
+/**
+ * Checks on a real store that each registry tag refers to one manifest, and that two managers keep
+ * each image.
+ */
 import { expect, test } from "vitest";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -6,7 +9,7 @@ import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { testNode } from "../testing/rows.ts";
 import {
-  copiesWanted,
+  manifestsToReplicate,
   publishManifest,
   removeManifest,
   untagManifest,
@@ -28,11 +31,13 @@ function setUp(...nodes: readonly string[]) {
   const tagsOf = (digest: string) =>
     store.view().table("hostedManifests").get(`team/app@${digest}`)?.tags;
   const wanting = () =>
-    nodes.filter((id) => copiesWanted(store.view(), id).some(({ digest }) => digest === one));
+    nodes.filter((id) =>
+      manifestsToReplicate(store.view(), id).some(({ digest }) => digest === one),
+    );
   return { store, write, push, tagsOf, wanting };
 }
 
-test("a tag goes to the manifest that was pushed last, and the one before stays", () => {
+test("a tag moves to the most recently pushed manifest, and the previous manifest is kept", () => {
   const { store, write, push, tagsOf } = setUp("a");
   write([push(one, ["1", "latest"])]);
   write([push(two, ["2", "latest"])]);
@@ -45,14 +50,14 @@ test("a tag goes to the manifest that was pushed last, and the one before stays"
   expect(removeManifest(store.view(), "team/app", one)).toEqual([]);
 });
 
-test("of two pushes of one tag at the same time the later one is decided anew", () => {
+test("the second of two concurrent pushes of a tag is retried", () => {
   const { write, push } = setUp("a", "b");
   const results = write([push(one, ["latest"]), push(two, ["latest"], "b")]);
   expect(results.map(({ ok }) => ok)).toEqual([true, false]);
   expect(results[1]).toMatchObject({ reason: "stale" });
 });
 
-test("the next manager fetches an image that one alone has, and another when a holder is no manager any more", () => {
+test("another manager fetches an image that has only one copy, including after a holder is demoted", () => {
   const { store, write, push, wanting } = setUp("a", "b", "c");
   write([push(one, ["1"], "b")]);
   expect(wanting()).toEqual(["c"]);
@@ -63,7 +68,7 @@ test("the next manager fetches an image that one alone has, and another when a h
   if (b === undefined || c === undefined) throw new Error("the nodes are there");
   write([[removeRow("nodes", b)]]);
   expect(wanting()).toEqual(["a"]);
-  // A manager that is down may come back: it still counts as a holder, and fetches nothing.
+  // A manager that is down may return, so it still counts as a holder, but it fetches nothing.
   write([[updateRow("nodes", c, { state: "down" })]]);
   expect(wanting()).toEqual(["a"]);
 });

@@ -1,4 +1,4 @@
-// Goal: what a user writes about a job begins a run, or leaves one alone. Method: the use cases on a store.
+// Checks which service updates start a new run of a job.
 import { expect, test } from "vitest";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
@@ -18,8 +18,8 @@ const specOf = (forceUpdate: number, labels: ServiceSpec["labels"]): ServiceSpec
     task: testTaskSpec({ forceUpdate }),
   });
 
-/** Creates, updates, forces and rolls back a job, each a second after the other. */
-function lifeOf(labels: ServiceSpec["labels"]): readonly Service[] {
+/** Creates, updates, force-updates and rolls back a job, at one-second intervals. */
+function runJobLifecycle(labels: ServiceSpec["labels"]): readonly Service[] {
   const store = createStore();
   const proposer = createTestProposer(store, createTestClock());
   const seen: Service[] = [];
@@ -44,8 +44,8 @@ function lifeOf(labels: ServiceSpec["labels"]): readonly Service[] {
   return seen;
 }
 
-test("every write runs a job again, and none is an update that could be paused", () => {
-  const seen = lifeOf({});
+test("every update starts a new run, and never a rolling update that could be paused", () => {
+  const seen = runJobLifecycle({});
   expect(seen.map(({ job }) => job)).toEqual([
     { iteration: 0, startedAt: 1_000 },
     { iteration: 1, startedAt: 2_000 },
@@ -55,8 +55,8 @@ test("every write runs a job again, and none is an update that could be paused",
   expect(seen.every(({ updateStatus }) => updateStatus === null)).toBe(true);
 });
 
-test("a job with a schedule waits for its time, unless it is forced", () => {
-  expect(lifeOf({ "shoal.schedule": "0 0 * * *" }).map(({ job }) => job)).toEqual([
+test("a scheduled job waits for its scheduled time unless it is forced", () => {
+  expect(runJobLifecycle({ "shoal.schedule": "0 0 * * *" }).map(({ job }) => job)).toEqual([
     { iteration: 0, startedAt: null, scheduledAt: 1_000 },
     { iteration: 0, startedAt: null, scheduledAt: 2_000 },
     { iteration: 1, startedAt: 3_000, scheduledAt: 3_000 },

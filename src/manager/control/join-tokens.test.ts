@@ -1,10 +1,13 @@
-/** Goal: no token is used more often than it says, and bad ones are refused. How: a store with one cluster row. */
+/**
+ * Checks that a join token is never used more often than its limit allows, and that invalid tokens
+ * are rejected.
+ */
 import { expect, test } from "vitest";
 import type { JoinTokenSpec } from "../../model/join-token.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
-import { admissionOf } from "../ca/join-token.ts";
+import { verifyJoinToken } from "../ca/join-token.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
@@ -36,28 +39,32 @@ function setUp() {
   return { store, proposer, create };
 }
 
-test("a token lets in as many nodes as it says, also when two come at once", () => {
+test("a token admits only its number of nodes, even if two join concurrently", () => {
   const { store, proposer, create } = setUp();
   const { token } = create();
   const seen = theCluster(store.view());
-  const { made, role } = admissionOf(seen, token, now);
+  const { customToken: made, role } = verifyJoinToken(seen, token, now);
   if (made === null) throw new Error("the token is not known");
   expect([role, made.labels]).toEqual(["worker", { disk: "ssd" }]);
   const [first, second] = [useJoinToken(seen, made), useJoinToken(seen, made)];
   proposer.commit(first);
   expect(() => proposer.commit(second)).toThrow('"reason":"stale"');
-  expect(() => admissionOf(theCluster(store.view()), token, now)).toThrow("the token is used up");
+  expect(() => verifyJoinToken(theCluster(store.view()), token, now)).toThrow(
+    "the token is used up",
+  );
 });
 
-test("a removed token lets nobody in", () => {
+test("a removed token admits no node", () => {
   const { store, proposer, create } = setUp();
   const { id, token } = create({ usesMax: null });
   expect(() => removeJoinToken(store.view(), "nope")).toThrow("join token nope not found");
   proposer.commit(removeJoinToken(store.view(), id.slice(0, 10)).group);
-  expect(() => admissionOf(theCluster(store.view()), token, now)).toThrow("secret matches neither");
+  expect(() => verifyJoinToken(theCluster(store.view()), token, now)).toThrow(
+    "secret matches neither",
+  );
 });
 
-test("there is a limit, and tokens that ended make room", () => {
+test("the number of tokens is limited, and invalid tokens are dropped to make room", () => {
   const { store, create } = setUp();
   for (let count = 0; count < 100; count += 1) create({ expiresAt: instant(2_000) });
   expect(() => create()).toThrow("there are 100 already");

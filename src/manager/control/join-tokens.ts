@@ -1,4 +1,4 @@
-/** Join tokens that users make: create, remove, and count a node that joined with one. */
+/** Creates and removes user-defined join tokens, and counts their uses. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -9,7 +9,9 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { createToken } from "../ca/join-token.ts";
 import { theCluster } from "./swarm.ts";
 
-/** Tokens that may be there at a time; those that came to their end make room. */
+/**
+ * The maximum number of tokens. At this limit, expired and used-up tokens are dropped to make room.
+ */
 const tokensMax = 100;
 
 export function createJoinToken(
@@ -22,14 +24,17 @@ export function createJoinToken(
     throw failure("invalid", "creating a join token: it would have expired already");
   }
   if (spec.usesMax !== null && !(Number.isInteger(spec.usesMax) && spec.usesMax > 0)) {
-    throw failure("invalid", `creating a join token: ${spec.usesMax} is no number of uses`);
+    throw failure(
+      "invalid",
+      `creating a join token: ${spec.usesMax} is not a valid number of uses`,
+    );
   }
   const cluster = theCluster(view);
-  const present = cluster.madeTokens ?? [];
+  const existing = cluster.madeTokens ?? [];
   const kept =
-    present.length < tokensMax
-      ? present
-      : present.filter((one) => tokenInvalidReason(one, now) === null);
+    existing.length < tokensMax
+      ? existing
+      : existing.filter((candidate) => tokenInvalidReason(candidate, now) === null);
   if (kept.length >= tokensMax) {
     throw failure(
       "invalid",
@@ -46,7 +51,7 @@ export function createJoinToken(
   return { token, group: [updateRow("clusters", cluster, { madeTokens: [...kept, token] })] };
 }
 
-/** Removes a token, by its id, the beginning of the id, or the token itself. */
+/** Removes a token, which is identified by its ID, an ID prefix or the token itself. */
 export function removeJoinToken(view: View, reference: string): { readonly group: ActionGroup } {
   const cluster = theCluster(view);
   const all = cluster.madeTokens ?? [];
@@ -60,7 +65,10 @@ export function removeJoinToken(view: View, reference: string): { readonly group
   return { group: [updateRow("clusters", cluster, { madeTokens })] };
 }
 
-/** The write that counts a node; it fails when another node came first, so that no token is used too often. */
+/**
+ * Returns the action that counts one use. It fails if another node used the token concurrently, so
+ * the limit is never exceeded.
+ */
 export function useJoinToken(cluster: Cluster, used: JoinToken): ActionGroup {
   const madeTokens = (cluster.madeTokens ?? []).map((token) =>
     token.id === used.id ? { ...token, uses: token.uses + 1 } : token,

@@ -1,9 +1,15 @@
-/** Finds the row that a user's reference names: a full id, then a name, then an id prefix that fits one row only (moby daemon/cluster/helpers.go). */
+/**
+ * Resolves a user's reference to a row by full ID, then by name, then by unique ID prefix (moby
+ * daemon/cluster/helpers.go).
+ */
 import { failure } from "../../lib/errors.ts";
 import { tableDefinitions } from "../../store/definitions.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 
-/** The row that `reference` names. Throws ShoalError("not-found") or, where it fits several, ("invalid") in docker's words. */
+/**
+ * Returns the row for `reference`. Throws ShoalError("not-found"), or "invalid" if the reference is
+ * ambiguous, with Docker's messages.
+ */
 export function lookUp<T extends TableName>(view: View, table: T, reference: string): Tables[T] {
   const rows = view.table(table);
   const exact = rows.get(reference);
@@ -11,7 +17,7 @@ export function lookUp<T extends TableName>(view: View, table: T, reference: str
   const { noun, name } = tableDefinitions[table];
   if (reference === "") throw failure("invalid", `${noun} ID or name must not be empty`);
   const wanted = reference.toLowerCase();
-  // There can be very many tasks, but the name of each ends with its id.
+  // There can be very many tasks, so use the ID at the end of a task's name to narrow the search.
   const candidates =
     table === "tasks"
       ? rows.withIdPrefix(wanted.slice(wanted.lastIndexOf(".") + 1) || ".")
@@ -32,7 +38,7 @@ export function lookUp<T extends TableName>(view: View, table: T, reference: str
   throw failure("not-found", `${noun} ${reference} not found`);
 }
 
-/** A network that only waits for its last tasks to end. */
+/** Returns whether the row is a removed network that is waiting for its last tasks to stop. */
 function isRemoved(row: Tables[TableName]): boolean {
   return "removed" in row && row.removed;
 }

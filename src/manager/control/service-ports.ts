@@ -29,7 +29,7 @@ export function endpointOf(
   if (publishesIngress(spec) && ingressNetwork(view) === null) {
     throw rpcError("failed-precondition", noIngressNetwork);
   }
-  const given = new PublishedPorts(view).give(service);
+  const given = new PublishedPorts(view).allocate(service);
   if (given.kind === "waits") throw rpcError("unavailable", given.reason);
   return { ...(service.endpoint ?? noEndpoint), ports: given.ports };
 }

@@ -13,7 +13,7 @@ import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { RootCa } from "../ca/authority.ts";
 import { createToken } from "../ca/join-token.ts";
-import { type RootChange, refuseOldNodes } from "../ca/root-rotation.ts";
+import { type RootChange, requireRotationSupport } from "../ca/root-rotation.ts";
 import { createUnlockKey } from "../ca/unlock-key.ts";
 import { rpcError } from "./commit.ts";
 
@@ -168,7 +168,7 @@ export function updateCluster(
     manager: rotate.managerToken ? createToken(digest, random) : manager,
   };
   const unlockKey = unlockKeyFor(cluster, spec, rotate.unlockKey, random);
-  if (root?.nextRoot != null) refuseOldNodes(view);
+  if (root?.nextRoot != null) requireRotationSupport(view);
   return [updateRow("clusters", cluster, { spec, joinTokens, unlockKey, ...root })];
 }
 
