@@ -309,7 +309,7 @@ const console: readonly SecurityMutant[] = [
         replace: 'let slave = file::open("/dev/pts/0", libc::O_RDWR | libc::O_NOCTTY)?;',
       },
     ],
-    test: containers("a_terminal_is_the_containers_own"),
+    test: containers("a_terminal_is_allocated_in_the_container"),
   },
   {
     name: "terminal-of-any-directory",
@@ -322,7 +322,7 @@ const console: readonly SecurityMutant[] = [
         replace: "    if false {",
       },
     ],
-    test: containers("a_terminal_is_of_a_real_devpts_only"),
+    test: containers("a_terminal_requires_a_real_devpts"),
   },
   {
     name: "pts-through-a-link",
@@ -335,7 +335,7 @@ const console: readonly SecurityMutant[] = [
         replace: "const STRICT: u64 = file::NO_SYMLINKS & 0;",
       },
     ],
-    test: containers("a_terminal_is_of_a_real_devpts_only"),
+    test: containers("a_terminal_requires_a_real_devpts"),
   },
 ];
 

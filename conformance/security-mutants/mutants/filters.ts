@@ -84,7 +84,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "Some(newest) if number > newest => Treatment::Always(profile.default),",
       },
     ],
-    test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
+    test: seccomp("the_kernel_accepts_the_default_profile_and_behaves_as_with_docker"),
   },
   {
     name: "foreign-architecture-allowed",
@@ -97,7 +97,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "let mut next = Target::Return(ret::ALLOW);",
       },
     ],
-    test: seccomp("another_architecture_kills"),
+    test: seccomp("a_call_from_an_unlisted_architecture_kills_the_process"),
   },
   {
     name: "x32-allowed",
@@ -110,7 +110,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "(X32_BIT, Treatment::Always(profile.default)),",
       },
     ],
-    test: seccomp("another_architecture_kills"),
+    test: seccomp("a_call_from_an_unlisted_architecture_kills_the_process"),
   },
   {
     name: "clone-makes-namespaces",
@@ -123,7 +123,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: '"value": 0',
       },
     ],
-    test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
+    test: seccomp("the_kernel_accepts_the_default_profile_and_behaves_as_with_docker"),
   },
   {
     name: "clone3-allowed",
@@ -136,7 +136,7 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: '"action": "SCMP_ACT_ALLOW",',
       },
     ],
-    test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
+    test: seccomp("the_kernel_accepts_the_default_profile_and_behaves_as_with_docker"),
   },
   {
     name: "capability-calls-for-all",
@@ -149,6 +149,6 @@ export const filterMutants: readonly SecurityMutant[] = [
         replace: "if !excluded {",
       },
     ],
-    test: seccomp("the_kernel_takes_the_default_profile_and_answers_as_docker_does"),
+    test: seccomp("the_kernel_accepts_the_default_profile_and_behaves_as_with_docker"),
   },
 ];

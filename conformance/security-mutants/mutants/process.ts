@@ -232,7 +232,7 @@ const binary: readonly SecurityMutant[] = [
         replace: "    let pid = args.options.pid;",
       },
     ],
-    test: containers("an_exec_on_its_way_cannot_be_looked_into"),
+    test: containers("a_starting_exec_cannot_be_inspected"),
   },
 ];
 
@@ -453,7 +453,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "    let result = if pipe || !own_terminal {",
       },
     ],
-    test: containers("only_pipes_and_own_terminals_are_given_to_the_user"),
+    test: containers("only_pipes_and_container_terminals_change_owner"),
   },
   {
     name: "fifo-given-away",
@@ -466,7 +466,7 @@ const rest: readonly SecurityMutant[] = [
         replace: "stat.is(libc::S_IFIFO);",
       },
     ],
-    test: containers("only_pipes_and_own_terminals_are_given_to_the_user"),
+    test: containers("only_pipes_and_container_terminals_change_owner"),
   },
 ];
 

@@ -6,7 +6,7 @@ use shoal_protocol::calls::{self, Create};
 use shoal_runtime::Filter;
 use shoal_runtime::plan::Plan;
 use shoal_seccomp::compile;
-use shoal_seccomp::docker::World;
+use shoal_seccomp::docker::Environment;
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
@@ -34,11 +34,13 @@ pub fn filter(create: &Create, plan: &Plan) -> Result<Option<Cow<'static, Filter
             _ => default_filter(bounding).map(Some),
         },
         calls::Seccomp::Unconfined => plan.spec.linux.seccomp.as_ref().map(compile).transpose(),
-        calls::Seccomp::Profile(text) => compile(&World::of(bounding)?.choose(text)?).map(Some),
+        calls::Seccomp::Profile(text) => {
+            compile(&Environment::of(bounding)?.choose(text)?).map(Some)
+        }
     };
     Ok(compiled?.map(Cow::Owned))
 }
 
 fn default_filter(bounding: u64) -> Result<Filter, Failure> {
-    compile(&World::of(bounding)?.default_profile())
+    compile(&Environment::of(bounding)?.default_profile())
 }

@@ -367,7 +367,7 @@ fn a_systemd_cgroup_path_creates_a_scope_if_systemd_is_running() {
 
     refuses.store(true, Ordering::Relaxed);
     let result = bundle.invoke(&["--systemd-cgroup", "create", &id]);
-    let expected = format!("asking systemd for scope gaps-{id}.scope: Permission denied");
+    let expected = format!("starting systemd scope gaps-{id}.scope: Permission denied");
     assert!(
         result.code == 1 && result.err.contains(&expected),
         "{result:?}"

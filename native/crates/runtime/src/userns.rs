@@ -37,8 +37,8 @@ pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
             ));
         }
         for (other, earlier) in mappings[..index].iter().enumerate() {
-            let overlap = |ours, other_start| {
-                ours < other_start + earlier.size && other_start < ours + mapping.size
+            let overlap = |own_start, other_start| {
+                own_start < other_start + earlier.size && other_start < own_start + mapping.size
             };
             if overlap(mapping.container_id, earlier.container_id)
                 || overlap(mapping.host_id, earlier.host_id)

@@ -146,7 +146,7 @@ impl Arch {
 /// use memory in every monitor.
 const TABLE: &str = include_str!("syscalls.txt");
 
-fn line_of(name: &str) -> Option<&'static str> {
+fn find_line(name: &str) -> Option<&'static str> {
     let mut lines = TABLE;
     while !lines.is_empty() {
         let start = lines[..lines.len() / 2].rfind('\n').map_or(0, |at| at + 1);
@@ -154,7 +154,7 @@ fn line_of(name: &str) -> Option<&'static str> {
             .find('\n')
             .map_or(lines.len(), |at| start + at);
         let line = &lines[start..end];
-        match name_of(line).cmp(name) {
+        match syscall_name(line).cmp(name) {
             Ordering::Equal => return Some(line),
             Ordering::Less => lines = lines.get(end + 1..).unwrap_or_default(),
             Ordering::Greater => lines = &lines[..start.saturating_sub(1)],
@@ -163,14 +163,14 @@ fn line_of(name: &str) -> Option<&'static str> {
     None
 }
 
-fn name_of(line: &str) -> &str {
+fn syscall_name(line: &str) -> &str {
     line.split(' ').next().unwrap_or_default()
 }
 
 /// Returns the number of a system call on an architecture, or `None` if the call does not exist
 /// there. x32 numbers include `X32_BIT`.
 pub fn number(name: &str, arch: Arch) -> Option<u32> {
-    let number = line_of(name)?.split(' ').nth(1 + arch as usize)?;
+    let number = find_line(name)?.split(' ').nth(1 + arch as usize)?;
     number.parse().ok()
 }
 
@@ -189,7 +189,7 @@ pub fn numbers(arch: Arch) -> HashMap<&'static str, u32> {
 /// Returns the names of all known system calls, sorted.
 pub fn names() -> impl Iterator<Item = &'static str> {
     let lines = TABLE.lines().filter(|line| !line.starts_with('#'));
-    lines.map(name_of)
+    lines.map(syscall_name)
 }
 
 /// If a call is also reachable through socketcall(2) or ipc(2) on x86, returns the name of that

@@ -1,4 +1,5 @@
-//! A profile as one program: per architecture a binary search over ranges of numbers that are treated alike.
+//! Compiles a profile to a BPF program. For each architecture, the program does a binary search
+//! over ranges of system call numbers that have the same outcome.
 
 use crate::arch::{ARM_PRIVATE, Arch, X32_BIT, multiplexed, numbers};
 use crate::bpf_asm::{
@@ -12,15 +13,17 @@ use shoal_protocol::Failure;
 use shoal_protocol::oci::Seccomp;
 
 const ENOSYS: u32 = 38;
-/// A call whose number a tracer has struck out.
-const STRUCK_OUT: u32 = u32::MAX;
+/// The system call number (-1) that a tracer sets to skip a call.
+const SKIPPED_SYSCALL: u32 = u32::MAX;
 
-/// Compiles a profile for this machine. Names that no architecture here has are left out, as libseccomp's callers do.
+/// Compiles a profile for the native architecture. Unknown system call names are ignored, as the
+/// callers of libseccomp do.
 pub fn compile(profile: &Seccomp) -> Result<Program, Failure> {
     compile_for(profile, Arch::NATIVE)
 }
 
-/// Compiles a profile for a machine of architecture `native`, which is always covered; a call of one that is not listed kills its thread.
+/// Compiles a profile for a host with architecture `native`, which is always included. A system
+/// call from an unlisted architecture kills the calling thread.
 pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> {
     let profile = profile::read(profile, native)?;
     let mut compiler = Compiler {
@@ -28,7 +31,8 @@ pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> 
         code: Assembler::default(),
         blocks: Vec::new(),
     };
-    // From the end: the architectures are asked for in the profile's order, the native one first.
+    // Emit in reverse, so that the program checks the native architecture first and then the others
+    // in profile order.
     let mut next = Target::Return(ret::KILL_THREAD);
     let mut audits: Vec<u32> = profile
         .architectures
@@ -48,7 +52,7 @@ pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> 
         return Err(Failure::invalid(
             "compiling linux.seccomp.syscalls",
             format!(
-                "its conditions need {} instructions; the kernel takes at most {INSTRUCTIONS_MAX}",
+                "the filter needs {} instructions, but the kernel accepts at most {INSTRUCTIONS_MAX}",
                 instructions.len()
             ),
         ));
@@ -59,7 +63,7 @@ pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> 
     })
 }
 
-/// Keeps the first of each.
+/// Removes duplicates, keeping the first occurrence of each value.
 fn dedup(audits: &mut Vec<u32>) {
     let mut seen = Vec::new();
     audits.retain(|audit| {
@@ -69,52 +73,54 @@ fn dedup(audits: &mut Vec<u32>) {
     });
 }
 
-/// Outcome for system calls of some numbers.
+/// The outcome for a range of system call numbers.
 #[derive(Debug, Clone, PartialEq)]
-enum Treatment {
+enum Outcome {
     Always(u32),
-    /// The first alternative that holds; else the default action.
+    /// The action of the first matching alternative, or the default action if none matches.
     When {
         alternatives: Vec<(Vec<Condition>, u32)>,
         is_32_bit: bool,
     },
 }
 
-/// From this number on, up to the next range's.
-type Range = (u32, Treatment);
+/// A range that starts at this number and ends where the next range starts.
+type Range = (u32, Outcome);
 
-/// The ranges of everything that reports this AUDIT_ARCH: for x86_64 that is two architectures.
+/// Returns the ranges for all architectures with this AUDIT_ARCH value. x86_64 and x32 share one
+/// value.
 fn ranges(profile: &Profile<'_>, audit: u32) -> Vec<Range> {
-    let member = |arch: Arch| profile.architectures.contains(&arch).then_some(arch);
+    let if_listed = |arch: Arch| profile.architectures.contains(&arch).then_some(arch);
     if audit != Arch::X86_64.audit() {
         let arch = profile
             .architectures
             .iter()
             .find(|arch| arch.audit() == audit);
-        return arch.map_or_else(Vec::new, |arch| ranges_of(profile, *arch, 0, None));
+        return arch.map_or_else(Vec::new, |arch| arch_ranges(profile, *arch, 0, None));
     }
-    let killed = || vec![(0, Treatment::Always(ret::KILL_THREAD))];
-    let mut all =
-        member(Arch::X86_64).map_or_else(killed, |arch| ranges_of(profile, arch, 0, Some(X32_BIT)));
-    let x32 = match member(Arch::X32) {
-        Some(arch) => ranges_of(profile, arch, X32_BIT, None),
+    let killed = || vec![(0, Outcome::Always(ret::KILL_THREAD))];
+    let mut all = if_listed(Arch::X86_64)
+        .map_or_else(killed, |arch| arch_ranges(profile, arch, 0, Some(X32_BIT)));
+    let x32 = match if_listed(Arch::X32) {
+        Some(arch) => arch_ranges(profile, arch, X32_BIT, None),
         None => vec![
-            (X32_BIT, Treatment::Always(ret::KILL_THREAD)),
-            // A call that a tracer has struck out is not x32's, though it has the bit.
-            (STRUCK_OUT, Treatment::Always(profile.default)),
+            (X32_BIT, Outcome::Always(ret::KILL_THREAD)),
+            // A call that a tracer skipped has the x32 bit set, but is not an x32 call.
+            (SKIPPED_SYSCALL, Outcome::Always(profile.default)),
         ],
     };
-    for (start, treatment) in x32 {
-        append(&mut all, start, treatment);
+    for (start, outcome) in x32 {
+        append(&mut all, start, outcome);
     }
     all
 }
 
-/// A rule about a number: with its place in the profile, and what the first argument must be where the call is reached through another.
+/// A rule applied to one system call: the call number, the rule's position in the profile, the
+/// required first argument if the call is multiplexed, and the rule.
 type Entry<'a> = (u32, usize, Option<u64>, &'a Rule<'a>);
 
-/// The ranges of one architecture, from number `first` up to below `end`.
-fn ranges_of(profile: &Profile<'_>, arch: Arch, first: u32, end: Option<u32>) -> Vec<Range> {
+/// Returns the ranges for one architecture, from number `first` up to but excluding `end`.
+fn arch_ranges(profile: &Profile<'_>, arch: Arch, first: u32, end: Option<u32>) -> Vec<Range> {
     let numbers = numbers(arch);
     let mut entries: Vec<Entry<'_>> = Vec::new();
     for (order, rule) in profile.rules.iter().enumerate() {
@@ -122,40 +128,42 @@ fn ranges_of(profile: &Profile<'_>, arch: Arch, first: u32, end: Option<u32>) ->
             if let Some(&number) = numbers.get(name.as_str()) {
                 entries.push((number, order, None, rule));
             }
-            if let Some((through, call)) = multiplexed(arch, name)
-                && let Some(&number) = numbers.get(through)
+            if let Some((multiplexer, call)) = multiplexed(arch, name)
+                && let Some(&number) = numbers.get(multiplexer)
             {
                 entries.push((number, order, Some(call), rule));
             }
         }
     }
-    // Stable in the profile's order, which decides between rules of one call.
+    // Keep the profile's order for rules on the same call, because it determines their precedence.
     entries.sort_by_key(|(number, order, ..)| (*number, *order));
     let newest = newest(profile, entries.iter().map(|(number, ..)| *number));
-    // A call that is newer than everything the profile names was not known to its author: the program is told that
-    // the kernel lacks it, and falls back, instead of EPERM, which it would take for an answer (runc does the same).
-    let unnamed = |number: u32| match newest {
-        Some(newest) if number > newest => Treatment::Always(ret::ERRNO | ENOSYS),
-        _ => Treatment::Always(profile.default),
+    // A call that is newer than every call in the profile was unknown to the profile's author.
+    // Return ENOSYS for it, as runc does, so that programs use a fallback. They would treat EPERM
+    // as a real failure.
+    let unlisted_outcome = |number: u32| match newest {
+        Some(newest) if number > newest => Outcome::Always(ret::ERRNO | ENOSYS),
+        _ => Outcome::Always(profile.default),
     };
-    let mut all = vec![(first, unnamed(first))];
+    let mut all = vec![(first, unlisted_outcome(first))];
     let mut next_start = newest.map(|newest| newest + 1);
-    for group in entries.chunk_by(|one, other| one.0 == other.0) {
+    for group in entries.chunk_by(|left, right| left.0 == right.0) {
         let number = group[0].0;
         if let Some(start) = next_start.filter(|start| *start <= number) {
-            append(&mut all, start, unnamed(start));
+            append(&mut all, start, unlisted_outcome(start));
             next_start = None;
         }
-        append(&mut all, number, treatment(profile, arch, group));
-        append(&mut all, number + 1, unnamed(number + 1));
+        append(&mut all, number, outcome(profile, arch, group));
+        append(&mut all, number + 1, unlisted_outcome(number + 1));
     }
     if let Some(start) = next_start.filter(|start| end.is_none_or(|end| *start < end)) {
-        append(&mut all, start, unnamed(start));
+        append(&mut all, start, unlisted_outcome(start));
     }
     all
 }
 
-/// The highest number that the profile names; `None` where an unknown call shall not be told as missing.
+/// Returns the highest system call number in the profile, or `None` if newer calls should get the
+/// default action instead of ENOSYS.
 fn newest(profile: &Profile<'_>, numbers: impl Iterator<Item = u32>) -> Option<u32> {
     if matches!(
         profile.default & ret::ACTION,
@@ -163,28 +171,30 @@ fn newest(profile: &Profile<'_>, numbers: impl Iterator<Item = u32>) -> Option<u
     ) {
         return None;
     }
-    // arm's private calls are not new: they have always been far above.
+    // Ignore the ARM-private calls, which have high numbers but are not new.
     numbers
         .filter(|number| *number < ARM_PRIVATE || *number >= X32_BIT)
         .max()
 }
 
-fn treatment(profile: &Profile<'_>, arch: Arch, group: &[Entry<'_>]) -> Treatment {
+fn outcome(profile: &Profile<'_>, arch: Arch, group: &[Entry<'_>]) -> Outcome {
     let mut alternatives = Vec::new();
     for (_, _, call, rule) in group {
-        // A rule that repeats the default says nothing (libseccomp refuses such rules, its callers skip them).
+        // A rule with the default action has no effect. libseccomp rejects such rules, and its
+        // callers skip them.
         if rule.action == profile.default {
             continue;
         }
         match call {
-            None if rule.alternatives.is_empty() => return Treatment::Always(rule.action),
+            None if rule.alternatives.is_empty() => return Outcome::Always(rule.action),
             None => alternatives.extend(
                 rule.alternatives
                     .iter()
                     .map(|conditions| (conditions.clone(), rule.action)),
             ),
-            // The arguments are behind a pointer that no filter can follow. Where the rule forbids, all is forbidden;
-            // where it allows some, nothing is allowed this way (libseccomp would allow all of it).
+            // The arguments of a multiplexed call are behind a pointer, which a filter cannot
+            // follow. A conditional deny rule therefore denies the call entirely, and a conditional
+            // allow rule allows nothing. libseccomp would allow the call entirely.
             Some(call) => {
                 let allows = rule.action >= ret::TRACE && rule.action < ret::KILL_PROCESS;
                 if rule.alternatives.is_empty() || !allows {
@@ -194,9 +204,9 @@ fn treatment(profile: &Profile<'_>, arch: Arch, group: &[Entry<'_>]) -> Treatmen
         }
     }
     if alternatives.is_empty() {
-        return Treatment::Always(profile.default);
+        return Outcome::Always(profile.default);
     }
-    Treatment::When {
+    Outcome::When {
         alternatives,
         is_32_bit: arch.is_32_bit(),
     }
@@ -211,30 +221,31 @@ fn equal(argument: u32, value: u64) -> Condition {
     }
 }
 
-/// Appends a range, over what was said of the same start, and joined with the one before when alike.
-fn append(all: &mut Vec<Range>, start: u32, treatment: Treatment) {
+/// Appends a range. It replaces a previous range with the same start, and is merged with the
+/// preceding range if their outcomes are equal.
+fn append(all: &mut Vec<Range>, start: u32, outcome: Outcome) {
     if all.last().is_some_and(|(last, _)| *last == start) {
         all.pop();
     }
-    if all.last().is_none_or(|(_, before)| *before != treatment) {
-        all.push((start, treatment));
+    if all.last().is_none_or(|(_, before)| *before != outcome) {
+        all.push((start, outcome));
     }
 }
 
-/// A program under way.
+/// The state of a compilation in progress.
 struct Compiler {
     default: u32,
     code: Assembler,
-    /// Conditions that are already written: x86_64 and x32 have theirs in common.
-    blocks: Vec<(Treatment, Target)>,
+    /// The condition blocks that have already been emitted, so that x86_64 and x32 can share them.
+    blocks: Vec<(Outcome, Target)>,
 }
 
 impl Compiler {
-    /// Binary search: the accumulator holds the number.
+    /// Emits a binary search over the ranges. The accumulator holds the system call number.
     fn tree(&mut self, ranges: &[Range]) -> Target {
         match ranges {
             [] => Target::Return(self.default),
-            [(_, treatment)] => self.leaf(treatment),
+            [(_, outcome)] => self.leaf(outcome),
             _ => {
                 let (below, above) = ranges.split_at(ranges.len() / 2);
                 let start = above[0].0;
@@ -244,43 +255,45 @@ impl Compiler {
         }
     }
 
-    fn leaf(&mut self, treatment: &Treatment) -> Target {
-        let (alternatives, is_32_bit) = match treatment {
-            Treatment::Always(action) => return Target::Return(*action),
-            Treatment::When {
+    fn leaf(&mut self, outcome: &Outcome) -> Target {
+        let (alternatives, is_32_bit) = match outcome {
+            Outcome::Always(action) => return Target::Return(*action),
+            Outcome::When {
                 alternatives,
                 is_32_bit,
             } => (alternatives, *is_32_bit),
         };
-        if let Some((_, written)) = self.blocks.iter().find(|(known, _)| known == treatment) {
-            return *written;
+        if let Some((_, block)) = self.blocks.iter().find(|(existing, _)| existing == outcome) {
+            return *block;
         }
         let mut code = Vec::new();
-        // Tests of one argument for equality with one outcome, as profiles have them for socket families, share their loads.
+        // Equality tests on the same argument with the same action share their loads. Profiles use
+        // such tests for socket families.
         for run in alternatives.chunk_by(same_test) {
             let (conditions, action) = &run[0];
             if run.len() == 1 {
                 conditions::alternative(conditions, *action, is_32_bit, &mut code);
                 continue;
             }
-            let values: Vec<u64> = run.iter().map(|(one, _)| one[0].value).collect();
+            let values: Vec<u64> = run.iter().map(|(left, _)| left[0].value).collect();
             for values in values.chunks(conditions::VALUES_MAX) {
                 let argument = conditions[0].argument;
                 conditions::one_of(argument, values, *action, is_32_bit, &mut code);
             }
         }
         code.push(plain(RETURN, self.default));
-        let written = self.code.put(&code);
-        self.blocks.push((treatment.clone(), written));
-        written
+        let block = self.code.put(&code);
+        self.blocks.push((outcome.clone(), block));
+        block
     }
 }
 
-/// Whether two alternatives differ only in the lower word that one argument must equal.
-fn same_test(one: &(Vec<Condition>, u32), other: &(Vec<Condition>, u32)) -> bool {
-    match (one.0.as_slice(), other.0.as_slice()) {
+/// Returns whether two alternatives differ only in the lower word of the value that one argument
+/// must equal.
+fn same_test(left: &(Vec<Condition>, u32), right: &(Vec<Condition>, u32)) -> bool {
+    match (left.0.as_slice(), right.0.as_slice()) {
         ([first], [second]) => {
-            one.1 == other.1
+            left.1 == right.1
                 && first.operator == Operator::Equal
                 && second.operator == Operator::Equal
                 && first.argument == second.argument

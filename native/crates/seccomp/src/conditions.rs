@@ -1,4 +1,5 @@
-//! Conditions on 64-bit arguments as instructions: the upper word decides first, the lower one only where that is undecided.
+//! Compiles conditions on 64-bit arguments to BPF. The upper word is compared first, and the lower
+//! word only if that does not decide the result.
 
 use crate::bpf_asm::{
     AND, ARGUMENTS, JUMP_AT_LEAST, JUMP_EQUAL, JUMP_GREATER, LOAD, RETURN, jump, plain,
@@ -6,26 +7,27 @@ use crate::bpf_asm::{
 use crate::names::Operator;
 use crate::profile::Condition;
 
-/// Where a jump of a comparison goes, until its length is known.
+/// A symbolic jump target, which is resolved once the length of the comparison is known.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum To {
-    /// The instruction after this one.
+enum Branch {
+    /// The next instruction.
     Next,
-    /// The condition holds: on to what follows the comparison.
+    /// The condition is true, so continue after the comparison.
     Holds,
-    /// It does not: on to the next alternative.
+    /// The condition is false, so continue with the next alternative.
     Fails,
 }
 
-/// A comparison's instruction; those that do not jump have `Next` twice.
+/// An instruction of a comparison. An instruction that is not a jump has `Next` for both targets.
 struct Step {
     code: u16,
     k: u32,
-    jt: To,
-    jf: To,
+    jt: Branch,
+    jf: Branch,
 }
 
-/// Appends: return `action` when all conditions hold, else go on behind. At most 6 conditions of at most 6 instructions: every jump is short.
+/// Appends code that returns `action` if all conditions are true, and falls through otherwise.
+/// There are at most 6 conditions of at most 6 instructions each, so every jump is short.
 pub fn alternative(
     conditions: &[Condition],
     action: u32,
@@ -36,18 +38,18 @@ pub fn alternative(
         .iter()
         .map(|condition| comparison(condition, is_32_bit))
         .collect();
-    let mut left: usize = blocks.iter().map(Vec::len).sum();
+    let mut remaining: usize = blocks.iter().map(Vec::len).sum();
     for block in blocks {
         let length = block.len();
         for (at, step) in block.into_iter().enumerate() {
-            let to = |to: To| {
-                let over = match to {
-                    To::Next => 0,
-                    To::Holds => length - at - 1,
-                    // Over the rest and the return.
-                    To::Fails => left - at,
+            let to = |to: Branch| {
+                let distance = match to {
+                    Branch::Next => 0,
+                    Branch::Holds => length - at - 1,
+                    // Skip the remaining instructions and the return.
+                    Branch::Fails => remaining - at,
                 };
-                u8::try_from(over).expect("an alternative is shorter than a short jump")
+                u8::try_from(distance).expect("an alternative is shorter than a short jump")
             };
             let instruction = match step.code {
                 LOAD | AND => plain(step.code, step.k),
@@ -55,15 +57,17 @@ pub fn alternative(
             };
             out.push(instruction);
         }
-        left -= length;
+        remaining -= length;
     }
     out.push(plain(RETURN, action));
 }
 
-/// Most values that one run of jumps tests, so that the first one still reaches the return.
+/// The maximum number of values in one sequence of tests, so that the first jump can still reach
+/// the return.
 pub const VALUES_MAX: usize = 250;
 
-/// Appends: return `action` when the argument equals one of the values, whose upper words are alike; else go on behind. At most VALUES_MAX.
+/// Appends code that returns `action` if the argument equals one of the values, and falls through
+/// otherwise. There must be at most `VALUES_MAX` values, all with the same upper word.
 pub fn one_of(
     argument: u32,
     values: &[u64],
@@ -72,29 +76,35 @@ pub fn one_of(
     out: &mut Vec<libc::sock_filter>,
 ) {
     let low = ARGUMENTS + argument * 8;
-    let short =
-        |over: usize| u8::try_from(over).expect("a run of values is shorter than a short jump");
+    let short_offset = |distance: usize| {
+        u8::try_from(distance).expect("a run of values is shorter than a short jump")
+    };
     if !is_32_bit {
-        let (upper, _) = words(values[0]);
+        let (upper, _) = split_words(values[0]);
         out.push(plain(LOAD, low + 4));
-        // Over the load, the tests and the return.
-        out.push(jump(JUMP_EQUAL, upper, 0, short(values.len() + 2)));
+        // Skip the load, the tests and the return.
+        out.push(jump(JUMP_EQUAL, upper, 0, short_offset(values.len() + 2)));
     }
     out.push(plain(LOAD, low));
-    for (left, value) in (0..values.len()).rev().zip(values) {
-        let (_, lower) = words(*value);
-        out.push(jump(JUMP_EQUAL, lower, short(left), u8::from(left == 0)));
+    for (remaining, value) in (0..values.len()).rev().zip(values) {
+        let (_, lower) = split_words(*value);
+        out.push(jump(
+            JUMP_EQUAL,
+            lower,
+            short_offset(remaining),
+            u8::from(remaining == 0),
+        ));
     }
     out.push(plain(RETURN, action));
 }
 
 fn comparison(condition: &Condition, is_32_bit: bool) -> Vec<Step> {
-    use To::{Fails, Holds, Next};
+    use Branch::{Fails, Holds, Next};
     let low = ARGUMENTS + condition.argument * 8;
-    let (upper, lower) = words(condition.value);
+    let (upper, lower) = split_words(condition.value);
     let step = |code, k, jt, jf| Step { code, k, jt, jf };
     let load = |offset| step(LOAD, offset, Next, Next);
-    // (what decides on the upper word, what on the lower one)
+    // The steps that compare the upper word, and those that compare the lower word.
     let (on_upper, on_lower) = match condition.operator {
         Operator::Equal => (
             vec![step(JUMP_EQUAL, upper, Next, Fails)],
@@ -133,7 +143,7 @@ fn comparison(condition: &Condition, is_32_bit: bool) -> Vec<Step> {
             vec![step(JUMP_GREATER, lower, Fails, Holds)],
         ),
         Operator::MaskedEqual => {
-            let (want_upper, want_lower) = words(condition.second & condition.value);
+            let (want_upper, want_lower) = split_words(condition.second & condition.value);
             (
                 vec![
                     step(AND, upper, Next, Next),
@@ -156,7 +166,10 @@ fn comparison(condition: &Condition, is_32_bit: bool) -> Vec<Step> {
     steps
 }
 
-fn words(value: u64) -> (u32, u32) {
-    #[expect(clippy::cast_possible_truncation, reason = "the lower word is wanted")]
+fn split_words(value: u64) -> (u32, u32) {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "truncation to the lower word is intended"
+    )]
     ((value >> 32) as u32, value as u32)
 }

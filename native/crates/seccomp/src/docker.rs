@@ -1,6 +1,8 @@
-//! Profiles in docker's format, whose rules hold only in some worlds; the default one is default.json, docker's meaning in our own words.
+//! Reads profiles in Docker's format, in which rules can depend on capabilities, architecture and
+//! kernel version. The default profile, default.json, is our own equivalent of Docker's.
 //!
-//! Calls that default.json does not name fail with EPERM, or with ENOSYS when they are newer than all that it names.
+//! System calls that default.json does not list fail with EPERM, or with ENOSYS if they are newer
+//! than every listed call.
 
 use crate::arch::Arch;
 use rustix::thread::CapabilitySet;
@@ -10,8 +12,8 @@ use shoal_protocol::{Doing, Failure};
 
 const DEFAULT: &str = include_str!("default.json");
 
-/// The capabilities that Docker gives a container which asks for nothing; its profile is made for them.
-pub const DOCKERS_CAPABILITIES: [&str; 14] = [
+/// Docker's default capabilities, for which its default profile is designed.
+pub const DOCKER_DEFAULT_CAPABILITIES: [&str; 14] = [
     "CAP_CHOWN",
     "CAP_DAC_OVERRIDE",
     "CAP_FSETID",
@@ -28,16 +30,17 @@ pub const DOCKERS_CAPABILITIES: [&str; 14] = [
     "CAP_AUDIT_WRITE",
 ];
 
-/// Facts that the rules of a profile depend on.
-pub struct World {
-    /// The container's bounding set; bit n is capability n.
+/// The properties of the container and the host that a profile's rules can depend on.
+pub struct Environment {
+    /// The container's bounding set, in which bit n is capability n.
     pub bounding: u64,
     pub arch: Arch,
-    /// The kernel's version.
+    /// The kernel's major and minor version.
     pub kernel: (u32, u32),
 }
 
-/// Docker's profile: OCI's with rules that hold only in some worlds (profiles/seccomp/seccomp.go).
+/// A Docker profile, which extends the OCI format with conditional rules
+/// (profiles/seccomp/seccomp.go).
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Profile {
@@ -61,7 +64,7 @@ struct Architectures {
 struct Rule {
     #[serde(flatten)]
     rule: Syscall,
-    /// The one name of old profiles.
+    /// The single system call name that older profiles use.
     #[serde(default)]
     name: Option<String>,
     #[serde(default)]
@@ -75,45 +78,49 @@ struct Rule {
 struct Condition {
     #[serde(default)]
     caps: Option<Vec<String>>,
-    /// Go's names: amd64.
+    /// Architecture names as Go spells them, such as amd64.
     #[serde(default)]
     arches: Option<Vec<String>>,
     #[serde(default)]
     min_kernel: Option<String>,
 }
 
-impl World {
-    /// This machine, for a container with this bounding set.
+impl Environment {
+    /// Returns the environment of a container with this bounding set on the current host.
     pub fn of(bounding: u64) -> Result<Self, Failure> {
-        let task = "reading the kernel's version";
-        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").doing(task)?;
+        let operation = "reading the kernel version";
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").doing(operation)?;
         Ok(Self {
             bounding,
             arch: Arch::NATIVE,
-            kernel: version(&release)
-                .ok_or_else(|| Failure::invalid(task, format!("{release:?} is no version")))?,
+            kernel: version(&release).ok_or_else(|| {
+                Failure::invalid(operation, format!("{release:?} is not a valid version"))
+            })?,
         })
     }
 
-    /// The profile of containers that ask for none.
+    /// Returns the profile for containers that do not specify one.
     pub fn default_profile(&self) -> Seccomp {
         self.choose(DEFAULT)
             .expect("our own profile is well-formed")
     }
 
-    /// The rules of docker's profile that hold here.
+    /// Parses a Docker profile and keeps the rules that apply in this environment.
     pub fn choose(&self, text: &str) -> Result<Seccomp, Failure> {
-        let task = "reading seccomp.profile";
-        let read: Profile = serde_json::from_slice(text.as_bytes())
-            .map_err(|error| Failure::invalid(task, error.to_string()))?;
-        let mut profile = read.profile;
-        let own = self.arch.name();
-        let mapped = read.arch_map.unwrap_or_default().into_iter();
-        if let Some(found) = mapped.into_iter().find(|entry| entry.architecture == own) {
+        let operation = "reading seccomp.profile";
+        let parsed: Profile = serde_json::from_slice(text.as_bytes())
+            .map_err(|error| Failure::invalid(operation, error.to_string()))?;
+        let mut profile = parsed.profile;
+        let arch_name = self.arch.name();
+        let mapped = parsed.arch_map.unwrap_or_default().into_iter();
+        if let Some(found) = mapped
+            .into_iter()
+            .find(|entry| entry.architecture == arch_name)
+        {
             if !profile.architectures.is_empty() {
                 return Err(Failure::invalid(
-                    task,
-                    "both architectures and archMap are given; leave one out",
+                    operation,
+                    "both architectures and archMap are specified; remove one of them",
                 ));
             }
             profile.architectures = vec![found.architecture];
@@ -121,7 +128,7 @@ impl World {
                 .architectures
                 .extend(found.sub_architectures.unwrap_or_default());
         }
-        for rule in read.syscalls.unwrap_or_default() {
+        for rule in parsed.syscalls.unwrap_or_default() {
             let included = rule
                 .includes
                 .map_or(Ok(true), |condition| self.meets(&condition, true))?;
@@ -137,35 +144,36 @@ impl World {
         Ok(profile)
     }
 
-    /// Whether all (or, for an exclusion, any) of what a condition names holds.
+    /// Returns whether all parts of a condition are met or, if `all` is false, whether any part is
+    /// met.
     fn meets(&self, condition: &Condition, all: bool) -> Result<bool, Failure> {
-        let mut found = Vec::new();
+        let mut results = Vec::new();
         for name in condition.caps.iter().flatten() {
             let bare = name.strip_prefix("CAP_").unwrap_or(name);
-            let known = CapabilitySet::from_name(bare);
-            found.push(known.is_some_and(|one| self.bounding & one.bits() != 0));
+            let capability = CapabilitySet::from_name(bare);
+            results.push(capability.is_some_and(|set| self.bounding & set.bits() != 0));
         }
         if let Some(arches) = condition.arches.as_ref().filter(|list| !list.is_empty()) {
-            found.push(arches.iter().any(|name| name == go_name(self.arch)));
+            results.push(arches.iter().any(|name| name == go_name(self.arch)));
         }
         if let Some(kernel) = &condition.min_kernel {
-            let wanted = version(kernel).ok_or_else(|| {
+            let minimum = version(kernel).ok_or_else(|| {
                 Failure::invalid(
                     "reading seccomp.profile",
-                    format!("minKernel {kernel:?} is no version"),
+                    format!("minKernel {kernel:?} is not a valid version"),
                 )
             })?;
-            found.push(self.kernel >= wanted);
+            results.push(self.kernel >= minimum);
         }
         Ok(if all {
-            found.iter().all(|holds| *holds)
+            results.iter().all(|is_met| *is_met)
         } else {
-            found.iter().any(|holds| *holds)
+            results.iter().any(|is_met| *is_met)
         })
     }
 }
 
-/// The first two numbers of a version.
+/// Parses the major and minor number of a version.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text
         .split(|character: char| !character.is_ascii_digit())

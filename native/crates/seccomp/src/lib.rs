@@ -1,6 +1,8 @@
-//! System call filters: an OCI seccomp section compiled to classic BPF without libseccomp, Docker's default profile, and the load itself.
+//! Seccomp filters. This crate compiles an OCI seccomp section to classic BPF without libseccomp,
+//! provides Docker's default profile, and loads filters.
 //!
-//! The meaning is libseccomp's, as runc and crun use it, so that a profile does here what it does there; where this crate is stricter it says so.
+//! The semantics match libseccomp as runc and crun use it, so that a profile behaves the same here.
+//! Comments note the cases in which this crate is stricter.
 
 pub mod arch;
 mod bpf_asm;

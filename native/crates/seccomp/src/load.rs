@@ -1,4 +1,4 @@
-//! Putting a filter on the calling thread.
+//! Loads a filter for the calling thread.
 
 use crate::program::Program;
 use std::io;
@@ -6,16 +6,19 @@ use std::os::fd::{FromRawFd, OwnedFd};
 
 const SECCOMP_SET_MODE_FILTER: libc::c_ulong = 1;
 
-/// seccomp(2): from here on the filter judges every call of this thread, and for ever. Gives the listener's descriptor (close-on-exec)
-/// when a rule notifies. Needs no_new_privs or CAP_SYS_ADMIN in the user namespace (EACCES). Allocates nothing.
+/// Loads the filter with seccomp(2). It applies permanently to every later system call of this
+/// thread. Returns the close-on-exec listener descriptor if a rule sends notifications.
+///
+/// Fails with EACCES without no_new_privs or CAP_SYS_ADMIN in the user namespace. Does not allocate
+/// memory.
 pub fn load(program: &Program) -> io::Result<Option<OwnedFd>> {
     let filter = libc::sock_fprog {
-        // The compiler makes no program of over 4096 instructions, nor does the cache give one.
+        // Neither the compiler nor the cache produces a program with more than 4096 instructions.
         len: u16::try_from(program.instructions.len())
             .map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?,
         filter: program.instructions.as_ptr().cast_mut(),
     };
-    // SAFETY: the kernel reads `len` instructions at `filter`, which live over the call, and writes nothing.
+    // SAFETY: the kernel only reads `len` instructions at `filter`, and they outlive the call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_seccomp,
@@ -31,6 +34,6 @@ pub fn load(program: &Program) -> io::Result<Option<OwnedFd>> {
         return Ok(None);
     }
     let fd = i32::try_from(result).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
-    // SAFETY: with NEW_LISTENER the kernel gives a new descriptor, which nobody else owns.
+    // SAFETY: with NEW_LISTENER, the kernel returns a new descriptor that nothing else owns.
     Ok(Some(unsafe { OwnedFd::from_raw_fd(fd) }))
 }

@@ -1,6 +1,6 @@
-//! The words of a profile: actions, operators and flags, as runtime-spec writes them, and what they are to the kernel.
+//! The names of actions, operators and flags in runtime-spec, and their kernel values.
 
-/// Values of <linux/seccomp.h>.
+/// The filter return values from <linux/seccomp.h>.
 pub mod ret {
     pub const KILL_PROCESS: u32 = 0x8000_0000;
     pub const KILL_THREAD: u32 = 0x0000_0000;
@@ -10,17 +10,17 @@ pub mod ret {
     pub const TRACE: u32 = 0x7ff0_0000;
     pub const LOG: u32 = 0x7ffc_0000;
     pub const ALLOW: u32 = 0x7fff_0000;
-    /// The part that says what happens.
+    /// The mask for the action part of a return value.
     pub const ACTION: u32 = 0xffff_0000;
 }
 
-/// Largest errno that the kernel hands on (include/linux/err.h).
+/// The largest errno that the kernel returns (include/linux/err.h).
 pub const ERRNO_MAX: u32 = 4095;
-/// Largest message of TRACE: the value's lower half.
+/// The largest data value for TRACE, which is stored in the lower 16 bits of the return value.
 const TRACE_DATA_MAX: u32 = 0xffff;
 const EPERM: u32 = 1;
 
-/// Every action, as `features` tells them.
+/// All supported actions, as `features` lists them.
 pub const ACTIONS: [&str; 9] = [
     "SCMP_ACT_ALLOW",
     "SCMP_ACT_ERRNO",
@@ -33,7 +33,7 @@ pub const ACTIONS: [&str; 9] = [
     "SCMP_ACT_TRAP",
 ];
 
-/// Every operator, as `features` tells them.
+/// All supported operators, as `features` lists them.
 pub const OPERATORS: [&str; 7] = [
     "SCMP_CMP_EQ",
     "SCMP_CMP_GE",
@@ -44,7 +44,7 @@ pub const OPERATORS: [&str; 7] = [
     "SCMP_CMP_NE",
 ];
 
-/// Every flag and its bit (SECCOMP_FILTER_FLAG_* of <linux/seccomp.h>).
+/// All supported flags and their bits (SECCOMP_FILTER_FLAG_* in <linux/seccomp.h>).
 pub const FLAGS: [(&str, u32); 4] = [
     ("SECCOMP_FILTER_FLAG_TSYNC", TSYNC),
     ("SECCOMP_FILTER_FLAG_LOG", 1 << 1),
@@ -69,7 +69,7 @@ pub enum Operator {
     MaskedEqual,
 }
 
-/// The operator of a name.
+/// Parses an operator name.
 pub fn operator(name: &str) -> Option<Operator> {
     Some(match name {
         "SCMP_CMP_EQ" => Operator::Equal,
@@ -83,7 +83,8 @@ pub fn operator(name: &str) -> Option<Operator> {
     })
 }
 
-/// Return value of a filter for an action; EPERM when it takes an errno and none is given. Err: why not.
+/// Converts an action to a filter return value. An action that takes an errno defaults to EPERM.
+/// The error describes why the action is invalid.
 pub fn action(name: &str, errno: Option<u32>) -> Result<u32, String> {
     let value = match name {
         "SCMP_ACT_ERRNO" => return with_data(name, ret::ERRNO, errno, ERRNO_MAX),
@@ -94,18 +95,28 @@ pub fn action(name: &str, errno: Option<u32>) -> Result<u32, String> {
         "SCMP_ACT_NOTIFY" => ret::USER_NOTIF,
         "SCMP_ACT_LOG" => ret::LOG,
         "SCMP_ACT_ALLOW" => ret::ALLOW,
-        _ => return Err(format!("action {name:?} is none of {}", ACTIONS.join(", "))),
+        _ => {
+            return Err(format!(
+                "action {name:?} is not one of {}",
+                ACTIONS.join(", ")
+            ));
+        }
     };
     match errno {
-        // runtime-spec, "seccomp": an action that takes no errno MUST be refused with one.
-        Some(errno) => Err(format!("action {name:?} takes no errno, {errno} is given")),
+        // runtime-spec ("seccomp") requires an error if an errno is set for an action that takes
+        // none.
+        Some(errno) => Err(format!(
+            "action {name:?} takes no errno, but {errno} is specified"
+        )),
         None => Ok(value),
     }
 }
 
-fn with_data(name: &str, action: u32, errno: Option<u32>, most: u32) -> Result<u32, String> {
+fn with_data(name: &str, action: u32, errno: Option<u32>, data_max: u32) -> Result<u32, String> {
     match errno.unwrap_or(EPERM) {
-        errno if errno <= most => Ok(action | errno),
-        errno => Err(format!("errno {errno} of action {name:?} is over {most}")),
+        errno if errno <= data_max => Ok(action | errno),
+        errno => Err(format!(
+            "errno {errno} of action {name:?} exceeds {data_max}"
+        )),
     }
 }

@@ -1,7 +1,7 @@
-//! Handing a filter's listener to the agent that answers it (runtime-spec, "The Container Process State").
+//! Passes a filter's listener to the seccomp agent (runtime-spec, "The Container Process State").
 //!
-//! The process under the filter does nothing for that but to tell its descriptor's number: the parent, whom no filter stops, takes the
-//! descriptor out of it and sends it on.
+//! The filtered process only reports the number of the listener descriptor. Its parent, which is
+//! not filtered, copies the descriptor from the process and sends it to the agent.
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
@@ -13,10 +13,10 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
-/// The one name of `fds`.
+/// The only entry in `fds`.
 const SECCOMP_FD: &str = "seccompFd";
 
-/// Message to the agent.
+/// The message that is sent to the agent.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProcessState<'a> {
@@ -28,8 +28,9 @@ pub struct ProcessState<'a> {
     state: &'a State,
 }
 
-/// Takes descriptor `number` out of the process `pidfd` (pid `pid` here) and sends it to the socket `listener_path`.
-/// `metadata` is linux.seccomp.listenerMetadata. Needs the right to trace that process.
+/// Copies descriptor `number` from the process `pidfd` and sends it to the socket at
+/// `listener_path`. `pid` is the process's PID in the caller's namespace, and `metadata` is
+/// linux.seccomp.listenerMetadata. Requires permission to trace the process.
 pub fn forward(
     pidfd: BorrowedFd<'_>,
     number: i32,
@@ -38,32 +39,33 @@ pub fn forward(
     metadata: &str,
     state: &State,
 ) -> Result<(), Failure> {
-    let doing =
-        || format!("handing the seccomp listener to linux.seccomp.listenerPath {listener_path:?}");
-    let unreachable = || {
+    let operation =
+        || format!("sending the seccomp listener to linux.seccomp.listenerPath {listener_path:?}");
+    let connect_operation = || {
         format!(
             "failed to connect with seccomp agent at linux.seccomp.listenerPath {listener_path:?}"
         )
     };
     let listener = pidfd_getfd(pidfd, number, PidfdGetfdFlags::empty())
-        .map_err(|error| Failure::io(doing(), &error.into()))?;
-    let told = ProcessState {
+        .map_err(|error| Failure::io(operation(), &error.into()))?;
+    let message = ProcessState {
         oci_version: &state.oci_version,
         fds: [SECCOMP_FD],
         pid,
         metadata,
         state,
     };
-    let text = serde_json::to_vec(&told).expect("the state is plain data");
-    let socket =
-        UnixStream::connect(listener_path).map_err(|error| Failure::io(unreachable(), &error))?;
-    send(&socket, &text, listener.as_fd()).map_err(|error| Failure::io(doing(), &error))
+    let text = serde_json::to_vec(&message).expect("the state is plain data");
+    let socket = UnixStream::connect(listener_path)
+        .map_err(|error| Failure::io(connect_operation(), &error))?;
+    send(&socket, &text, listener.as_fd()).map_err(|error| Failure::io(operation(), &error))
 }
 
-/// One message with one descriptor; what does not fit at once follows without it.
+/// Sends a message with one descriptor. After a short write, the rest is sent without the
+/// descriptor.
 fn send(mut socket: &UnixStream, text: &[u8], fd: BorrowedFd<'_>) -> io::Result<()> {
-    let mut room = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = SendAncillaryBuffer::new(&mut room);
+    let mut storage = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut storage);
     let fds = [fd];
     control.push(SendAncillaryMessage::ScmRights(&fds));
     let parts = [IoSlice::new(text)];

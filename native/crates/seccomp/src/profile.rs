@@ -1,89 +1,92 @@
-//! A profile read and checked: every word known, every rule as alternatives of conditions; a refusal names its field and value.
+//! Parses and validates a profile, converting each rule to alternative sets of conditions. Errors
+//! name the field and its value.
 
 use crate::arch::{Arch, Listed};
 use crate::names::{self, Operator, ret};
 use shoal_protocol::Failure;
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg};
 
-/// Arguments of a system call.
+/// The maximum number of arguments of a system call.
 pub const ARGUMENTS_MAX: u32 = 6;
-/// Longest name of a system call that is taken for one; the longest of Linux has 28 bytes.
+/// The maximum length of a system call name. The longest name in Linux has 28 bytes.
 const NAME_BYTES_MAX: usize = 64;
-/// Most names times conditions over all rules: forty times what Docker's profile has, and more than a program of 4096 instructions can hold.
+/// The maximum of names times conditions, summed over all rules. This is forty times the size of
+/// Docker's profile, and more than a program of 4096 instructions can hold.
 const CASES_MAX: usize = 20_000;
 
-/// One comparison of one argument.
+/// A comparison on one system call argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Condition {
-    /// 0..5
+    /// The index of the argument, from 0 to 5.
     pub argument: u32,
     pub operator: Operator,
     pub value: u64,
-    /// Value to compare with under the mask `value`, for MaskedEqual.
+    /// For `MaskedEqual`, the value to compare with. `value` is then the mask.
     pub second: u64,
 }
 
-/// One rule: what happens to these calls when one of the alternatives holds as a whole.
+/// A rule. Its action applies to the named calls if all conditions of any one alternative are true.
 #[derive(Debug)]
 pub struct Rule<'a> {
     pub names: &'a [String],
     pub action: u32,
-    /// Empty: always.
+    /// If this is empty, the rule is unconditional.
     pub alternatives: Vec<Vec<Condition>>,
 }
 
-/// A checked profile.
+/// A validated profile.
 #[derive(Debug)]
 pub struct Profile<'a> {
     pub default: u32,
-    /// The native one first; none twice.
+    /// The architectures without duplicates, starting with the native one.
     pub architectures: Vec<Arch>,
     pub rules: Vec<Rule<'a>>,
-    /// SECCOMP_FILTER_FLAG_*
+    /// The SECCOMP_FILTER_FLAG_* bits.
     pub flags: u32,
 }
 
-fn refuse(field: &str, why: impl Into<String>) -> Failure {
-    Failure::invalid(format!("reading linux.seccomp.{field}"), why)
+fn refuse(field: &str, reason: impl Into<String>) -> Failure {
+    Failure::invalid(format!("reading linux.seccomp.{field}"), reason)
 }
 
-/// Reads a profile for a machine of architecture `native`.
-pub fn read(from: &Seccomp, native: Arch) -> Result<Profile<'_>, Failure> {
-    let default = names::action(&from.default_action, from.default_errno_ret)
-        .map_err(|why| refuse("defaultAction", why))?;
+/// Parses a profile for a host with architecture `native`.
+pub fn read(config: &Seccomp, native: Arch) -> Result<Profile<'_>, Failure> {
+    let default = names::action(&config.default_action, config.default_errno_ret)
+        .map_err(|reason| refuse("defaultAction", reason))?;
     if default == ret::USER_NOTIF {
-        // The listener is told of by system calls of the very process that would then wait for it (runc refuses it too).
+        // The process needs system calls to hand over the listener, and those calls would block
+        // waiting for it. runc rejects this too.
         return Err(refuse(
             "defaultAction",
-            "SCMP_ACT_NOTIFY would stop the container's own start; give it to single system calls",
+            "SCMP_ACT_NOTIFY as the default action would block the container's startup; use it for individual system calls",
         ));
     }
     let cases = |rule: &Syscall| rule.names.len().saturating_mul(rule.args.len().max(1));
-    if from
+    if config
         .syscalls
         .iter()
         .fold(0, |sum: usize, rule| sum.saturating_add(cases(rule)))
         > CASES_MAX
     {
-        let why = format!("names and their conditions are over the limit of {CASES_MAX}");
-        return Err(refuse("syscalls", why));
+        let reason = format!("the number of names and conditions exceeds the limit of {CASES_MAX}");
+        return Err(refuse("syscalls", reason));
     }
     let rules = (0..)
-        .zip(&from.syscalls)
-        .map(|(at, rule)| read_rule(at, rule))
+        .zip(&config.syscalls)
+        .map(|(index, rule)| read_rule(index, rule))
         .collect::<Result<Vec<_>, _>>()?;
     let notifies = rules.iter().any(|rule| rule.action == ret::USER_NOTIF);
-    if notifies && from.listener_path.is_empty() {
+    if notifies && config.listener_path.is_empty() {
         return Err(refuse(
             "listenerPath",
-            "it is empty, and SCMP_ACT_NOTIFY needs a listener",
+            "the path is empty, but SCMP_ACT_NOTIFY requires a listener",
         ));
     }
     Ok(Profile {
         default,
-        architectures: architectures(&from.architectures, native)?,
+        architectures: architectures(&config.architectures, native)?,
         rules,
-        flags: flags(from, notifies)?,
+        flags: flags(config, notifies)?,
     })
 }
 
@@ -92,12 +95,15 @@ fn architectures(names: &[String], native: Arch) -> Result<Vec<Arch>, Failure> {
     for name in names {
         match Arch::named(name) {
             Some(Listed::Supported(arch)) if !all.contains(&arch) => all.push(arch),
-            // A call of a foreign architecture is killed as any that is not listed; it cannot come here.
+            // Skip duplicates and foreign architectures. A foreign system call cannot occur on this
+            // host.
             Some(_) => {}
             None => {
                 return Err(refuse(
                     "architectures",
-                    format!("{name:?} is no architecture; write SCMP_ARCH_X86_64 and the like"),
+                    format!(
+                        "{name:?} is not a known architecture; use a name such as SCMP_ARCH_X86_64"
+                    ),
                 ));
             }
         }
@@ -105,50 +111,54 @@ fn architectures(names: &[String], native: Arch) -> Result<Vec<Arch>, Failure> {
     Ok(all)
 }
 
-fn flags(from: &Seccomp, notifies: bool) -> Result<u32, Failure> {
+fn flags(config: &Seccomp, notifies: bool) -> Result<u32, Failure> {
     let mut all = if notifies { names::NEW_LISTENER } else { 0 };
-    let Some(names) = &from.flags else {
-        // As runc: without it, processes under a filter lose the speculation of store bypasses on older kernels.
+    let Some(names) = &config.flags else {
+        // Default to SPEC_ALLOW, as runc does. Otherwise, older kernels disable speculative store
+        // bypass for filtered processes.
         return Ok(all | names::SPEC_ALLOW);
     };
     for name in names {
         match names::FLAGS.iter().find(|(known, _)| known == name) {
-            // One thread loads the filter, and exec leaves no other: there is nothing to synchronise. With a listener the kernel refuses both.
+            // TSYNC is unnecessary, because a single thread loads the filter and exec leaves no
+            // others. The kernel also rejects it in combination with a listener.
             Some((_, names::TSYNC)) => {}
-            // The kernel refuses it without a listener, where it means nothing.
+            // This flag has no meaning without a listener, and the kernel would reject it.
             Some((_, names::WAIT_KILLABLE_RECV)) if !notifies => {}
             Some((_, bit)) => all |= bit,
             None => {
                 let known = names::FLAGS.map(|(name, _)| name).join(", ");
-                return Err(refuse("flags", format!("{name:?} is none of {known}")));
+                return Err(refuse("flags", format!("{name:?} is not one of {known}")));
             }
         }
     }
     Ok(all)
 }
 
-fn read_rule(at: usize, rule: &Syscall) -> Result<Rule<'_>, Failure> {
-    let refuse_here = |field: &str, why: String| refuse(&format!("syscalls[{at}].{field}"), why);
-    let action =
-        names::action(&rule.action, rule.errno_ret).map_err(|why| refuse_here("action", why))?;
+fn read_rule(index: usize, rule: &Syscall) -> Result<Rule<'_>, Failure> {
+    let refuse_field =
+        |field: &str, reason: String| refuse(&format!("syscalls[{index}].{field}"), reason);
+    let action = names::action(&rule.action, rule.errno_ret)
+        .map_err(|reason| refuse_field("action", reason))?;
     if rule.names.is_empty() {
-        return Err(refuse_here("names", "it is empty".to_owned()));
+        return Err(refuse_field("names", "it is empty".to_owned()));
     }
     for name in &rule.names {
         if !is_name(name) {
-            let why = format!("{name:?} cannot be a system call's name");
-            return Err(refuse_here("names", why));
+            let reason = format!("{name:?} is not a valid system call name");
+            return Err(refuse_field("names", reason));
         }
         if action == ret::USER_NOTIF && name == "write" {
-            // runc and crun refuse the same: the start itself tells its parent of the listener by write(2).
-            let why = "SCMP_ACT_NOTIFY cannot be used for the write syscall".to_owned();
-            return Err(refuse_here("names", why));
+            // Startup uses write(2) to report the listener to the parent. runc and crun reject this
+            // too.
+            let reason = "SCMP_ACT_NOTIFY cannot be used for the write syscall".to_owned();
+            return Err(refuse_field("names", reason));
         }
     }
     let conditions = rule
         .args
         .iter()
-        .map(|arg| read_condition(arg).map_err(|why| refuse_here("args", why)))
+        .map(|arg| read_condition(arg).map_err(|reason| refuse_field("args", reason)))
         .collect::<Result<Vec<_>, _>>()?;
     Ok(Rule {
         names: &rule.names,
@@ -157,10 +167,11 @@ fn read_rule(at: usize, rule: &Syscall) -> Result<Rule<'_>, Failure> {
     })
 }
 
-/// A word that is shaped like a name but is none here is another kernel's; any other is a mistake or an attack.
+/// Returns whether a name is well-formed. A well-formed but unknown name may belong to another
+/// kernel. Anything else is an error.
 fn is_name(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(plain)
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_allowed)
 }
 
 fn read_condition(arg: &SyscallArg) -> Result<Condition, String> {
@@ -169,7 +180,7 @@ fn read_condition(arg: &SyscallArg) -> Result<Condition, String> {
     }
     let operator = names::operator(&arg.op).ok_or_else(|| {
         let known = names::OPERATORS.join(", ");
-        format!("op {:?} is none of {known}", arg.op)
+        format!("op {:?} is not one of {known}", arg.op)
     })?;
     Ok(Condition {
         argument: arg.index,
@@ -179,23 +190,26 @@ fn read_condition(arg: &SyscallArg) -> Result<Condition, String> {
     })
 }
 
-/// All must hold; but where two are about one argument, each alone is enough (what runc, and therefore every profile of old, takes it for).
+/// Groups a rule's conditions into alternatives. Normally all conditions must be true. If two refer
+/// to the same argument, any one condition is enough. runc behaves this way, and existing profiles
+/// rely on it.
 fn alternatives(conditions: Vec<Condition>) -> Vec<Vec<Condition>> {
     let mut seen = [false; ARGUMENTS_MAX as usize];
-    let twice = conditions
+    let has_repeated_argument = conditions
         .iter()
         .any(|condition| std::mem::replace(&mut seen[condition.argument as usize], true));
-    let mut all = if twice {
-        conditions.into_iter().map(|one| vec![one]).collect()
+    let mut all = if has_repeated_argument {
+        conditions.into_iter().map(|item| vec![item]).collect()
     } else {
         vec![conditions]
     };
     for alternative in &mut all {
-        // No bit is compared: it always holds.
-        let says = |one: &Condition| one.operator != Operator::MaskedEqual || one.value != 0;
-        alternative.retain(says);
+        // A masked comparison with an empty mask is always true.
+        let is_significant =
+            |item: &Condition| item.operator != Operator::MaskedEqual || item.value != 0;
+        alternative.retain(is_significant);
     }
-    // Where nothing is left of one, it holds always, and the others add nothing.
+    // An alternative without conditions always matches, which makes the rule unconditional.
     if all.iter().any(Vec::is_empty) {
         return Vec::new();
     }

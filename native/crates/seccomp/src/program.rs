@@ -1,45 +1,46 @@
-//! A compiled filter: the instructions as the kernel takes them, and the flags to load it with.
+//! A compiled filter: its BPF instructions and the flags to load it with.
 
 use crate::names;
 
-/// Longest program the kernel takes (BPF_MAXINSNS of <linux/bpf_common.h>).
+/// The maximum number of instructions that the kernel accepts (BPF_MAXINSNS in
+/// <linux/bpf_common.h>).
 pub const INSTRUCTIONS_MAX: usize = 4096;
 
-/// The beginning of a program's bytes.
+/// The magic bytes at the start of a serialized program.
 const MAGIC: &[u8; 8] = b"shoalsc1";
 const INSTRUCTION_BYTES: usize = 8;
 
-/// One filter, ready to load.
+/// A compiled filter that is ready to load.
 #[derive(Debug, Clone)]
 pub struct Program {
     pub instructions: Vec<libc::sock_filter>,
-    /// SECCOMP_FILTER_FLAG_*, with NEW_LISTENER when a rule notifies.
+    /// The SECCOMP_FILTER_FLAG_* bits, including NEW_LISTENER if a rule sends notifications.
     pub flags: u32,
 }
 
 impl Program {
-    /// Whether loading gives a descriptor that somebody must listen on.
+    /// Returns whether loading the filter creates a listener, which an agent must serve.
     pub fn notifies(&self) -> bool {
         self.flags & names::NEW_LISTENER != 0
     }
 
-    /// The program as it is kept in a file.
+    /// Serializes the program for storage in a file.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = [&MAGIC[..], &self.flags.to_le_bytes()].concat();
-        for one in &self.instructions {
-            bytes.extend_from_slice(&one.code.to_le_bytes());
-            bytes.extend_from_slice(&[one.jt, one.jf]);
-            bytes.extend_from_slice(&one.k.to_le_bytes());
+        for instruction in &self.instructions {
+            bytes.extend_from_slice(&instruction.code.to_le_bytes());
+            bytes.extend_from_slice(&[instruction.jt, instruction.jf]);
+            bytes.extend_from_slice(&instruction.k.to_le_bytes());
         }
         bytes
     }
 
-    /// The program that `to_bytes` wrote; `None` for anything else.
+    /// Deserializes the output of `to_bytes`. Returns `None` for invalid input.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (flags, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (instructions, rest) = body.as_chunks::<INSTRUCTION_BYTES>();
-        let whole = rest.is_empty() && (1..=INSTRUCTIONS_MAX).contains(&instructions.len());
-        whole.then(|| Self {
+        let is_valid = rest.is_empty() && (1..=INSTRUCTIONS_MAX).contains(&instructions.len());
+        is_valid.then(|| Self {
             flags: u32::from_le_bytes(*flags),
             instructions: instructions
                 .iter()
@@ -56,14 +57,21 @@ impl Program {
 
 impl PartialEq for Program {
     fn eq(&self, other: &Self) -> bool {
-        let plain = |one: &libc::sock_filter| (one.code, one.jt, one.jf, one.k);
+        let fields = |instruction: &libc::sock_filter| {
+            (
+                instruction.code,
+                instruction.jt,
+                instruction.jf,
+                instruction.k,
+            )
+        };
         self.flags == other.flags
             && self.instructions.len() == other.instructions.len()
             && self
                 .instructions
                 .iter()
-                .map(plain)
-                .eq(other.instructions.iter().map(plain))
+                .map(fields)
+                .eq(other.instructions.iter().map(fields))
     }
 }
 

@@ -1,21 +1,21 @@
-//! The compiler against the plain evaluator, over profiles and calls that a seed makes.
+//! Compares the compiler with the reference evaluator on seeded random profiles and system calls.
 
 mod containers_common;
 mod libseccomp;
 
 use crate::arch::{self, Arch};
-use crate::docker::World;
+use crate::docker::Environment;
 use crate::names::{ACTIONS, OPERATORS};
 use crate::oracle::{Call, check, run, verdict};
 use crate::{Program, compile_for};
 use shoal_protocol::oci::{Seccomp, Syscall, SyscallArg};
 
-/// Docker's 14 capabilities (spec B5).
+/// Docker's 14 default capabilities (spec B5).
 pub const DOCKER_CAPABILITIES: u64 = 0xa804_25fb;
 
 fn default_profile(bounding: u64, arch: Arch) -> Seccomp {
     let kernel = (6, 18);
-    World {
+    Environment {
         bounding,
         arch,
         kernel,
@@ -23,7 +23,7 @@ fn default_profile(bounding: u64, arch: Arch) -> Seccomp {
     .default_profile()
 }
 
-/// xorshift64*: enough to choose cases by.
+/// An xorshift64* generator, which is good enough for choosing test cases.
 struct Random(u64);
 
 impl Random {
@@ -46,7 +46,7 @@ impl Random {
         from[self.below(from.len())]
     }
 
-    /// Values around which comparisons change their mind.
+    /// Returns a value near a boundary at which comparison results change.
     fn value(&mut self) -> u64 {
         let near = [
             0,
@@ -122,7 +122,7 @@ fn profile(random: &mut Random, names: &[&str]) -> Seccomp {
     }
 }
 
-/// A call that the profile may have an opinion on.
+/// Generates a system call that the profile's rules are likely to match.
 fn call(random: &mut Random, profile: &Seccomp, names: &[&str]) -> Call {
     let arch = random.pick(&Arch::ALL);
     let named = match random.below(4) {
@@ -176,9 +176,9 @@ fn compiled(profile: &Seccomp, native: Arch) -> Program {
 }
 
 #[test]
-fn compile_says_what_the_plain_evaluator_says() {
+fn compiled_programs_match_the_reference_evaluator() {
     let names: Vec<&str> = arch::names().collect();
-    // Few names, so that rules meet on the same call.
+    // Use few names, so that several rules apply to the same call.
     let few = [
         "read",
         "write",
@@ -199,7 +199,7 @@ fn compile_says_what_the_plain_evaluator_says() {
         let profile = profile(&mut random, names);
         let native = random.pick(&[Arch::X86_64, Arch::Aarch64, Arch::Riscv64]);
         let Ok(program) = compile_for(&profile, native) else {
-            // Its conditions are over 4096 instructions.
+            // This profile needs more than 4096 instructions.
             too_long += 1;
             continue;
         };
@@ -218,7 +218,7 @@ fn compile_says_what_the_plain_evaluator_says() {
 }
 
 #[test]
-fn a_rule_of_many_names_and_values_needs_long_jumps_and_stays_right() {
+fn a_rule_with_many_names_and_values_is_correct_with_long_jumps() {
     let socket = |value| SyscallArg {
         index: 0,
         value,
@@ -292,8 +292,9 @@ fn the_default_profile_is_short_and_fast() {
 }
 
 #[test]
-fn every_name_of_the_default_profile_is_a_call_of_some_architecture_or_a_known_other() {
-    // Of architectures whose tables are not here, or never numbered where profiles name them.
+fn every_name_in_the_default_profile_is_known_or_a_listed_exception() {
+    // These names belong to unsupported architectures, or appear in profiles without having a
+    // number.
     let others = ["getsid", "fstatat64"];
     let known: Vec<&str> = arch::names().chain(others).collect();
     for native in Arch::ALL {
@@ -306,7 +307,7 @@ fn every_name_of_the_default_profile_is_a_call_of_some_architecture_or_a_known_o
 }
 
 #[test]
-fn refusals_name_field_and_value() {
+fn errors_name_the_field_and_value() {
     let rule = |change: fn(&mut Syscall)| {
         let mut rule = Syscall {
             names: vec!["read".to_owned()],
@@ -367,7 +368,7 @@ fn refusals_name_field_and_value() {
         ),
         (
             rule(|r| r.names = vec!["read".into(); 20_001]),
-            "over the limit of 20000",
+            "exceeds the limit of 20000",
         ),
         (
             rule(|r| r.action = "allow".into()),

@@ -1,26 +1,28 @@
-//! Filters on the kernel itself: loaded in processes of their own, judged by what their calls answer.
+//! Tests filters on the real kernel by loading them in child processes and checking the results of
+//! system calls.
 
 use shoal_protocol::oci::{Seccomp, State, Status, Syscall, SyscallArg};
-use shoal_seccomp::docker::World;
+use shoal_seccomp::docker::Environment;
 use shoal_seccomp::{Program, compile, load, notify};
 use std::io::Read;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
 
-/// Exit code of a child whose filter could not be loaded.
+/// The exit code of a child that could not load its filter.
 const NOT_LOADED: i32 = 99;
 
-/// Runs `what` under the program in a process of its own; its exit code, or minus the signal. Nothing is allocated after the fork.
-fn under(program: &Program, what: impl FnOnce() -> i32) -> i32 {
-    // SAFETY: the child makes system calls only, and ends by _exit.
+/// Runs `body` under the filter in a child process. Returns its exit code, or the negated signal
+/// number. Nothing is allocated after the fork.
+fn run_filtered(program: &Program, body: impl FnOnce() -> i32) -> i32 {
+    // SAFETY: the child only makes system calls and then calls _exit.
     let pid = unsafe { libc::fork() };
     assert!(pid >= 0);
     if pid == 0 {
-        // SAFETY: no pointers.
+        // SAFETY: the call takes no pointers.
         unsafe { libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) };
         let code = if load(program).is_ok() {
-            what()
+            body()
         } else {
             NOT_LOADED
         };
@@ -28,7 +30,7 @@ fn under(program: &Program, what: impl FnOnce() -> i32) -> i32 {
         unsafe { libc::_exit(code) };
     }
     let mut status = 0;
-    // SAFETY: status is ours.
+    // SAFETY: `status` is a local variable.
     assert_eq!(unsafe { libc::waitpid(pid, &raw mut status, 0) }, pid);
     if libc::WIFSIGNALED(status) {
         -libc::WTERMSIG(status)
@@ -37,14 +39,14 @@ fn under(program: &Program, what: impl FnOnce() -> i32) -> i32 {
     }
 }
 
-/// errno of a raw call, 0 when it worked.
+/// Makes a raw system call and returns its errno, or 0 on success.
 fn errno(number: i64, arguments: [u64; 3]) -> i32 {
-    // SAFETY: the tests' calls take no pointers, or bad ones that the kernel refuses.
+    // SAFETY: the calls under test take no pointers, or invalid ones that the kernel rejects.
     let result = unsafe { libc::syscall(number, arguments[0], arguments[1], arguments[2]) };
     if result >= 0 {
         return 0;
     }
-    // SAFETY: errno's place is this thread's.
+    // SAFETY: the errno location belongs to this thread.
     unsafe { *libc::__errno_location() }
 }
 
@@ -66,9 +68,9 @@ fn allowing(syscalls: Vec<Syscall>) -> Program {
     compile(&profile).expect("a valid profile")
 }
 
-/// The default profile of a container with Docker's capabilities.
+/// Returns the default profile for a container with Docker's default capabilities.
 fn profile_of_docker() -> Seccomp {
-    World::of(0xa804_25fb)
+    Environment::of(0xa804_25fb)
         .expect("this machine")
         .default_profile()
 }
@@ -78,9 +80,10 @@ fn docker() -> Program {
 }
 
 #[test]
-fn the_kernel_takes_the_default_profile_and_answers_as_docker_does() {
+fn the_kernel_accepts_the_default_profile_and_behaves_as_with_docker() {
     let program = docker();
-    let ask = |number: i64, arguments: [u64; 3]| under(&program, || errno(number, arguments));
+    let ask =
+        |number: i64, arguments: [u64; 3]| run_filtered(&program, || errno(number, arguments));
     assert_eq!(ask(libc::SYS_getpid, [0; 3]), 0);
     assert_eq!(ask(libc::SYS_keyctl, [0; 3]), libc::EPERM);
     assert_eq!(ask(libc::SYS_unshare, [0x1000_0000, 0, 0]), libc::EPERM);
@@ -91,35 +94,37 @@ fn the_kernel_takes_the_default_profile_and_answers_as_docker_does() {
     assert_eq!(ask(libc::SYS_socket, [1, 1, 0]), 0, "AF_UNIX");
     assert_eq!(ask(libc::SYS_personality, [0xffff_ffff, 0, 0]), 0);
     assert_eq!(ask(libc::SYS_personality, [0x0040_0000, 0, 0]), libc::EPERM);
-    // Newer than all that the profile names, and than this kernel.
+    // This number is higher than any call in the profile or in this kernel.
     assert_eq!(ask(4000, [0; 3]), libc::ENOSYS);
 }
 
 #[cfg(target_arch = "x86_64")]
 #[test]
-fn another_architecture_kills() {
+fn a_call_from_an_unlisted_architecture_kills_the_process() {
     let program = allowing(vec![rule(&["read"], "SCMP_ACT_ERRNO", None, Vec::new())]);
-    // x32's getpid: not listed.
+    // This is getpid on x32, which the profile does not list.
     assert_eq!(
-        under(&program, || errno(0x4000_0000 + 39, [0; 3])),
+        run_filtered(&program, || errno(0x4000_0000 + 39, [0; 3])),
         -libc::SIGSYS
     );
     let old_getpid = || {
         let result: i64;
-        // SAFETY: getpid by 32-bit x86's number and gate takes no arguments and touches nothing.
+        // SAFETY: getpid through the 32-bit x86 entry point takes no arguments and has no side
+        // effects.
         unsafe { std::arch::asm!("int 0x80", inlateout("rax") 20i64 => result) };
         i32::from(result < 0)
     };
-    assert_eq!(under(&program, old_getpid), -libc::SIGSYS);
-    // Where the default profile lists it, it works (or the kernel has no 32-bit gate at all: ENOSYS or SIGSEGV).
-    assert_ne!(under(&docker(), old_getpid), -libc::SIGSYS);
+    assert_eq!(run_filtered(&program, old_getpid), -libc::SIGSYS);
+    // The default profile lists x86, so the call is not killed. A kernel without the 32-bit entry
+    // point returns ENOSYS or raises SIGSEGV.
+    assert_ne!(run_filtered(&docker(), old_getpid), -libc::SIGSYS);
 }
 
 #[test]
-fn every_action_is_the_kernels() {
+fn the_kernel_applies_every_action() {
     let ask = |action: &str, errno_ret| {
         let program = allowing(vec![rule(&["getppid"], action, errno_ret, Vec::new())]);
-        under(&program, || errno(libc::SYS_getppid, [0; 3]))
+        run_filtered(&program, || errno(libc::SYS_getppid, [0; 3]))
     };
     assert_eq!(ask("SCMP_ACT_ALLOW", None), 0);
     assert_eq!(ask("SCMP_ACT_LOG", None), 0);
@@ -150,12 +155,12 @@ fn arguments_are_compared_as_64_bits() {
         Some(5),
         vec![equal],
     )]);
-    let ask = |value: u64| under(&program, || errno(libc::SYS_getppid, [value, 0, 0]));
+    let ask = |value: u64| run_filtered(&program, || errno(libc::SYS_getppid, [value, 0, 0]));
     assert_eq!([ask(0), ask(1 << 32), ask((1 << 32) + 1)], [0, 5, 0]);
 }
 
 #[test]
-fn flags_are_taken_by_the_kernel() {
+fn the_kernel_accepts_the_flags() {
     for flags in [
         None,
         Some(vec![]),
@@ -172,14 +177,15 @@ fn flags_are_taken_by_the_kernel() {
             ..Seccomp::default()
         };
         let program = compile(&profile).expect("valid");
-        assert_eq!(under(&program, || 0), 0, "{:#x}", program.flags);
+        assert_eq!(run_filtered(&program, || 0), 0, "{:#x}", program.flags);
     }
 }
 
-/// A child loads a filter that notifies of getppid and tells its listener's number by its exit from a pipe; the parent forwards it to an
-/// agent's socket, whose side sees the descriptor and the container's state.
+/// A child loads a filter that sends notifications for getppid, and reports the listener's
+/// descriptor number through a pipe. The parent forwards the listener to an agent socket, which
+/// receives the descriptor and the container's state.
 #[test]
-fn a_listener_reaches_its_agent_with_the_containers_state() {
+fn the_agent_receives_the_listener_and_the_container_state() {
     let directory = std::env::temp_dir().join(format!("shoal-notify-{}", std::process::id()));
     std::fs::create_dir_all(&directory).expect("a directory");
     let path = directory.join("agent.sock");
@@ -192,10 +198,10 @@ fn a_listener_reaches_its_agent_with_the_containers_state() {
     };
     let program = compile(&profile).expect("valid");
     let (mut from, to) = std::io::pipe().expect("a pipe");
-    // SAFETY: the child makes system calls only, and ends by _exit or by our signal.
+    // SAFETY: the child only makes system calls, and then calls _exit or is killed by the test.
     let pid = unsafe { libc::fork() };
     if pid == 0 {
-        // SAFETY: no pointers but to our own four bytes.
+        // SAFETY: the only pointer refers to a local four-byte buffer.
         unsafe {
             libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
             let number = load(&program).map_or(-1, |fd| fd.map_or(-1, IntoRawFd::into_raw_fd));
@@ -206,7 +212,7 @@ fn a_listener_reaches_its_agent_with_the_containers_state() {
     drop(to);
     let mut number = [0; 4];
     from.read_exact(&mut number).expect("the number");
-    // SAFETY: no pointers; the descriptor is new.
+    // SAFETY: the call takes no pointers, and the descriptor is new.
     let pidfd = unsafe {
         OwnedFd::from_raw_fd(
             i32::try_from(libc::syscall(libc::SYS_pidfd_open, pid, 0)).expect("fd"),
@@ -232,11 +238,11 @@ fn a_listener_reaches_its_agent_with_the_containers_state() {
     if let Ok((_, listener)) = &seen {
         answer(listener);
     } else {
-        // SAFETY: our own child, not yet waited for.
+        // SAFETY: the PID belongs to our child, which has not been reaped yet.
         unsafe { libc::kill(pid, libc::SIGKILL) };
     }
     let mut status = 0;
-    // SAFETY: status is ours.
+    // SAFETY: `status` is a local variable.
     unsafe { libc::waitpid(pid, &raw mut status, 0) };
     std::fs::remove_dir_all(&directory).expect("cleaning up");
     let (text, _) = seen.expect("forwarded");
@@ -263,7 +269,8 @@ fn receive(agent: &UnixListener) -> (String, OwnedFd) {
         iov_base: text.as_mut_ptr().cast(),
         iov_len: text.len(),
     };
-    // SAFETY: msghdr is plain data; the buffers live over the call, and the control message is read as the kernel wrote it.
+    // SAFETY: msghdr is plain data, the buffers outlive the call, and the control message is read
+    // as the kernel wrote it.
     let (length, fd) = unsafe {
         let mut message: libc::msghdr = std::mem::zeroed();
         message.msg_iov = &raw mut part;
@@ -284,7 +291,7 @@ fn receive(agent: &UnixListener) -> (String, OwnedFd) {
     };
     text.truncate(usize::try_from(length).expect("a message"));
     connection.read_to_end(&mut text).expect("the rest");
-    // SAFETY: the kernel gave it to us.
+    // SAFETY: the kernel has just passed this descriptor to us.
     (String::from_utf8(text).expect("text"), unsafe {
         OwnedFd::from_raw_fd(fd)
     })
@@ -298,22 +305,22 @@ fn answer(listener: &OwnedFd) {
     // SAFETY: struct seccomp_notif has 80 bytes.
     let received = unsafe { libc::ioctl(listener.as_raw_fd(), RECEIVE, notification.as_mut_ptr()) };
     assert_eq!(received, 0);
-    // id, value, error and flags
+    // The fields are the ID, the value, and the error and flags.
     let response = [notification[0], 1234, 0];
     // SAFETY: struct seccomp_notif_resp has 24 bytes.
     let sent = unsafe { libc::ioctl(listener.as_raw_fd(), SEND, response.as_ptr()) };
     assert_eq!(sent, 0);
 }
 
-/// Not a bar but a figure: printed with --nocapture.
+/// This is a measurement, not a strict threshold. Run with --nocapture to see it.
 #[test]
 fn compiling_is_fast_enough_to_do_for_each_container() {
     let profile = profile_of_docker();
-    let median = |mut what: Box<dyn FnMut() + '_>| {
+    let median = |mut body: Box<dyn FnMut() + '_>| {
         let mut times: Vec<_> = (0..200)
             .map(|_| {
                 let begun = Instant::now();
-                what();
+                body();
                 begun.elapsed()
             })
             .collect();
@@ -322,9 +329,9 @@ fn compiling_is_fast_enough_to_do_for_each_container() {
     };
     let compiled = median(Box::new(|| drop(compile(&profile).expect("compiles"))));
     let program = docker();
-    let loaded = median(Box::new(|| assert_eq!(under(&program, || 0), 0)));
+    let loaded = median(Box::new(|| assert_eq!(run_filtered(&program, || 0), 0)));
     let bare = allowing(Vec::new());
-    let forked = median(Box::new(|| assert_eq!(under(&bare, || 0), 0)));
+    let forked = median(Box::new(|| assert_eq!(run_filtered(&bare, || 0), 0)));
     println!(
         "default profile, {} instructions: compiled {compiled:?}, loaded {:?}",
         program.instructions.len(),

@@ -8,7 +8,7 @@ pub mod client;
 pub use client::Client;
 use serde_json::{Value, json};
 use shoal_protocol::{read_frame, write_frame};
-use shoal_seccomp::docker::DOCKERS_CAPABILITIES as CAPS;
+use shoal_seccomp::docker::DOCKER_DEFAULT_CAPABILITIES as CAPS;
 use std::collections::VecDeque;
 use std::fs;
 use std::io::{Read, Write};

@@ -1,10 +1,10 @@
 use super::*;
-use shoal_seccomp::docker::DOCKERS_CAPABILITIES;
+use shoal_seccomp::docker::DOCKER_DEFAULT_CAPABILITIES;
 
 #[test]
 fn masks_converts_the_14_docker_default_capabilities() {
     let read = masks(&Capabilities {
-        bounding: DOCKERS_CAPABILITIES.map(str::to_owned).to_vec(),
+        bounding: DOCKER_DEFAULT_CAPABILITIES.map(str::to_owned).to_vec(),
         ..Capabilities::default()
     });
     assert_eq!(read.bounding, 0xa804_25fb);

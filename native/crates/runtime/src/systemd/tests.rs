@@ -108,15 +108,15 @@ fn start_reports_why_the_scope_was_not_created() {
     for (scope, want) in [
         (
             refused,
-            "asking systemd for scope p-n.scope: Access denied (org.x.Denied)",
+            "starting systemd scope p-n.scope: Access denied (org.x.Denied)",
         ),
         (
             failed,
-            "asking systemd for scope p-n.scope: its job ended as \"failed\"",
+            "starting systemd scope p-n.scope: the job finished with result \"failed\"",
         ),
         (
             stuck,
-            "asking systemd for scope p-n.scope: systemd did not answer in time",
+            "starting systemd scope p-n.scope: systemd did not respond in time",
         ),
         (
             away,

@@ -14,25 +14,31 @@ use std::os::unix::net::UnixListener;
 
 pub const TESTS: &[Test] = &[
     ("a_container_has_its_namespaces_names_and_root", names),
-    ("kinds_that_are_not_named_are_the_parents", shared_kinds),
+    (
+        "unlisted_namespaces_are_shared_with_the_parent",
+        shared_kinds,
+    ),
     ("namespaces_are_joined_by_path", joined_kinds),
     ("a_pid_namespace_is_joined_by_path", joined_pid),
-    ("a_network_that_is_given_is_the_containers", given_network),
+    ("a_prepared_network_namespace_is_used", given_network),
     ("a_time_namespace_has_its_offsets", time_offsets),
-    ("a_parked_init_waits_at_its_socket", parked_at_socket),
+    ("a_created_init_waits_on_its_socket", parked_at_socket),
     (
-        "a_program_that_is_not_there_fails_create_at_a_socket",
+        "a_missing_executable_fails_create_with_a_start_socket",
         lookup_at_socket,
     ),
     ("a_failed_creation_leaves_nothing", failed_creation),
     ("attributes_are_set", attributes),
     ("home_comes_from_passwd", home),
-    ("a_start_that_fails_tells_why", failed_start),
+    ("a_failed_start_reports_the_cause", failed_start),
     ("no_pivot_moves_the_root", no_pivot),
     ("preserved_descriptors_reach_the_program", preserved),
     ("a_filter_is_loaded_last", filtered),
-    ("a_filter_that_notifies_is_handed_to_its_agent", notified),
-    ("a_parked_init_hides_itself_from_the_container", hidden),
+    ("the_seccomp_listener_is_sent_to_the_agent", notified),
+    (
+        "a_created_init_cannot_be_inspected_by_the_container",
+        hidden,
+    ),
     ("execs_share_the_containers_keyring", keyring),
 ];
 

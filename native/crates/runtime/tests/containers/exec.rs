@@ -8,10 +8,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 pub const TESTS: &[Test] = &[
-    ("an_exec_is_in_every_namespace_and_group", everywhere),
+    ("an_exec_joins_every_namespace_and_cgroup", everywhere),
     ("an_exec_has_its_own_identity", identity),
-    ("an_exec_of_what_is_not_there_tells_why", missing),
-    ("an_exec_that_fails_at_once_is_waited_for", waited_for),
+    ("an_exec_of_a_missing_executable_reports_the_cause", missing),
+    ("an_exec_that_fails_immediately_is_reaped", waited_for),
     ("an_exec_into_a_chroot_stays_inside", chrooted),
     ("an_exec_does_not_leak_or_escape_by_cwd", cwd),
     ("an_exec_into_a_dead_container_fails", dead),

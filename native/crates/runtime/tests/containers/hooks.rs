@@ -7,7 +7,7 @@ use std::fs;
 
 pub const TESTS: &[Test] = &[
     ("hooks_run_in_order_in_their_namespaces", order),
-    ("a_failed_hook_ends_the_creation", failed),
+    ("a_failed_hook_aborts_the_creation", failed),
     (
         "a_failed_start_container_hook_fails_the_start",
         failed_start,

@@ -15,9 +15,9 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 
 pub const TESTS: &[Test] = &[
-    ("an_exec_on_its_way_cannot_be_looked_into", looked_into),
-    ("only_pipes_and_own_terminals_are_given_to_the_user", given),
-    ("a_terminal_is_of_a_real_devpts_only", devpts),
+    ("a_starting_exec_cannot_be_inspected", looked_into),
+    ("only_pipes_and_container_terminals_change_owner", given),
+    ("a_terminal_requires_a_real_devpts", devpts),
     ("no_namespace_has_a_procfs_without_masks", procfs),
 ];
 

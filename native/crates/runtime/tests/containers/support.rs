@@ -11,7 +11,7 @@ use shoal_runtime::plan::{Input, Plan, RootSource};
 use shoal_runtime::signals;
 use shoal_runtime::streams::{Stdio, Streams};
 use shoal_runtime::sys::{file, process};
-use shoal_seccomp::docker::DOCKERS_CAPABILITIES as CAPS;
+use shoal_seccomp::docker::DOCKER_DEFAULT_CAPABILITIES as CAPS;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;

@@ -12,7 +12,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 
 pub const TESTS: &[Test] = &[
-    ("a_terminal_is_the_containers_own", own),
+    ("a_terminal_is_allocated_in_the_container", own),
     ("a_terminal_without_devpts_is_refused", without_devpts),
     ("a_console_that_is_a_link_is_refused", linked_console),
     ("an_exec_has_a_terminal_of_its_own", exec),

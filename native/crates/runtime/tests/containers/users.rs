@@ -10,7 +10,7 @@ use std::path::Path;
 pub const TESTS: &[Test] = &[
     ("a_user_namespace_maps_root_and_users", mapped),
     (
-        "a_user_namespace_without_root_is_its_users",
+        "a_user_namespace_without_root_uses_the_configured_user",
         rootless_inside,
     ),
     ("a_user_namespace_is_joined_by_path", joined),

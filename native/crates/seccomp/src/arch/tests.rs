@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn the_table_is_sorted_and_matches_libc_numbers() {
     assert!(names().zip(names().skip(1)).all(|(one, next)| one < next));
-    assert!(names().all(|name| line_of(name).map(name_of) == Some(name)));
+    assert!(names().all(|name| find_line(name).map(syscall_name) == Some(name)));
     let on = number;
     #[cfg(target_arch = "x86_64")]
     for (name, number) in [

@@ -1,8 +1,8 @@
 use super::*;
 
 #[test]
-fn choose_takes_the_rules_that_hold_in_this_world() {
-    let world = World {
+fn choose_keeps_the_rules_that_apply_in_the_environment() {
+    let environment = Environment {
         bounding: 1 << 13,
         arch: Arch::X86_64,
         kernel: (5, 10),
@@ -20,7 +20,7 @@ fn choose_takes_the_rules_that_hold_in_this_world() {
                 {"names": ["openat2"], "action": "SCMP_ACT_ALLOW", "includes": {"minKernel": "5.11"}}
             ]
         }"#;
-    let chosen = world.choose(text).expect("a profile");
+    let chosen = environment.choose(text).expect("a profile");
     let names: Vec<&str> = chosen
         .syscalls
         .iter()
@@ -28,6 +28,6 @@ fn choose_takes_the_rules_that_hold_in_this_world() {
         .collect();
     assert_eq!(names, ["read", "socket", "clone", "ptrace"]);
     assert_eq!(chosen.architectures, ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"]);
-    assert!(world.choose("{").is_err());
+    assert!(environment.choose("{").is_err());
     assert_eq!(version("6.18.3-shoal"), Some((6, 18)));
 }

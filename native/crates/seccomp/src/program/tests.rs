@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_program_comes_back_whole_or_not_at_all() {
+fn a_program_round_trips_and_damaged_bytes_are_rejected() {
     let one = |code, k| libc::sock_filter {
         code,
         jt: 1,

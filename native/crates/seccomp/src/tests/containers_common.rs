@@ -1,12 +1,14 @@
-//! Our default profile beside the one that Debian's podman uses (containers/common, itself a branch of Docker's), where that is installed.
+//! Compares our default profile with the one that Debian's Podman uses (containers/common, a fork
+//! of Docker's), if that is installed.
 
 use super::{DOCKER_CAPABILITIES, default_profile};
 use crate::arch::{Arch, number};
-use crate::docker::DOCKERS_CAPABILITIES;
+use crate::docker::DOCKER_DEFAULT_CAPABILITIES;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Allowed by us and not there: Docker has added them since (Debian's file is of early 2023), or has them in another place.
+/// Calls that only our profile allows. Docker added them after Debian's file was written (early
+/// 2023), or lists them under another rule.
 const ONLY_OURS: [(&str, &[&str]); 2] = [
     (
         "calls of Linux 5.16 to 6.13, newer than the file's list",
@@ -33,7 +35,7 @@ const ONLY_OURS: [(&str, &[&str]); 2] = [
         &["io_pgetevents", "io_pgetevents_time64", "vmsplice"],
     ),
 ];
-/// Allowed there and not by us: Docker never has, or has not any more.
+/// Calls that only Podman's profile allows. Docker never allowed them, or no longer does.
 const ONLY_THEIRS: [(&str, &[&str]); 5] = [
     (
         "podman leaves mounts and namespaces to the kernel's own checks; Docker asks for CAP_SYS_ADMIN",
@@ -89,7 +91,8 @@ fn strings(value: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// Names allowed without condition for Docker's capabilities on amd64, that x86_64 or x86 has.
+/// Returns the x86_64 and x86 calls that the profile allows unconditionally on amd64 with Docker's
+/// default capabilities.
 fn theirs(profile: &Value) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for rule in profile["syscalls"].as_array().expect("rules") {
@@ -99,9 +102,9 @@ fn theirs(profile: &Value) -> BTreeSet<String> {
             || any(&includes["arches"], &["amd64"]))
             && strings(&includes["caps"])
                 .iter()
-                .all(|one| DOCKERS_CAPABILITIES.contains(one))
+                .all(|one| DOCKER_DEFAULT_CAPABILITIES.contains(one))
             && !any(&excludes["arches"], &["amd64"])
-            && !any(&excludes["caps"], &DOCKERS_CAPABILITIES);
+            && !any(&excludes["caps"], &DOCKER_DEFAULT_CAPABILITIES);
         let plain = rule["args"].as_array().is_none_or(Vec::is_empty);
         if applies && plain && rule["action"] == "SCMP_ACT_ALLOW" {
             names.extend(strings(&rule["names"]).into_iter().map(str::to_owned));
@@ -117,7 +120,7 @@ fn has(name: &str) -> bool {
 }
 
 #[test]
-fn default_profile_allows_what_podmans_does_but_for_listed_reasons() {
+fn the_default_profile_matches_podman_except_for_listed_differences() {
     let path = "/usr/share/containers/seccomp.json";
     let Ok(text) = std::fs::read(path) else {
         eprintln!(

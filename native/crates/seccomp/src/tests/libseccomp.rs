@@ -1,4 +1,4 @@
-//! Our programs beside libseccomp's, call by call, where that library is installed.
+//! Compares our programs with those of libseccomp, call by call, if that library is installed.
 
 use super::{Random, profile};
 use crate::arch::{Arch, multiplexed, number};
@@ -11,7 +11,7 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::io::{Read, Seek};
 use std::os::fd::AsRawFd;
 
-/// struct scmp_arg_cmp of <seccomp.h>.
+/// struct scmp_arg_cmp from <seccomp.h>.
 #[repr(C)]
 struct Compare {
     argument: c_uint,
@@ -20,7 +20,7 @@ struct Compare {
     second: u64,
 }
 
-/// The few functions of libseccomp.so.2 that a filter needs.
+/// The functions of libseccomp.so.2 that are needed to compile a filter.
 struct Library {
     init: unsafe extern "C" fn(u32) -> *mut c_void,
     arch_add: unsafe extern "C" fn(*mut c_void, u32) -> c_int,
@@ -32,18 +32,18 @@ struct Library {
 
 impl Library {
     fn open() -> Option<Self> {
-        // SAFETY: loading the library runs no code but its own start, which asks nothing of us.
+        // SAFETY: loading the library runs only its initializers, which have no preconditions.
         let handle = unsafe { libc::dlopen(c"libseccomp.so.2".as_ptr(), libc::RTLD_NOW) };
         if handle.is_null() {
             return None;
         }
         let symbol = |name: &CStr| {
-            // SAFETY: the handle is of the library that was just opened.
+            // SAFETY: the handle refers to the library that was just opened.
             let at = unsafe { libc::dlsym(handle, name.as_ptr()) };
             assert!(!at.is_null(), "{name:?}");
             at
         };
-        // SAFETY: the types are those of <seccomp.h>.
+        // SAFETY: the function types match <seccomp.h>.
         unsafe {
             Some(Self {
                 init: std::mem::transmute::<*mut c_void, unsafe extern "C" fn(u32) -> *mut c_void>(
@@ -72,10 +72,11 @@ impl Library {
         }
     }
 
-    /// The library's program for a profile, made in the way of runc. None: it refuses.
+    /// Compiles a profile with libseccomp in the same way as runc. Returns `None` if libseccomp
+    /// rejects it.
     fn compile(&self, from: &Seccomp) -> Option<Vec<libc::sock_filter>> {
         let read = checked::read(from, Arch::X86_64).expect("a valid profile");
-        // SAFETY: every pointer handed over lives over its call; the context is released once.
+        // SAFETY: every pointer outlives its call, and the context is released once.
         unsafe {
             let context = (self.init)(read.default);
             assert!(!context.is_null());
@@ -120,7 +121,7 @@ impl Library {
 }
 
 fn tempfile() -> std::fs::File {
-    // SAFETY: the name is NUL-terminated; the new descriptor is nobody else's.
+    // SAFETY: the name is NUL-terminated, and nothing else owns the new descriptor.
     unsafe {
         let fd = libc::memfd_create(c"filter".as_ptr(), libc::MFD_CLOEXEC);
         assert!(fd >= 0);
@@ -156,8 +157,9 @@ fn compare(condition: &Condition) -> Compare {
     }
 }
 
-/// Allowed differences of the two: several outcomes for one call by conditions are ordered by libseccomp's tree, by us as the profile has
-/// them; and conditions behind socketcall and ipc, where we are stricter.
+/// Removes the cases in which the two are expected to differ. libseccomp orders conflicting
+/// conditional rules by its tree, whereas we use the profile's order. We are also stricter about
+/// conditions on calls that go through socketcall and ipc.
 fn comparable(profile: &mut Seccomp) {
     let (action, errno) = match profile.default_action.as_str() {
         "SCMP_ACT_ERRNO" => ("SCMP_ACT_LOG", None),
@@ -171,7 +173,7 @@ fn comparable(profile: &mut Seccomp) {
             rule.names.push("mkdir".to_owned());
         }
     }
-    // SCMP_ACT_NOTIFY and TSYNC are the caller's there.
+    // libseccomp leaves SCMP_ACT_NOTIFY and TSYNC to its caller.
     profile
         .syscalls
         .retain(|rule| rule.action != "SCMP_ACT_NOTIFY");
@@ -181,12 +183,12 @@ fn comparable(profile: &mut Seccomp) {
 }
 
 #[test]
-fn compile_says_what_libseccomp_says() {
+fn compiled_programs_match_libseccomp() {
     let Some(library) = Library::open() else {
         eprintln!("SKIPPED: libseccomp.so.2 is not installed, nothing is compared");
         return;
     };
-    // Old names only: the library's table is as old as the machine's packages.
+    // Use only long-established calls, because the installed library's table may be old.
     let names = [
         "read", "write", "socket", "accept", "shmget", "clone", "mkdir", "ptrace", "kill", "bind",
         "ioctl", "prctl", "msgget",
@@ -227,7 +229,7 @@ fn compile_says_what_libseccomp_says() {
                 } else {
                     random.pick(&values)
                 };
-                // Arguments that a 32-bit program can give.
+                // Limit the arguments to values that a 32-bit program can pass.
                 if arch.is_32_bit() {
                     value & 0xffff_ffff
                 } else {
@@ -241,7 +243,8 @@ fn compile_says_what_libseccomp_says() {
             };
             let (mine, _) = run(&ours.instructions, &call);
             if mine == ret::ERRNO | 38 && newest(arch).is_some() {
-                // Newer than what this profile names: runc adds that to the library's program.
+                // Skip calls that are newer than the profile. runc handles those by patching
+                // libseccomp's program.
                 continue;
             }
             let (want, _) = run(&theirs, &call);

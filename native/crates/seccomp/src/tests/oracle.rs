@@ -1,14 +1,15 @@
-//! The oracle of the filters' tests: an interpreter of classic BPF that also checks what the kernel checks, and a plain evaluator of profiles that shares no code with the compiler.
+//! The oracle for filter tests: a classic BPF interpreter that also performs the kernel's checks,
+//! and a reference evaluator for profiles that shares no code with the compiler.
 
 use crate::arch::{Arch, multiplexed, numbers};
 use shoal_protocol::oci::{Seccomp, SyscallArg};
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-/// Input of a filter (struct seccomp_data).
+/// The input of a filter (struct seccomp_data).
 #[derive(Debug, Clone, Copy)]
 pub struct Call {
-    /// AUDIT_ARCH_*
+    /// The AUDIT_ARCH_* value.
     pub arch: u32,
     pub number: u32,
     pub arguments: [u64; 6],
@@ -27,7 +28,8 @@ impl Call {
     }
 }
 
-/// Checks of the kernel's bpf_check_classic and seccomp_check_filter; the failing instruction, if any.
+/// Performs the checks of the kernel's bpf_check_classic and seccomp_check_filter. The error
+/// identifies the invalid instruction.
 pub fn check(code: &[libc::sock_filter]) -> Result<(), String> {
     if code.is_empty() || code.len() > 4096 {
         return Err(format!("{} instructions", code.len()));
@@ -52,7 +54,7 @@ pub fn check(code: &[libc::sock_filter]) -> Result<(), String> {
     }
 }
 
-/// Runs a checked program; the value it returns and the instructions that took.
+/// Runs a checked program. Returns its result and the number of instructions executed.
 pub fn run(code: &[libc::sock_filter], call: &Call) -> (u32, usize) {
     let (mut at, mut a, mut steps) = (0, 0u32, 0);
     loop {
@@ -74,7 +76,7 @@ pub fn run(code: &[libc::sock_filter], call: &Call) -> (u32, usize) {
     }
 }
 
-/// Outcome of a call by a valid profile, worked out rule by rule.
+/// Computes the outcome of a call under a valid profile, rule by rule.
 pub fn verdict(profile: &Seccomp, native: Arch, call: &Call) -> u32 {
     const KILL_THREAD: u32 = 0;
     let default = value(&profile.default_action, profile.default_errno_ret);
@@ -110,13 +112,14 @@ pub fn verdict(profile: &Seccomp, native: Arch, call: &Call) -> u32 {
     verdict_on(arch, profile, call, default)
 }
 
-/// Numbers of all architectures, in the order of `Arch::ALL`: a verdict looks up every name of a profile.
+/// Returns the cached system call numbers of all architectures, in the order of `Arch::ALL`. Each
+/// verdict looks up every name in a profile.
 fn table() -> &'static [HashMap<&'static str, u32>; Arch::ALL.len()] {
     static TABLE: OnceLock<[HashMap<&str, u32>; Arch::ALL.len()]> = OnceLock::new();
     TABLE.get_or_init(|| Arch::ALL.map(numbers))
 }
 
-/// Outcome on the architecture that the call was made on.
+/// Computes the outcome on the architecture on which the call was made.
 fn verdict_on(arch: Arch, profile: &Seccomp, call: &Call, default: u32) -> u32 {
     let on_arch = |name: &str| table()[arch as usize].get(name).copied();
     let (mut first, mut newest) = (None, None);
@@ -159,7 +162,8 @@ fn verdict_on(arch: Arch, profile: &Seccomp, call: &Call, default: u32) -> u32 {
             }
         }
     }
-    // An unconditional rule behind a conditional one wins, so that the search above went on.
+    // An unconditional rule overrides an earlier conditional one, which is why the search above
+    // continues after a match.
     if let Some(action) = first {
         return action;
     }
@@ -178,7 +182,8 @@ fn verdict_on(arch: Arch, profile: &Seccomp, call: &Call, default: u32) -> u32 {
     }
 }
 
-/// No condition, or only ones that compare no bit; one of them is enough where two are about one argument.
+/// Returns whether a rule is unconditional: it has no conditions, or only ones with an empty mask.
+/// If two conditions refer to the same argument, one with an empty mask is enough.
 fn always(args: &[SyscallArg]) -> bool {
     let empty = |arg: &SyscallArg| arg.op == "SCMP_CMP_MASKED_EQ" && arg.value == 0;
     if doubled(args) {
