@@ -3,7 +3,7 @@ import type { SignInStore } from "../dashboard/sign-in.ts";
 import { failure } from "../lib/errors.ts";
 import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
-import { theCluster } from "../manager/control/swarm.ts";
+import { requireCluster } from "../manager/control/swarm.ts";
 import { clusterOf } from "../manager/dispatcher/node-rows.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
@@ -30,7 +30,7 @@ export function createSignInStore(swarm: SwarmNode): SignInStore {
   const read = async () => {
     const { raft, store } = swarm.manager();
     await raft.linearize();
-    return theCluster(store.view());
+    return requireCluster(store.view());
   };
   return {
     current() {

@@ -16,7 +16,7 @@ import { currentIssuer } from "./ca/root-rotation.ts";
 import { commit } from "./control/commit.ts";
 import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
-import { joinNode, theCluster } from "./control/swarm.ts";
+import { joinNode, requireCluster } from "./control/swarm.ts";
 import { managersOf } from "./dispatcher/node-rows.ts";
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import { requireManagerCandidate } from "./feature-levels.ts";
@@ -54,7 +54,7 @@ export async function admitNode(
 ): Promise<JoinReply> {
   checkJoin(request);
   await raft.linearize();
-  const cluster = theCluster(store.view());
+  const cluster = requireCluster(store.view());
   const { role, customToken } = verifyJoinToken(cluster, request.token, clock.now());
   if (role === "manager") {
     // The first two releases send identical join requests, so assume the later one.
@@ -75,7 +75,7 @@ export async function admitNode(
       const join = joinNode(node, view.index);
       if (customToken === null) return join;
       // Other nodes may have used up the token in the meantime.
-      const currentCluster = theCluster(view);
+      const currentCluster = requireCluster(view);
       const { customToken: currentToken } = verifyJoinToken(
         currentCluster,
         request.token,
@@ -113,7 +113,7 @@ export async function renewCertificate(
   }
   await raft.linearize();
   const view = store.view();
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   const node = view.table("nodes").get(peer.nodeId);
   if (node === undefined) {
     throw failure("forbidden", `node ${peer.nodeId} is not in the cluster`);
@@ -144,7 +144,14 @@ export async function certifyOwnNode(
   const view = store.view();
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) return null;
-  return await certifyNode(theCluster(view), nodeId, effectiveRole(node), csrPem, authority, clock);
+  return await certifyNode(
+    requireCluster(view),
+    nodeId,
+    effectiveRole(node),
+    csrPem,
+    authority,
+    clock,
+  );
 }
 
 /**

@@ -19,7 +19,7 @@ import { createTestProposer } from "./testing/proposer.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode } from "./testing/rows.ts";
 
-/** A controller over node rows whose decisions a test gives. */
+/** Creates a controller for node rows whose decisions the test provides. */
 function nodesController(
   decide: (id: string, state: string | null, now: InstantMs, version: number) => Partial<Decision>,
 ): Controller {
@@ -65,7 +65,7 @@ function setUp(...controllers: Controller[]) {
 }
 
 describe("the controller loop", () => {
-  test("gives each controller a turn in a pass that another one fills", async () => {
+  test("runs every controller in a pass, even if one has more keys than it can handle", async () => {
     const looked: string[] = [];
     const named = (name: string) =>
       nodesController(() => {
@@ -171,7 +171,7 @@ describe("the controller loop", () => {
     expect(looked).toEqual(["a"]);
   });
 
-  test("reconciles every key of a change that concerns more keys than one pass takes", async () => {
+  test("reconciles every key of a change that affects more keys than fit in one pass", async () => {
     const looked = new Set<string>();
     const keys = Array.from({ length: 3 * keysPerTurnMax }, (_, at) => `k${at}`);
     const controller = nodesController((id) => {
@@ -184,7 +184,7 @@ describe("the controller loop", () => {
     expect([[...looked], t.loop.isIdle()]).toEqual([keys, true]);
   });
 
-  test("looks at the keys of a change, and again at what it wrote itself", async () => {
+  test("reconciles the keys of a change, and again after its own write", async () => {
     const looked: (string | null)[] = [];
     const t = setUp(
       nodesController((id, state) => {
@@ -199,7 +199,7 @@ describe("the controller loop", () => {
     expect(t.loop.isIdle()).toBe(true);
   });
 
-  test("puts what is decided in one pass into one entry, within the limit", async () => {
+  test("batches the decisions of one pass into one entry, up to the limit", async () => {
     const t = setUp(
       nodesController((id, state) => (state === "" ? { groups: [t.mark(id, "seen")] } : {})),
     );
@@ -215,7 +215,7 @@ describe("the controller loop", () => {
     ]);
   });
 
-  test("does not look at a key whose entry is under way", async () => {
+  test("does not reconcile a key whose entry is in flight", async () => {
     const looked: string[] = [];
     const t = setUp(
       nodesController((id, state) => {
@@ -233,7 +233,8 @@ describe("the controller loop", () => {
     t.loop.start();
     await settle();
     expect(looked).toEqual(["n1", "n2"]);
-    // Somebody else writes the row: the key waits for the answer, finds a conflict and is decided anew.
+    // Another writer changes the row. The key waits for its result, finds a conflict and is
+    // reconciled again.
     t.proposer.commit(t.mark("n1", ""));
     await settle();
     expect(looked).toEqual(["n1", "n2"]);
@@ -246,7 +247,7 @@ describe("the controller loop", () => {
     expect(t.loop.isIdle()).toBe(true);
   });
 
-  test("has no more entries under way than its limit", async () => {
+  test("limits the number of entries in flight", async () => {
     const t = setUp(
       nodesController((id, state) => (state === "" ? { groups: [t.mark(id, "seen")] } : {})),
     );
@@ -264,7 +265,7 @@ describe("the controller loop", () => {
     expect(t.loop.isIdle()).toBe(false);
   });
 
-  test("looks again when time has come, and not before", async () => {
+  test("requeues a key at the requested time, and not earlier", async () => {
     const looked: number[] = [];
     const t = setUp(
       nodesController((_id, _state, now) => {
@@ -279,7 +280,7 @@ describe("the controller loop", () => {
     expect(t.clock.pending).toBe(0);
   });
 
-  test("decides again when there was no leader to propose to", async () => {
+  test("reconciles again if the proposal failed for lack of a leader", async () => {
     const t = setUp(
       nodesController((id, state) => (state === "" ? { groups: [t.mark(id, "seen")] } : {})),
     );
@@ -293,7 +294,7 @@ describe("the controller loop", () => {
     expect(t.node("n1").stateMessage).toBe("seen");
   });
 
-  test("drops everything when it stops, and begins anew when it starts", async () => {
+  test("drops all state when it stops, and starts over when it is restarted", async () => {
     let looks = 0;
     const t = setUp(
       nodesController((_id, _state, now) => {
@@ -315,7 +316,7 @@ describe("the controller loop", () => {
     t.loop.stop();
   });
 
-  test("stops at a controller's bug and names controller, key and index", async () => {
+  test("stops if a controller throws, and reports the controller, key and index", async () => {
     const t = setUp(
       nodesController(() => {
         throw new Error("boom");

@@ -1,4 +1,7 @@
-/** Runs every controller on the leader: changes wake keys, keys are reconciled over one view, and what they decide is proposed together. */
+/**
+ * Runs all controllers on the leader. Changes queue keys, the controllers reconcile those keys, and
+ * their decisions are proposed in batches.
+ */
 
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
@@ -20,95 +23,111 @@ import {
 } from "./loop-limits.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
 
-export interface ControllerLoopParts {
+export interface ControllerLoopOptions {
   readonly store: Store;
   readonly proposer: Proposer;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Asked in this order in each pass. */
+  /** The controllers, in the order in which each pass runs them. */
   readonly controllers: readonly Controller[];
-  /** Measures how long a pass has held the event loop, in milliseconds. The default is the clock. */
+  /**
+   * Measures how long a pass has blocked the event loop, in milliseconds. It defaults to the clock.
+   */
   readonly stopwatch?: () => number;
-  /** A controller threw: a bug, and the loop has stopped. Left out, the error is thrown where nobody catches it, which ends the process. */
+  /**
+   * Called when a controller throws, after the loop has stopped. If it is absent, the error is
+   * uncaught and terminates the process.
+   */
   readonly onBug?: (error: Error) => void;
 }
 
 export interface ControllerLoop {
-  /** Begins to lead: call it once all entries of earlier terms are applied here. */
+  /**
+   * Starts the controllers. Call it after all entries of earlier terms have been applied locally.
+   */
   start(): void;
-  /** Stops leading: drops all keys, timers and answers that are still to come. May be started again. */
+  /**
+   * Stops the controllers and drops all keys, timers and pending results. The loop can be started
+   * again.
+   */
   stop(): void;
-  /** Nothing to look at now and nothing under way; timers may be set. */
+  /** Returns whether no key is queued and no entry is in flight. Timers may still be set. */
   isIdle(): boolean;
 }
 
 /** One key of one controller, and its state in the queue. */
-interface Work {
+interface WorkItem {
   readonly controller: Controller;
   readonly key: string;
-  /** It waits for its turn. */
+  /** True if the key is queued for reconciliation. */
   ready: boolean;
-  /** Its entries under way: it is not reconciled before they are applied, or it would decide the same again. */
+  /**
+   * The number of the key's entries in flight. The key is not reconciled until they are applied, or
+   * it would repeat the same decision.
+   */
   inFlight: number;
-  /** Something changed while it was under way. */
-  again: boolean;
+  /** True if the key changed while it was in flight. */
+  dirty: boolean;
 }
 
 interface Entry {
   readonly groups: ActionGroup[];
-  /** The key that decided each group. */
-  readonly owners: Work[];
+  /** The key that produced each group. */
+  readonly owners: WorkItem[];
   bytes: number;
 }
 
-/** A loop that does nothing until it is started. All it does follows from its parts: the same clock and chance give the same entries. */
-export function createControllerLoop(parts: ControllerLoopParts): ControllerLoop {
-  const { store, clock, log } = parts;
-  let run: Leadership | null = null;
+/**
+ * Creates a stopped loop. It is deterministic, so the same clock and random source produce the same
+ * entries.
+ */
+export function createControllerLoop(options: ControllerLoopOptions): ControllerLoop {
+  const { store, clock, log } = options;
+  let leadership: Leadership | null = null;
   return {
     start() {
-      assert(run === null, "a controller loop is started once");
-      run = new Leadership(parts);
+      assert(leadership === null, "a controller loop is started once");
+      leadership = new Leadership(options);
       log.debug({ index: store.view().index, at: clock.now() }, "controllers started");
     },
     stop() {
-      run?.end();
-      run = null;
+      leadership?.end();
+      leadership = null;
     },
-    isIdle: () => run === null || run.isIdle(),
+    isIdle: () => leadership === null || leadership.isIdle(),
   };
 }
 
 /** The loop's state during one term of leadership. */
 class Leadership {
-  readonly #parts: ControllerLoopParts;
-  readonly #works: ReadonlyMap<Controller, Map<string, Work>>;
-  readonly #ready: ReadonlyMap<Controller, Set<Work>>;
-  readonly #timers: TimerQueue<Work>;
+  readonly #options: ControllerLoopOptions;
+  readonly #workItems: ReadonlyMap<Controller, Map<string, WorkItem>>;
+  readonly #ready: ReadonlyMap<Controller, Set<WorkItem>>;
+  readonly #timers: TimerQueue<WorkItem>;
   readonly #unwatch: () => void;
   readonly #queued: Entry[] = [];
   readonly #retries = new Set<() => void>();
-  /** Keys of one change beyond `keysPerTurnMax`, last first. They are woken a part at a time. */
+  /** The keys of a change beyond `keysPerTurnMax`, in reverse order. They are queued in batches. */
   readonly #deferred: { readonly controller: Controller; readonly keys: string[] }[] = [];
   readonly #stopwatch: () => number;
-  /** The pass that is paused until the next turn of the event loop. */
+  /** The pass that is paused until the next event loop iteration. */
   #paused: Steps | null = null;
   /** False until the first pass has asked every controller for its keys. */
   #hasStarted = false;
   #inFlight = 0;
   #passScheduled = false;
-  /** The latest pass left keys for the next one. */
-  #isCutShort = false;
+  /** True if the latest pass left keys for the next one. */
+  #hasLeftoverKeys = false;
   #ended = false;
 
-  constructor(parts: ControllerLoopParts) {
-    this.#parts = parts;
-    this.#stopwatch = parts.stopwatch ?? (() => monotonic(parts.clock).now());
-    this.#works = new Map(parts.controllers.map((controller) => [controller, new Map()]));
-    this.#ready = new Map(parts.controllers.map((controller) => [controller, new Set()]));
-    this.#timers = createTimerQueue(parts.clock, (work) => this.#wake(work));
-    this.#unwatch = parts.store.watch((committed) => this.#observe(committed));
+  constructor(options: ControllerLoopOptions) {
+    this.#options = options;
+    this.#stopwatch = options.stopwatch ?? (() => monotonic(options.clock).now());
+    this.#workItems = new Map(options.controllers.map((controller) => [controller, new Map()]));
+    this.#ready = new Map(options.controllers.map((controller) => [controller, new Set()]));
+    this.#timers = createTimerQueue(options.clock, (work) => this.#wake(work));
+    this.#unwatch = options.store.watch((committed) => this.#observe(committed));
     this.#schedulePass();
   }
 
@@ -129,24 +148,24 @@ class Leadership {
   }
 
   #observe(committed: Committed): void {
-    const view = this.#parts.store.view();
-    for (const controller of this.#parts.controllers) {
+    const view = this.#options.store.view();
+    for (const controller of this.#options.controllers) {
       try {
         for (const change of committed.changes) {
           this.#wakeKeys(controller, controller.keysForChange(change, view));
         }
       } catch (error) {
-        this.#die(`keys of controller ${controller.name} at index ${view.index}`, error);
+        this.#fail(`keys of controller ${controller.name} at index ${view.index}`, error);
         return;
       }
     }
   }
 
-  #wakeKeys(controller: Controller, all: Iterable<string>): void {
+  #wakeKeys(controller: Controller, allKeys: Iterable<string>): void {
     let woken = 0;
     const keys: string[] = [];
-    for (const key of all) {
-      if (woken++ < keysPerTurnMax) this.#wake(this.#workOf(controller, key));
+    for (const key of allKeys) {
+      if (woken++ < keysPerTurnMax) this.#wake(this.#getWorkItem(controller, key));
       else keys.push(key);
     }
     if (keys.length > 0) this.#deferred.push({ controller, keys: keys.reverse() });
@@ -160,20 +179,20 @@ class Leadership {
     if (first.keys.length === 0) this.#deferred.shift();
   }
 
-  #workOf(controller: Controller, key: string): Work {
-    const works = this.#works.get(controller);
-    assert(works !== undefined, `controller ${controller.name} is one of the loop's`);
-    const found = works.get(key);
+  #getWorkItem(controller: Controller, key: string): WorkItem {
+    const items = this.#workItems.get(controller);
+    assert(items !== undefined, `controller ${controller.name} is registered with the loop`);
+    const found = items.get(key);
     if (found !== undefined) return found;
-    const work: Work = { controller, key, ready: false, inFlight: 0, again: false };
-    works.set(key, work);
+    const work: WorkItem = { controller, key, ready: false, inFlight: 0, dirty: false };
+    items.set(key, work);
     return work;
   }
 
-  #wake(work: Work): void {
+  #wake(work: WorkItem): void {
     if (this.#ended || work.ready) return;
     if (work.inFlight > 0) {
-      work.again = true;
+      work.dirty = true;
       return;
     }
     work.ready = true;
@@ -181,7 +200,10 @@ class Leadership {
     this.#schedulePass();
   }
 
-  /** Schedules a pass as a microtask, so that changes of one turn are reconciled together. */
+  /**
+   * Schedules a pass as a microtask, so that changes from the same event loop iteration are
+   * reconciled together.
+   */
   #schedulePass(): void {
     if (this.#passScheduled || this.#ended) return;
     this.#passScheduled = true;
@@ -198,28 +220,29 @@ class Leadership {
   #runSlice(): void {
     const pass = this.#paused ?? this.#pass();
     this.#paused = null;
-    // Keys that are woken during the slice must not schedule the next slice in this turn.
+    // Keys that are queued during the slice must not start another slice in this event loop
+    // iteration.
     this.#passScheduled = true;
-    const began = this.#stopwatch();
+    const startedAt = this.#stopwatch();
     let isDone = false;
     do isDone = pass.next().done === true;
-    while (!isDone && this.#stopwatch() - began < sliceMsMax);
+    while (!isDone && this.#stopwatch() - startedAt < sliceMsMax);
     if (this.#ended) return void pass.return();
     this.#send();
     if (!isDone) this.#paused = pass;
     this.#passScheduled = false;
-    if (!isDone || this.#isCutShort || this.#deferred.length > 0) this.#continueNextTurn();
+    if (!isDone || this.#hasLeftoverKeys || this.#deferred.length > 0) this.#continueNextTurn();
     // A key may have become ready after the pass had left its controller.
     else if (this.#hasReadyKeys()) this.#schedulePass();
   }
 
   #hasReadyKeys(): boolean {
-    return [...this.#ready.values()].some((works) => works.size > 0);
+    return [...this.#ready.values()].some((items) => items.size > 0);
   }
 
   #continueNextTurn(): void {
-    const { clock } = this.#parts;
-    // A timer, because a microtask would come before any socket is read.
+    const { clock } = this.#options;
+    // Use a timer, because a microtask would run before any socket I/O.
     this.#passScheduled = true;
     clock.wakeAt(clock.now(), () => {
       this.#passScheduled = false;
@@ -227,37 +250,44 @@ class Leadership {
     });
   }
 
-  /** Reconciles the keys that are ready and queues what they decide. */
+  /** Reconciles the ready keys and queues their decisions. */
   *#pass(): Steps {
     if (!this.#hasStarted) {
-      for (const controller of this.#parts.controllers) {
-        this.#wakeKeys(controller, controller.keysAtStart(this.#parts.store.view()));
+      for (const controller of this.#options.controllers) {
+        this.#wakeKeys(controller, controller.keysAtStart(this.#options.store.view()));
         yield;
       }
       this.#hasStarted = true;
     }
     this.#wakeDeferred();
-    const began = this.#stopwatch();
-    this.#isCutShort = false;
-    for (const controller of this.#parts.controllers) {
-      // Cheap keys get as much time as the expensive ones before them, which would otherwise starve them.
-      yield* this.#reconcileReady(controller, Math.max(turnMsMin, this.#stopwatch() - began));
+    const startedAt = this.#stopwatch();
+    this.#hasLeftoverKeys = false;
+    for (const controller of this.#options.controllers) {
+      // Give each controller as much time as the earlier ones used, so that expensive keys cannot
+      // starve cheap ones.
+      yield* this.#reconcileReady(controller, Math.max(turnMsMin, this.#stopwatch() - startedAt));
       if (this.#ended) return;
     }
   }
 
-  /** Gives one controller its turn. The turn is limited, so that tasks are placed while more are being created. */
+  /**
+   * Reconciles one controller's ready keys. Its time is limited, so that tasks are placed while
+   * more are being created.
+   */
   *#reconcileReady(controller: Controller, turnMs: number): Steps {
     const ready = this.#ready.get(controller);
     assert(ready !== undefined, `controller ${controller.name} has its keys`);
-    const began = this.#stopwatch();
-    let looks = 0;
+    const startedAt = this.#stopwatch();
+    let reconciled = 0;
     for (const work of ready) {
-      if (looks >= keysPerTurnMax || (looks > 0 && this.#stopwatch() - began >= turnMs)) {
-        this.#isCutShort = true;
+      if (
+        reconciled >= keysPerTurnMax ||
+        (reconciled > 0 && this.#stopwatch() - startedAt >= turnMs)
+      ) {
+        this.#hasLeftoverKeys = true;
         return;
       }
-      looks += 1;
+      reconciled += 1;
       ready.delete(work);
       work.ready = false;
       // While the key counts as in flight, a change during a pause causes another reconciliation afterwards.
@@ -271,8 +301,8 @@ class Leadership {
     }
   }
 
-  *#reconcile({ controller, key }: Work): Steps<Decision | null> {
-    const { store, clock, random } = this.#parts;
+  *#reconcile({ controller, key }: WorkItem): Steps<Decision | null> {
+    const { store, clock, random } = this.#options;
     const view = store.view();
     const now = clock.now();
     const inSteps = controller.reconcileInSteps?.bind(controller);
@@ -280,13 +310,16 @@ class Leadership {
       if (inSteps === undefined) return controller.reconcile(key, view, now, random);
       return yield* readPinned(store, (pinned) => inSteps(key, pinned, now, random));
     } catch (error) {
-      this.#die(`controller ${controller.name} reconciles ${key} at index ${view.index}`, error);
+      this.#fail(`controller ${controller.name} reconciles ${key} at index ${view.index}`, error);
       return null;
     }
   }
 
-  /** Packs a group into an entry behind those that wait already; a key's groups stay in their order. */
-  #enqueue(work: Work, group: ActionGroup): void {
+  /**
+   * Adds a group to the last queued entry or to a new one, which preserves the order of a key's
+   * groups.
+   */
+  #enqueue(work: WorkItem, group: ActionGroup): void {
     const bytes = JSON.stringify(group).length;
     let entry = this.#queued.at(-1);
     const isFull =
@@ -303,10 +336,12 @@ class Leadership {
     entry.bytes += bytes;
   }
 
-  /** Forgets a key without work or timer, since keys come and go with their rows. */
-  #forgetIfIdle(work: Work): void {
+  /**
+   * Drops a key that has no work and no timer, so that the keys of deleted rows do not accumulate.
+   */
+  #forgetIfIdle(work: WorkItem): void {
     if (work.inFlight > 0 || work.ready || this.#timers.has(work)) return;
-    this.#works.get(work.controller)?.delete(work.key);
+    this.#workItems.get(work.controller)?.delete(work.key);
   }
 
   #send(): void {
@@ -314,17 +349,17 @@ class Leadership {
       const entry = this.#queued.shift();
       if (entry === undefined) return;
       this.#inFlight += 1;
-      this.#parts.proposer.propose(entry.groups).then(
-        (committed) => this.#settled(entry, committed),
-        (error: unknown) => this.#refused(entry, error),
+      this.#options.proposer.propose(entry.groups).then(
+        (committed) => this.#onCommitted(entry, committed),
+        (error: unknown) => this.#onProposalFailed(entry, error),
       );
     }
   }
 
-  #settled(entry: Entry, committed: Committed): void {
+  #onCommitted(entry: Entry, committed: Committed): void {
     if (this.#ended) return;
     this.#inFlight -= 1;
-    const conflicted = new Set<Work>();
+    const conflicted = new Set<WorkItem>();
     for (const [index, owner] of entry.owners.entries()) {
       if (committed.results[index]?.ok !== true) conflicted.add(owner);
     }
@@ -332,43 +367,46 @@ class Leadership {
     this.#schedulePass();
   }
 
-  #refused(entry: Entry, error: unknown): void {
+  #onProposalFailed(entry: Entry, error: unknown): void {
     if (this.#ended) return;
     this.#inFlight -= 1;
     if (!(error instanceof ShoalError)) {
-      this.#die("proposing what the controllers decided", error);
+      this.#fail("proposing what the controllers decided", error);
       return;
     }
-    this.#parts.log.warn(
+    this.#options.log.warn(
       { error: errorMessage(error), groups: entry.groups.length },
       "the controllers' entry was not committed; deciding again",
     );
-    const cancel = this.#parts.clock.wakeAt(after(this.#parts.clock.now(), proposeRetryMs), () => {
-      this.#retries.delete(cancel);
-      for (const owner of new Set(entry.owners)) this.#release(owner, true);
-    });
+    const cancel = this.#options.clock.wakeAt(
+      after(this.#options.clock.now(), proposeRetryMs),
+      () => {
+        this.#retries.delete(cancel);
+        for (const owner of new Set(entry.owners)) this.#release(owner, true);
+      },
+    );
     this.#retries.add(cancel);
     this.#schedulePass();
   }
 
-  #release(work: Work, requeue: boolean): void {
+  #release(work: WorkItem, requeue: boolean): void {
     work.inFlight -= 1;
-    assert(work.inFlight >= 0, `key ${work.key} is under way as often as it was sent`);
-    if (requeue) work.again = true;
+    assert(work.inFlight >= 0, `key ${work.key} is not released more often than it was sent`);
+    if (requeue) work.dirty = true;
     if (work.inFlight > 0) return;
-    if (work.again) {
-      work.again = false;
+    if (work.dirty) {
+      work.dirty = false;
       this.#wake(work);
     } else {
       this.#forgetIfIdle(work);
     }
   }
 
-  #die(what: string, error: unknown): void {
+  #fail(operation: string, error: unknown): void {
     this.end();
-    const bug = new AssertionError(`${what}: ${errorMessage(error)}`);
+    const bug = new AssertionError(`${operation}: ${errorMessage(error)}`);
     bug.cause = error;
-    if (this.#parts.onBug === undefined) throw bug;
-    this.#parts.onBug(bug);
+    if (this.#options.onBug === undefined) throw bug;
+    this.#options.onBug(bug);
   }
 }

@@ -1,4 +1,7 @@
-/** A reconcile loop with the loop left out: pure functions that manager/controller-loop.ts runs on the leader. */
+/**
+ * The interface of a controller. It consists of pure functions, which manager/controller-loop.ts
+ * runs on the leader.
+ */
 
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
@@ -7,13 +10,19 @@ import type { ActionGroup, Change, View } from "../store/types.ts";
 
 export interface Controller {
   readonly name: string;
-  /** Keys that a change makes worth another look. */
+  /** Returns the keys that must be reconciled after a change. */
   keysForChange(change: Change, view: View): Iterable<string>;
-  /** Keys to look at when this manager becomes leader. */
+  /** Returns the keys to reconcile when this manager becomes the leader. */
   keysAtStart(view: View): Iterable<string>;
-  /** Decides what to write now for `key`, and when to reconcile it again at the latest. From any state, with nothing failing, it ends in noChange. */
+  /**
+   * Returns the actions to write for `key`, and the latest time to reconcile it again. Without
+   * failures, repeated calls must converge to `noChange` from any state.
+   */
   reconcile(key: string, view: View, now: InstantMs, random: Random): Decision;
-  /** The same as `reconcile`, for keys that can concern many rows. The view stays the same between the steps. */
+  /**
+   * Like `reconcile`, for keys that can involve many rows. The view stays the same between the
+   * steps.
+   */
   reconcileInSteps?(key: string, view: View, now: InstantMs, random: Random): Steps<Decision>;
 }
 export interface Decision {
@@ -26,5 +35,5 @@ export const noChange: Decision = { groups: [], requeueAt: null };
 export function inSteps(
   reconcileInSteps: NonNullable<Controller["reconcileInSteps"]>,
 ): Pick<Controller, "reconcile" | "reconcileInSteps"> {
-  return { reconcileInSteps, reconcile: (...given) => finish(reconcileInSteps(...given)) };
+  return { reconcileInSteps, reconcile: (...args) => finish(reconcileInSteps(...args)) };
 }

@@ -9,7 +9,7 @@ import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { planRootChange, rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { commit } from "../manager/control/commit.ts";
-import { theCluster, updateCluster } from "../manager/control/swarm.ts";
+import { requireCluster, updateCluster } from "../manager/control/swarm.ts";
 import type { ExternalCa, RootCa } from "../model/cluster.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 import { eventually, WholeNodes } from "./testing/whole-nodes.ts";
@@ -24,7 +24,7 @@ afterEach(async () => {
 });
 
 const viewOf = (node: SwarmNode) => node.manager().store.view();
-const clusterOf = (node: SwarmNode) => theCluster(viewOf(node));
+const clusterOf = (node: SwarmNode) => requireCluster(viewOf(node));
 const noTokens = { workerToken: false, managerToken: false, unlockKey: false };
 
 /** `docker swarm ca --rotate` on `node`, to a new root or a given one. */

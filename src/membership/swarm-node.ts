@@ -12,7 +12,7 @@ import { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { readUnlockKey } from "../manager/ca/unlock-key.ts";
-import { theCluster } from "../manager/control/swarm.ts";
+import { requireCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
@@ -206,7 +206,7 @@ class NodeInSwarm implements SwarmNode {
     return this.#changes.run(async () => {
       if (this.#membership !== null) throw failure("unavailable", alreadyText);
       const { files, random } = this.#options;
-      const { id: clusterId, dataPathPort } = theCluster(backup.store.view());
+      const { id: clusterId, dataPathPort } = requireCluster(backup.store.view());
       const founding = await foundingState({ ...addresses, dataPathPort }, random);
       const state = { ...founding, nodeId: backup.nodeId, clusterId };
       await files.erase();

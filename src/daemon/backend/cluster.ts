@@ -14,7 +14,7 @@ import { commit } from "../../manager/control/commit.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { removeNode, updateNode } from "../../manager/control/nodes.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
-import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
+import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -83,11 +83,11 @@ export function createClusterBackend(
     init: (request) => swarm.init(request),
     join: (request) => swarm.join(request),
     leave: (force) => swarm.leave(force),
-    inspect: async () => theCluster((await current()).view),
+    inspect: async () => requireCluster((await current()).view),
     async update(version, spec, rotate, root) {
       const { manager, view } = await current();
       const next = await planRootChange(
-        theCluster(view),
+        requireCluster(view),
         spec,
         root,
         manager.authority,
@@ -106,7 +106,7 @@ export function createClusterBackend(
     },
     restore: async (backup, addresses) => swarm.restore(await readBackup(backup), addresses),
     ...createJoinTokenBackend({ clock, random, change, view: async () => (await current()).view }),
-    unlockKey: async () => theCluster((await current()).view).unlockKey ?? "",
+    unlockKey: async () => requireCluster((await current()).view).unlockKey ?? "",
     unlock: (key) => swarm.unlock(key),
   };
 

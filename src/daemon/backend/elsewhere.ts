@@ -6,7 +6,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import { taskOfContainer } from "../../manager/control/task-containers.ts";
+import { findTaskByContainer } from "../../manager/control/task-containers.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -21,7 +21,7 @@ export function createElsewhereBackend(
       const manager = swarm.managerOrNull();
       if (manager === null || (await isKnown(engine, reference))) return null;
       const view = manager.store.view();
-      const task = taskOfContainer(view, reference);
+      const task = findTaskByContainer(view, reference);
       const node = task?.nodeId == null ? undefined : view.table("nodes").get(task.nodeId);
       if (task === null || node === undefined) return null;
       const { containerId, state } = task.status;

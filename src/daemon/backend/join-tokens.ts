@@ -1,7 +1,7 @@
 /** The join tokens that users make, behind the Engine API. */
 import type { SwarmBackend } from "../../backend/swarm.ts";
 import { createJoinToken, removeJoinToken } from "../../manager/control/join-tokens.ts";
-import { theCluster } from "../../manager/control/swarm.ts";
+import { requireCluster } from "../../manager/control/swarm.ts";
 import type { SwarmAccess } from "./secrets.ts";
 
 export function createJoinTokenBackend({
@@ -11,7 +11,7 @@ export function createJoinTokenBackend({
   view,
 }: SwarmAccess): Pick<SwarmBackend, "joinTokens" | "createJoinToken" | "removeJoinToken"> {
   return {
-    joinTokens: async () => theCluster(await view()).madeTokens ?? [],
+    joinTokens: async () => requireCluster(await view()).madeTokens ?? [],
     async createJoinToken(spec) {
       const now = clock.now();
       const made = await change("default", (present) =>

@@ -3,7 +3,7 @@ import type { NetworkFinding } from "../../backend/networks.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
-import { dataPathOf } from "../../manager/dispatcher/assignments-peers.ts";
+import { dataPathAddress } from "../../manager/dispatcher/assignments-peers.ts";
 import { ingressNetwork } from "../../manager/ingress.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -38,7 +38,7 @@ export async function examineNetworks(
       const { clusterAddress, description, id } = node;
       const name = description?.hostname || id;
       const routes = description?.routes ?? [];
-      const known = { id, name, clusterAddress, dataPathAddress: dataPathOf(node), routes };
+      const known = { id, name, clusterAddress, dataPathAddress: dataPathAddress(node), routes };
       if (!up.includes(node)) return { ...known, reply: `it is ${node.state}` };
       const peers = up.filter((other) => other !== node).map(peerOf);
       const address = dialAddress(swarm.state(), clusterAddress);
@@ -63,5 +63,5 @@ export async function examineNetworks(
 
 function peerOf(node: Node) {
   const { clusterAddress, id: nodeId, ingressAddress } = node;
-  return { nodeId, clusterAddress, dataPathAddress: dataPathOf(node), ingressAddress };
+  return { nodeId, clusterAddress, dataPathAddress: dataPathAddress(node), ingressAddress };
 }

@@ -7,7 +7,7 @@ import { instant } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { AttachRequest } from "../../wire/session.ts";
-import { peersOfTask } from "../dispatcher/assignments-peers.ts";
+import { taskPeers } from "../dispatcher/assignments-peers.ts";
 import { reaperController } from "../orchestrator/reaper.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
@@ -58,7 +58,7 @@ test("each container gets its own address and keeps its names", () => {
   const { attach, tasks, view } = setUp();
   expect(["a", "b"].map((id) => attach(id).address)).toEqual(["10.0.0.2", "10.0.0.3"]);
   expect(attach("c", {}, "n2").address).toBe("10.0.0.4");
-  const [first] = tasks().flatMap((task) => peersOfTask(task, view()));
+  const [first] = tasks().flatMap((task) => taskPeers(task, view()));
   expect(first).toMatchObject({
     nodeId: "n1",
     address: "10.0.0.2",
@@ -150,7 +150,7 @@ test("a stored task with an invalid interface name is still dispatched", () => {
   const driverOptions = { "com.docker.network.endpoint.ifname": "lo" };
   const peers = tasks().flatMap((task) => {
     const networks = task.spec.networks.map((network) => ({ ...network, driverOptions }));
-    return peersOfTask({ ...task, spec: { ...task.spec, networks } }, view());
+    return taskPeers({ ...task, spec: { ...task.spec, networks } }, view());
   });
   expect(peers).toHaveLength(1);
 });

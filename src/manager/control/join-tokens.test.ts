@@ -13,7 +13,7 @@ import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testCluster } from "../testing/rows.ts";
 import { createJoinToken, removeJoinToken, useJoinToken } from "./join-tokens.ts";
-import { theCluster } from "./swarm.ts";
+import { requireCluster } from "./swarm.ts";
 
 const now = instant(1_000);
 const spec: JoinTokenSpec = {
@@ -42,14 +42,14 @@ function setUp() {
 test("a token admits only its number of nodes, even if two join concurrently", () => {
   const { store, proposer, create } = setUp();
   const { token } = create();
-  const seen = theCluster(store.view());
+  const seen = requireCluster(store.view());
   const { customToken: made, role } = verifyJoinToken(seen, token, now);
   if (made === null) throw new Error("the token is not known");
   expect([role, made.labels]).toEqual(["worker", { disk: "ssd" }]);
   const [first, second] = [useJoinToken(seen, made), useJoinToken(seen, made)];
   proposer.commit(first);
   expect(() => proposer.commit(second)).toThrow('"reason":"stale"');
-  expect(() => verifyJoinToken(theCluster(store.view()), token, now)).toThrow(
+  expect(() => verifyJoinToken(requireCluster(store.view()), token, now)).toThrow(
     "the token is used up",
   );
 });
@@ -59,7 +59,7 @@ test("a removed token admits no node", () => {
   const { id, token } = create({ usesMax: null });
   expect(() => removeJoinToken(store.view(), "nope")).toThrow("join token nope not found");
   proposer.commit(removeJoinToken(store.view(), id.slice(0, 10)).group);
-  expect(() => verifyJoinToken(theCluster(store.view()), token, now)).toThrow(
+  expect(() => verifyJoinToken(requireCluster(store.view()), token, now)).toThrow(
     "secret matches neither",
   );
 });
@@ -71,5 +71,5 @@ test("the number of tokens is limited, and invalid tokens are dropped to make ro
   const later = createJoinToken(store.view(), spec, createTestRandom(7), instant(2_000));
   expect(later.token.uses).toBe(0);
   expect(() => create({ expiresAt: now })).toThrow("would have expired already");
-  expect(() => create({ usesMax: 1.5 })).toThrow("no number of uses");
+  expect(() => create({ usesMax: 1.5 })).toThrow("not a valid number of uses");
 });

@@ -7,7 +7,7 @@ import { type JoinToken, type JoinTokenSpec, tokenInvalidReason } from "../../mo
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { createToken } from "../ca/join-token.ts";
-import { theCluster } from "./swarm.ts";
+import { requireCluster } from "./swarm.ts";
 
 /**
  * The maximum number of tokens. At this limit, expired and used-up tokens are dropped to make room.
@@ -29,7 +29,7 @@ export function createJoinToken(
       `creating a join token: ${spec.usesMax} is not a valid number of uses`,
     );
   }
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   const existing = cluster.madeTokens ?? [];
   const kept =
     existing.length < tokensMax
@@ -53,7 +53,7 @@ export function createJoinToken(
 
 /** Removes a token, which is identified by its ID, an ID prefix or the token itself. */
 export function removeJoinToken(view: View, reference: string): { readonly group: ActionGroup } {
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   const all = cluster.madeTokens ?? [];
   const found = all.filter(
     ({ id, token }) => reference !== "" && (id.startsWith(reference) || token === reference),

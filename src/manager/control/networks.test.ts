@@ -1,4 +1,5 @@
-// Goal: networks are refused and removed in docker's words, and what stops keeps its network to its end. Method: use cases on a real store.
+// Tests network creation and removal on a real store, including Docker's error messages and
+// networks that stopping tasks still use.
 import { expect, test } from "vitest";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
@@ -72,12 +73,12 @@ test.each<[string, Partial<NetworkSpec>, string]>([
     { gateway: "10.9.0.9", reservedAddresses: { r: "10.9.0.9" } },
     "invalid auxiliary address r: 10.9.0.9 is the gateway",
   ],
-])("%s is refused", (_what, over, words) => {
+])("%s is rejected", (_what, over, words) => {
   const t = setUp();
   expect(() => t.create({ subnet: "10.9.0.0/16", ...over })).toThrow(words);
 });
 
-test("there is one ingress network, and another one once it was removed", () => {
+test("only one ingress network can exist, and it can be recreated after removal", () => {
   const t = setUp();
   const first = t.create({ name: "ingress", ingress: true });
   expect(() => t.create({ name: "mesh", ingress: true })).toThrow(
@@ -96,7 +97,7 @@ test("there is one ingress network, and another one once it was removed", () => 
   expect(t.create({ name: "mesh", ingress: true }).spec.name).toBe("mesh");
 });
 
-test("a network that tasks are leaving is gone for users, and its numbers are free after the last one", () => {
+test("a removed network is hidden immediately, and its subnet and VNI are released after its last task stops", () => {
   const t = setUp();
   const network = t.create();
   const task = (): Task => t.store.view().table("tasks").get("t") ?? expect.fail("task t");

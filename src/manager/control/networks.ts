@@ -1,4 +1,4 @@
-/** Networks: create one with its VNI and subnet, remove one that nothing uses. */
+/** Creates networks with their VNI and subnet, and removes unused networks. */
 
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -25,7 +25,10 @@ import { lookUp } from "./lookup.ts";
 
 const predefined = new Set(["bridge", "host", "none"]);
 
-/** A new network. Of two planned from one view, the store refuses the later one as stale: it is planned again. */
+/**
+ * Returns the actions that create a network. If two are planned from the same view, the store
+ * rejects the second as stale, and the caller retries.
+ */
 export function createNetwork(
   view: View,
   spec: NetworkSpec,
@@ -42,16 +45,19 @@ export function createNetwork(
   if (ingress !== null) {
     throw rpcError("conflict", `ingress network (${ingress.id}) is already present`);
   }
-  if (isEncrypted({ spec })) refuseUnencryptable(view, spec);
-  const numbers = planNetwork(view, spec);
-  if (numbers instanceof ShoalError) throw numbers;
-  const mtu = mtuOf(view, spec);
+  if (isEncrypted({ spec })) requireEncryptionSupport(view, spec);
+  const allocation = planNetwork(view, spec);
+  if (allocation instanceof ShoalError) throw allocation;
+  const mtu = computeMtu(view, spec);
   const id = random.id();
-  const row = { id, spec, ...numbers, mtu, cursor: numbers.gateway, removed: false };
+  const row = { id, spec, ...allocation, mtu, cursor: allocation.gateway, removed: false };
   return { id, group: [insertRow("networks", row)] };
 }
 
-/** The network gone. Refused while a service uses it, or a task that is meant to run; what is stopping keeps it to its end. */
+/**
+ * Returns the actions that remove a network. Throws if a service or an active task uses it.
+ * Stopping tasks keep the network until they end.
+ */
 export function removeNetwork(
   view: View,
   reference: string,
@@ -66,10 +72,10 @@ export function removeNetwork(
     );
   }
   for (const task of view.table("tasks").by("network", network.id)) {
-    const isLeaving = isTerminal(task.desired) || isTerminal(task.status.state);
-    const isWanted =
+    const isStopping = isTerminal(task.desired) || isTerminal(task.status.state);
+    const hasOwner =
       task.attached !== undefined || view.table("services").get(task.serviceId) !== undefined;
-    if (!isLeaving && isWanted) {
+    if (!isStopping && hasOwner) {
       throw rpcError("failed-precondition", `network ${network.id} is in use by task ${task.id}`);
     }
   }
@@ -79,40 +85,45 @@ export function removeNetwork(
   return { network, group: [removal] };
 }
 
-/** Refuses an encrypted network that no node could have, or that a manager would have sent as it is. */
-function refuseUnencryptable(view: View, spec: NetworkSpec): void {
-  const doing = `network ${spec.name}: the driver option ${encryptedOption}`;
+/**
+ * Rejects an encrypted network if no node supports encryption, or if an older manager would ignore
+ * the option.
+ */
+function requireEncryptionSupport(view: View, spec: NetworkSpec): void {
+  const errorPrefix = `network ${spec.name}: the driver option ${encryptedOption}`;
   if (spec.ingress) {
-    throw failure("not-implemented", `${doing} is not supported for the ingress network`);
+    throw failure("not-implemented", `${errorPrefix} is not supported for the ingress network`);
   }
   const nodes = [...view.table("nodes").all()].filter(({ state }) => state === "ready");
-  const old = managerBelowLevel(view, featureLevels.secrets);
-  if (old !== undefined) {
+  const outdatedManager = managerBelowLevel(view, featureLevels.secrets);
+  if (outdatedManager !== undefined) {
     throw failure(
       "failed-precondition",
-      `${doing} needs managers that know it; upgrade ${old.description?.hostname} first`,
+      `${errorPrefix} is not supported by all managers; upgrade ${outdatedManager.description?.hostname} first`,
     );
   }
   if (nodes.some(canEncrypt)) return;
   const [first] = nodes.flatMap(({ description }) => description ?? []);
   throw failure(
     "not-implemented",
-    `${doing} is not supported by any node of this swarm: ${first?.hostname} says that ${first?.encryptionProblem}. Add a node that supports it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
+    `${errorPrefix} is not supported by any node of this swarm: ${first?.hostname} reports that ${first?.encryptionProblem}. Add a node that supports it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
   );
 }
 
-/** Returns the option's value, or the smallest MTU of the nodes, minus the bytes that VXLAN and encryption add. */
-function mtuOf(view: View, spec: NetworkSpec): number {
+/**
+ * Returns the MTU option, or the nodes' smallest MTU, minus the overhead of VXLAN and encryption.
+ */
+function computeMtu(view: View, spec: NetworkSpec): number {
   const option = spec.driverOptions[mtuOption];
   if (option === undefined) {
     return automaticMtu(smallestUnderlay(view.table("nodes").all()).mtu, spec);
   }
   const mtu = Number(option);
-  const least = 68 + overheadBytes(spec);
-  if (!Number.isInteger(mtu) || mtu < least || mtu > 65_535) {
+  const minMtu = 68 + overheadBytes(spec);
+  if (!Number.isInteger(mtu) || mtu < minMtu || mtu > 65_535) {
     throw failure(
       "invalid",
-      `invalid value "${option}" for ${mtuOption}: bytes, ${least} to 65535`,
+      `invalid value "${option}" for ${mtuOption}: expected ${minMtu} to 65535 bytes`,
     );
   }
   return mtuWithin(mtu, spec);

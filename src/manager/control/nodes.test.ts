@@ -1,4 +1,4 @@
-/** Goal: a demotion that would cost the swarm its majority is refused, whichever manager is asked. How: tables of managers on a real store. */
+/** Checks that every manager rejects a demotion that would cause a loss of quorum. */
 import { expect, test } from "vitest";
 import type { Node } from "../../model/node.ts";
 import { aNode, instant } from "../../model/testing/rows.ts";
@@ -76,7 +76,7 @@ test.each([
   },
 );
 
-test("of two managers that are demoted at the same time, one stays", () => {
+test("if two managers are demoted concurrently, one remains a manager", () => {
   const store = createStore();
   const nodes = [manager("m1", "ready"), manager("m2", "ready")];
   const inserts = nodes.map((node) => [insertRow("nodes", node)]);

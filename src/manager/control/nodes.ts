@@ -1,4 +1,4 @@
-/** Nodes: change what is wanted of one, remove one that is gone. */
+/** Updates node specs and removes nodes. */
 
 import { describedLevel } from "../../model/feature-level.ts";
 import type { Node, NodeSpec } from "../../model/node.ts";
@@ -10,9 +10,12 @@ import { requireManagerCandidate } from "../feature-levels.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
-import { theCluster } from "./swarm.ts";
+import { requireCluster } from "./swarm.ts";
 
-/** The node with a new spec. A demotion that would leave no manager, or no majority, is refused. */
+/**
+ * Returns the actions that update a node's spec. Throws if a demotion would leave no manager or no
+ * quorum.
+ */
 export function updateNode(
   view: View,
   reference: string,
@@ -22,7 +25,8 @@ export function updateNode(
 ): { readonly node: Node; readonly group: ActionGroup } {
   const node = lookUp(view, "nodes", reference);
   validateNodeSpec(spec);
-  // The node's own news, such as its state, come between two commands of one user and take nothing from them.
+  // Status updates from the node also increase the row's version. Only a newer spec change makes
+  // the user's version stale.
   if (version <= node.changedVersion || version > node.meta.version) {
     throw rpcError("out-of-sequence", "update out of sequence");
   }
@@ -33,12 +37,13 @@ export function updateNode(
   const checks: Action[] = [];
   if (node.spec.role === "manager" && spec.role === "worker") {
     const other = [...view.table("nodes").all()].find(
-      (one) => one.spec.role === "manager" && one.id !== node.id,
+      (candidate) => candidate.spec.role === "manager" && candidate.id !== node.id,
     );
     if (other === undefined) {
       throw rpcError("failed-precondition", "attempting to demote the last manager of the swarm");
     }
-    // Two demotions at the same time would each count on the other's manager.
+    // Check the other manager's row, so that two concurrent demotions cannot each rely on the other
+    // node.
     checks.push(checkRow("nodes", other));
     if (node.manager !== null && !keepsQuorum(view, node.manager.raftId, raft)) {
       throw rpcError(
@@ -54,7 +59,10 @@ export function updateNode(
   };
 }
 
-/** After `leaving` is gone, those that answer are still a majority. Only the leader hears the others; elsewhere their nodes' states tell. */
+/**
+ * Returns whether the reachable managers still form a quorum without `leaving`. The leader uses
+ * Raft's progress, and followers use the node states.
+ */
 function keepsQuorum(view: View, leaving: string, raft: RaftStatus): boolean {
   if (raft.role === "leader") return quorumWithout(raft, leaving);
   const rest = [...view.table("nodes").all()].filter(
@@ -63,7 +71,10 @@ function keepsQuorum(view: View, leaving: string, raft: RaftStatus): boolean {
   return rest.filter(({ state }) => state === "ready").length >= Math.floor(rest.length / 2) + 1;
 }
 
-/** The node's row gone and its certificate refused from now on. One that is up needs `force`; a manager is demoted first. */
+/**
+ * Returns the actions that remove a node and revoke its certificate. A ready node requires `force`,
+ * and a manager must be demoted first.
+ */
 export function removeNode(
   view: View,
   reference: string,
@@ -79,7 +90,7 @@ export function removeNode(
   if (!force && node.state === "ready") {
     throw rpcError("failed-precondition", `node ${node.id} is not down and can't be removed`);
   }
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   const removedNodes = [...cluster.removedNodes, node.id];
   return {
     node,

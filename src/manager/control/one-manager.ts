@@ -1,17 +1,20 @@
-/** A cluster that goes on with one manager, because the others are lost: pure, from the rows that this one has. */
+/**
+ * Recovers a cluster with a single manager after the others are lost, based on that manager's
+ * store.
+ */
 import { type Node, withoutManager } from "../../model/node.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { nodeRow, theCluster } from "./swarm.ts";
+import { nodeRow, requireCluster } from "./swarm.ts";
 
 export interface OnlyManager {
   readonly nodeId: string;
   readonly raftId: string;
-  /** `host:port` where it is reached from now on. */
+  /** The `host:port` at which the manager is reachable after the recovery. */
   readonly clusterAddress: string;
 }
 
-/** The nodes that are managers, or are to become some, besides `nodeId`. */
+/** Returns the nodes other than `nodeId` that are managers or are being promoted. */
 export function otherManagers(view: View, nodeId: string): readonly Node[] {
   return [...view.table("nodes").all()].filter(
     (node) => node.id !== nodeId && (node.manager !== null || node.spec.role === "manager"),
@@ -19,15 +22,15 @@ export function otherManagers(view: View, nodeId: string): readonly Node[] {
 }
 
 /**
- * The write that makes `only` the one manager. The others are workers from then on: one that comes back takes up that
- * role by itself and keeps its labels.
+ * Returns the actions that make `only` the sole manager and demote all others. A demoted node that
+ * returns becomes a worker automatically and keeps its labels.
  */
 export function withOneManager(view: View, only: OnlyManager): ActionGroup {
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   const removedNodes = cluster.removedNodes.filter((id) => id !== only.nodeId);
   return [
     updateRow("clusters", cluster, { removedNodes }),
-    ownRow(view, only),
+    writeManagerRow(view, only),
     ...otherManagers(view, only.nodeId).map((node) =>
       updateRow("nodes", node, {
         spec: { ...node.spec, role: "worker" },
@@ -38,7 +41,7 @@ export function withOneManager(view: View, only: OnlyManager): ActionGroup {
   ];
 }
 
-function ownRow(view: View, { nodeId, raftId, clusterAddress }: OnlyManager): Action {
+function writeManagerRow(view: View, { nodeId, raftId, clusterAddress }: OnlyManager): Action {
   const address = clusterAddress.replace(/:\d+$/, "");
   const manager = { raftId, address: clusterAddress };
   const node = view.table("nodes").get(nodeId);
@@ -46,13 +49,13 @@ function ownRow(view: View, { nodeId, raftId, clusterAddress }: OnlyManager): Ac
     const joining = { id: nodeId, role: "manager", availability: "active" } as const;
     return insertRow("nodes", nodeRow({ ...joining, address, clusterAddress, raftId }, view.index));
   }
-  const isNew = node.spec.role === "worker";
+  const needsPromotion = node.spec.role === "worker";
   return updateRow("nodes", node, {
     address,
     clusterAddress,
     manager,
     role: "manager",
-    ...(isNew && {
+    ...(needsPromotion && {
       spec: { ...node.spec, role: "manager" },
       changedVersion: node.meta.version,
     }),

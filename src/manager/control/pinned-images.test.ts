@@ -5,7 +5,7 @@ import { createStore } from "../../store/store.ts";
 import { testService } from "../testing/rows.ts";
 import { pinnedImage } from "./pinned-images.ts";
 
-test("a tag stands for what the newest service has of it", () => {
+test("a tag resolves to the digest of the most recently updated service", () => {
   const store = createStore();
   const put = (index: number, id: string, image: string) => {
     const task = aTaskSpec({ container: { ...aTaskSpec().container, image } });

@@ -1,4 +1,7 @@
-/** Images by the tags under which services use them: what a tag stands for when no registry says so. */
+/**
+ * Resolves an image tag from the digests that services have pinned, for when no registry can
+ * resolve it.
+ */
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 
@@ -7,7 +10,10 @@ export interface PinnedImage {
   readonly platforms: readonly { readonly os: string; readonly architecture: string }[];
 }
 
-/** The digest of `name:tag` in the service that was changed last; null: no service pins it. */
+/**
+ * Returns the digest of `name:tag` in the most recently updated service, or null if no service pins
+ * it.
+ */
 export function pinnedImage(view: View, name: string): PinnedImage | null {
   const prefix = `${name}@`;
   let newest: Service | null = null;

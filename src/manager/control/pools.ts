@@ -1,17 +1,23 @@
-/** The address pools that a cluster is founded with. */
+/** Validates the address pools of a new cluster. */
 import { failure } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { defaultAddressPool } from "../../model/defaults.ts";
 import { defaultGateway, firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
 
-/** Throws ShoalError("invalid") when a pool is malformed, overlaps another, or lies over one of the host's routes. */
+/**
+ * Throws ShoalError("invalid") if a pool is malformed, or overlaps another pool or one of the
+ * host's routes.
+ */
 export function validatePools(
   pools: readonly string[],
   subnetSize: number,
   routes: readonly string[],
 ): void {
   if (!Number.isInteger(subnetSize) || subnetSize < 8 || subnetSize > 29) {
-    throw failure("invalid", `invalid subnet size ${subnetSize}: a prefix length from 8 to 29`);
+    throw failure(
+      "invalid",
+      `invalid subnet size ${subnetSize}: expected a prefix length from 8 to 29`,
+    );
   }
   const seen: Cidr[] = [];
   for (const pool of pools) {
@@ -19,19 +25,20 @@ export function validatePools(
     if (parsed === null || parsed.address !== parsed.block.base) {
       throw failure(
         "invalid",
-        `invalid address pool ${pool}: an IPv4 block such as 10.0.0.0/8, its host bits zero`,
+        `invalid address pool ${pool}: expected an IPv4 block without host bits, such as 10.0.0.0/8`,
       );
     }
     const { block } = parsed;
     if (block.prefixLength > subnetSize) {
       throw failure("invalid", `address pool ${pool} is smaller than one subnet of /${subnetSize}`);
     }
-    const twin = seen.find((other) => overlaps(other, block));
-    if (twin !== undefined) {
-      throw failure("invalid", `address pools ${formatCidr(twin)} and ${pool} overlap`);
+    const overlapping = seen.find((other) => overlaps(other, block));
+    if (overlapping !== undefined) {
+      throw failure("invalid", `address pools ${formatCidr(overlapping)} and ${pool} overlap`);
     }
-    const route = blocks(routes).find((other) => overlaps(other, block));
-    // Libraries name the default pool when only a subnet size is asked for; its subnets keep clear of routes.
+    const route = parseBlocks(routes).find((other) => overlaps(other, block));
+    // Client libraries send the default pool when the user sets only a subnet size. It is accepted,
+    // because its subnets are chosen to avoid routes.
     if (route !== undefined && pool !== defaultAddressPool) {
       throw failure(
         "invalid",
@@ -42,13 +49,15 @@ export function validatePools(
   }
 }
 
-/** The first subnet of the pools that no route of the host overlaps, and its gateway. */
+/**
+ * Returns the first subnet in the pools that overlaps none of the host's routes, and its gateway.
+ */
 export function firstSubnet(
   pools: readonly string[],
   subnetSize: number,
   routes: readonly string[],
 ): { readonly subnet: string; readonly gateway: string } {
-  const free = firstFreeSubnet(blocks(pools), subnetSize, blocks(routes));
+  const free = firstFreeSubnet(parseBlocks(pools), subnetSize, parseBlocks(routes));
   if (free === null) {
     throw failure(
       "invalid",
@@ -58,8 +67,8 @@ export function firstSubnet(
   return { subnet: formatCidr(free), gateway: formatIpv4(defaultGateway(free)) };
 }
 
-/** Blocks other than the default route, which covers everything and clashes with nothing. */
-function blocks(texts: readonly string[]): readonly Cidr[] {
+/** Parses CIDR blocks. It skips the default route, which would overlap every subnet. */
+function parseBlocks(texts: readonly string[]): readonly Cidr[] {
   return texts.flatMap((text) => {
     const block = parseCidr(text)?.block;
     return block === undefined || block.prefixLength === 0 ? [] : [block];

@@ -1,4 +1,5 @@
-// Goal: a service keeps its registry's credentials until it is given others, and no task is replaced for them. Method: updates on a store.
+// Checks that a service keeps its registry credentials until new ones are provided, and that
+// changing them replaces no task.
 import { expect, test } from "vitest";
 import { aTask, instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -17,7 +18,7 @@ const withAuth = (registryAuth: string | null, image = "a") => {
   });
 };
 
-test("credentials stay, or come from the previous spec; new ones replace no task", () => {
+test("credentials are kept or taken from the previous spec, and new ones replace no task", () => {
   const store = createStore();
   const proposer = createTestProposer(store, createTestClock());
   proposer.commit([insertRow("clusters", testCluster())]);

@@ -1,4 +1,5 @@
-// Goal: new content under a name reaches the services that use it, and a rollback finds the old one. Method: use cases on a real store.
+// Checks that the new content of a config reaches the services that use it, and that a rollback
+// restores the old content.
 import { expect, test } from "vitest";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { SecretSpec } from "../../model/secret.ts";
@@ -18,7 +19,7 @@ const aSpec = (text: string, labels: SecretSpec["labels"] = { "shoal.renew": "au
   data: Buffer.from(text).toString("base64"),
 });
 
-/** A service that uses the config `site`, whose content is "one". */
+/** Creates a service that uses the config `site`, whose content is "one". */
 function setUp() {
   const store = createStore();
   const random = createTestRandom();
@@ -44,7 +45,7 @@ function setUp() {
     const version = row?.meta.version ?? 0;
     write(updateFile(store.view(), "configs", "site", version, aSpec(text), random, at).group, at);
   };
-  /** The content that the service reads. */
+  /** Returns the config content that the service uses. */
   const content = () => {
     const [used] = service().spec.task.container.configs;
     const row = store
@@ -61,7 +62,7 @@ function setUp() {
   return { store, random, write, service, specWith, renew, content, rollBack };
 }
 
-test("a service follows, goes back to the old content and follows the next one", () => {
+test("a service gets the new content, rolls back to the old content, and gets the next renewal", () => {
   const { store, service, renew, content, rollBack } = setUp();
   const before = service().specVersion;
   renew("two");
@@ -76,7 +77,7 @@ test("a service follows, goes back to the old content and follows the next one",
   expect(store.view().table("configs").size).toBe(3);
 });
 
-test("of contents that nobody can go back to none is kept", () => {
+test("old content is deleted when no rollback can reach it", () => {
   const { store, renew } = setUp();
   for (const text of ["two", "three", "four", "five"]) renew(text);
   const names = [...store.view().table("configs").all()].map(({ spec }) => spec.name);
@@ -86,7 +87,7 @@ test("of contents that nobody can go back to none is kept", () => {
 test.each([
   ["a second", "one", 1_000],
   ["an hour", "two", 3_600_000],
-])("a rollback of an update %s later leads to content %s", (_when, text, laterMs) => {
+])("rolling back an update made %s later restores content %s", (_when, text, laterMs) => {
   const { store, write, service, specWith, renew, content, rollBack } = setUp();
   renew("two");
   const { id, meta, spec } = service();
@@ -99,7 +100,7 @@ test.each([
   expect(service().spec.labels).toEqual({});
 });
 
-test("without the label the content stays, and the refusal names it", () => {
+test("without the label the content cannot change, and the error names the label", () => {
   const { store, random } = setUp();
   const [row] = store.view().table("configs").by("name", "site");
   const version = row?.meta.version ?? 0;

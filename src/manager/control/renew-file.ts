@@ -1,4 +1,7 @@
-/** New content for a secret or config under its name. The old one keeps its id under another name, so that a rollback finds it. */
+/**
+ * Replaces the content of a secret or config under the same name. The old row keeps its ID and is
+ * renamed, so that a rollback can use it.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
@@ -8,14 +11,20 @@ import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 
-/** The two tables; their rows have one shape. */
+/** The two tables, whose rows have the same shape. */
 export type FileTable = "secrets" | "configs";
 
-/** Longest part of the old name that its later one keeps, in characters: names have at most 64. */
+/**
+ * The maximum length of the original name within a retired name, because names are limited to 64
+ * characters.
+ */
 const keptNameLengthMax = 55;
 const idPartLength = 8;
 
-/** `row` under another name, a new row with `spec`, and every service that uses it on the new one: their tasks follow by a rolling update. */
+/**
+ * Returns the actions that rename `row`, create a row with `spec`, and point every service that
+ * uses it to the new row. This starts a rolling update.
+ */
 export function renewFile(
   view: View,
   table: FileTable,
@@ -28,25 +37,25 @@ export function renewFile(
   const { name } = row.spec;
   const retiredName = `${name.slice(0, keptNameLengthMax)}.${row.id.slice(0, idPartLength)}`;
   const retired = [...view.table(table).all()].filter(({ contentOf }) => contentOf === name);
-  const old = new Set([row.id, ...retired.map((one) => one.id)]);
-  const users = [...view.table("services").all()].filter(({ spec: { task } }) =>
-    task.container[table].some((reference) => old.has(reference.id)),
+  const oldIds = new Set([row.id, ...retired.map((retiredRow) => retiredRow.id)]);
+  const affectedServices = [...view.table("services").all()].filter(({ spec: { task } }) =>
+    task.container[table].some((reference) => oldIds.has(reference.id)),
   );
   const renewed = (reference: FileReference): FileReference =>
-    old.has(reference.id) ? { ...reference, id, name } : reference;
+    oldIds.has(reference.id) ? { ...reference, id, name } : reference;
   const renamed = (reference: FileReference): FileReference =>
     reference.id === row.id ? { ...reference, name: retiredName } : reference;
   return [
     updateRow(table, row, { spec: { ...row.spec, name: retiredName }, contentOf: name }),
     insertRow(table, { id, spec }),
-    ...users.map((service) => follow(service, table, renewed, renamed, now)),
+    ...affectedServices.map((service) => updateServiceFiles(service, table, renewed, renamed, now)),
     ...retired
-      .filter((one) => !isKept(view, table, one.id, users))
-      .map((one) => removeRow(table, one)),
+      .filter((retiredRow) => !isStillNeeded(view, table, retiredRow.id, affectedServices))
+      .map((retiredRow) => removeRow(table, retiredRow)),
   ];
 }
 
-function follow(
+function updateServiceFiles(
   service: Service,
   table: FileTable,
   renewed: (reference: FileReference) => FileReference,
@@ -74,17 +83,22 @@ function withFiles(
   return { ...task, container: { ...task.container, [table]: task.container[table].map(change) } };
 }
 
-/** Whether a retired content may still be wanted: by a rollback, or by a task that runs with it. */
-function isKept(view: View, table: FileTable, id: string, users: readonly Service[]): boolean {
-  const names = (task: TaskSpec | undefined): boolean =>
+/** Returns whether retired content is still needed by a possible rollback or a live task. */
+function isStillNeeded(
+  view: View,
+  table: FileTable,
+  id: string,
+  affectedServices: readonly Service[],
+): boolean {
+  const usesFile = (task: TaskSpec | undefined): boolean =>
     task?.container[table].some((reference) => reference.id === id) ?? false;
   for (const service of view.table("services").all()) {
-    // A service that follows has its present spec as the previous one then.
-    const previous = users.includes(service) ? service.spec : service.previousSpec;
-    if (names(previous?.task)) return true;
+    // For a service that is being updated, the current spec becomes the previous one.
+    const previous = affectedServices.includes(service) ? service.spec : service.previousSpec;
+    if (usesFile(previous?.task)) return true;
   }
   for (const { status, spec } of view.table("tasks").all()) {
-    if (!isTerminal(status.state) && names(spec)) return true;
+    if (!isTerminal(status.state) && usesFile(spec)) return true;
   }
   return false;
 }

@@ -1,11 +1,11 @@
-/** Goal: who names a version loses only to another write of that very row. How: decisions and writes that fail in turn. */
+/** Checks which failures are retried, by making the decision or the write fail. */
 import { expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
 import { retryOnConflict } from "./retry-on-conflict.ts";
 
 const stale = () => failure("out-of-sequence", "update out of sequence");
 
-test("a write that came second is decided anew", async () => {
+test("a conflicting write is planned again", async () => {
   let decisions = 0;
   const written: number[] = [];
   const decision = await retryOnConflict(
@@ -18,7 +18,7 @@ test("a write that came second is decided anew", async () => {
   expect([decision, written]).toEqual([3, [1, 2, 3]]);
 });
 
-test("a decision that is refused stands, and so does any other failure of the write", async () => {
+test("errors from the decision and other write errors are not retried", async () => {
   let decisions = 0;
   const refused = retryOnConflict(
     async () => {
@@ -38,7 +38,7 @@ test("a decision that is refused stands, and so does any other failure of the wr
   expect(decisions).toBe(2);
 });
 
-test("it gives up when others are always first", async () => {
+test("gives up if every attempt conflicts", async () => {
   let decisions = 0;
   const beaten = retryOnConflict(
     async () => ++decisions,

@@ -1,12 +1,13 @@
-/** A change is decided on what is there, and decided anew when another write came first. */
+/** Retries a change that conflicted with a concurrent write. */
 import { ShoalError } from "../../lib/errors.ts";
 
-/** Decisions that may lose to other writes before the user is told. */
+/** The maximum number of attempts before the conflict is reported to the user. */
 const attemptsMax = 8;
 
 /**
- * Decides and writes, a bounded number of times until no other write came between: of any row that the decision rests on, such as a
- * service's network. What `decide` throws stands: a version that the user named is stale once and for all.
+ * Calls `decide` and `write`, and repeats both if a row that the decision read has changed in
+ * between. Errors from `decide` are not retried, because a stale version from the user would stay
+ * stale.
  */
 export async function retryOnConflict<T>(
   decide: () => Promise<T>,

@@ -1,4 +1,5 @@
-// Goal: secrets and configs have docker's rules and words, and none goes while a service uses it. Method: use cases on a real store.
+// Checks that secrets and configs follow Docker's rules and messages, and cannot be removed while a
+// service uses them.
 import { expect, test } from "vitest";
 import type { SecretSpec } from "../../model/secret.ts";
 import type { FileReference } from "../../model/task.ts";
@@ -52,13 +53,13 @@ test.each([
   [{ data: "" }, "secret data must be larger than 0 and less than 512000 bytes"],
   [{ data: base64(512_000) }, "secret data must be larger than 0 and less than 512000 bytes"],
   [{ name: "S" }, "secret S already exists"],
-])("a secret with %o is refused: %s", (over, words) => {
+])("a secret with %o is rejected: %s", (over, words) => {
   const { store, random } = setUp();
   const spec = aSpec({ name: "other", ...over });
   expect(() => createFile(store.view(), "secrets", spec, random)).toThrow(words);
 });
 
-test("the largest secret and config are taken", () => {
+test("a secret and a config of the maximum size are accepted", () => {
   const { store, random } = setUp();
   for (const [table, bytes] of [
     ["secrets", 511_999],
@@ -69,7 +70,7 @@ test("the largest secret and config are taken", () => {
   }
 });
 
-test("labels change, and nothing else", () => {
+test("only labels can be updated", () => {
   const { store, random, write, id } = setUp();
   const { version } = store.view().table("secrets").get(id)?.meta ?? { version: 0 };
   const update = (spec: SecretSpec, at = version) =>
@@ -99,11 +100,11 @@ test.each([
     [aReference("a"), aReference("b")],
     "secret references 's' and 's' have a conflicting target: 's'",
   ],
-])("a service that refers to %o is refused: %s", (references, words) => {
+])("a service that refers to %o is rejected: %s", (references, words) => {
   expect(() => setUp().using(...references)).toThrow(words);
 });
 
-test("a used secret stays, and says who uses it", () => {
+test("a secret in use cannot be removed, and the error names the services", () => {
   const { store, write, id, using } = setUp();
   write(using(aReference(id)));
   expect(() => removeFile(store.view(), "secrets", "s")).toThrow(
@@ -112,7 +113,7 @@ test("a used secret stays, and says who uses it", () => {
 });
 
 test.each([true, false])(
-  "of a removal and a service that begins to use it, only the first is done (removal first: %s)",
+  "if a removal races with a service that starts using the secret, only the first succeeds (removal first: %s)",
   (removalFirst) => {
     const { store, write, id, using } = setUp();
     const use = using(aReference(id));

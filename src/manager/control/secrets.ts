@@ -1,4 +1,4 @@
-/** Secrets and configs: create, update their labels, remove those that no service uses. */
+/** Creates, updates and removes secrets and configs. */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -18,7 +18,10 @@ import { type FileTable, renewFile } from "./renew-file.ts";
 
 const nouns: Readonly<Record<FileTable, FileNoun>> = { secrets: "secret", configs: "config" };
 
-/** A new secret or config. Throws on a bad spec and on a taken name. */
+/**
+ * Returns the actions that create a secret or config. Throws if the spec is invalid or the name is
+ * taken.
+ */
 export function createFile(
   view: View,
   table: FileTable,
@@ -35,8 +38,8 @@ export function createFile(
 }
 
 /**
- * The row with other labels, and with other content where its label allows that. `spec.data` may be empty: clients cannot read
- * a secret back.
+ * Returns the actions that update the labels and, if the renew label allows it, the content.
+ * `spec.data` may be empty, because clients cannot read a secret back.
  */
 export function updateFile(
   view: View,
@@ -68,7 +71,10 @@ export function updateFile(
   return { group: [updateRow(table, row, { spec: { ...row.spec, labels: spec.labels } })] };
 }
 
-/** The row gone. Refused while a service uses it; apply refuses, too, when one came to use it meanwhile. */
+/**
+ * Returns the actions that remove a secret or config. Throws if a service uses it. The store checks
+ * this again when it applies the removal.
+ */
 export function removeFile(
   view: View,
   table: FileTable,
@@ -76,17 +82,20 @@ export function removeFile(
 ): { readonly row: Secret; readonly group: ActionGroup } {
   const row = lookUp(view, table, reference);
   const noun = nouns[table];
-  const users = [...view.table("services").by(noun, row.id)].map(({ spec }) => spec.name);
-  if (users.length > 0) {
+  const serviceNames = [...view.table("services").by(noun, row.id)].map(({ spec }) => spec.name);
+  if (serviceNames.length > 0) {
     throw rpcError(
       "invalid",
-      `${noun} '${row.spec.name}' is in use by the following ${users.length === 1 ? "service" : "services"}: ${users.join(", ")}`,
+      `${noun} '${row.spec.name}' is in use by the following ${serviceNames.length === 1 ? "service" : "services"}: ${serviceNames.join(", ")}`,
     );
   }
   return { row, group: [removeRow(table, row)] };
 }
 
-/** Checks for the write of a service: the secrets and configs of its tasks exist under the names given. */
+/**
+ * Verifies that a service's secrets and configs exist under the given names, and returns the
+ * actions that check their versions.
+ */
 export function checkFiles(view: View, spec: ServiceSpec): ActionGroup {
   const { secrets, configs } = spec.task.container;
   const checks: ActionGroup[number][] = [];

@@ -1,4 +1,5 @@
-// Goal: no service comes to use a network that is removed. Method: both decided on one view, committed one after the other.
+// Checks that a service cannot start using a network that is being removed. Both changes are
+// planned from the same view.
 import { expect, test } from "vitest";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -64,7 +65,7 @@ test.each([
   "a service that is created on it",
   "a service that is moved to it",
   "a service that is rolled back to it",
-])("of a network's removal and %s, only the first is done", (what) => {
+])("if a network's removal races with %s, only the first succeeds", (what) => {
   for (const removalFirst of [true, false]) {
     const t = setUp();
     t.prepare(what);

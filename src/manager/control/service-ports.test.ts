@@ -1,4 +1,5 @@
-// Goal: ports that cannot be are refused when the service is created or updated, in docker's words. Method: tables on a real store.
+// Checks that invalid ports are rejected with Docker's messages when a service is created or
+// updated.
 import { describe, expect, test } from "vitest";
 import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -40,7 +41,7 @@ function setUp(withIngress = true) {
   return { store, proposer, random, create, service };
 }
 
-describe("a service is refused", () => {
+describe("a service is rejected", () => {
   test.each<[string, Partial<ServiceSpec>, string]>([
     [
       "a port of another one",
@@ -91,14 +92,14 @@ describe("a service is refused", () => {
   });
 });
 
-test("host ports repeat, and tcp and udp have each their own", () => {
+test("host-mode ports can repeat, and TCP and UDP ports are independent", () => {
   const t = setUp();
   const ports = [port(80, { mode: "host" }), port(81)];
   t.create("a", { ports });
   t.create("b", { ports: [port(80, { mode: "host" }), port(81, { protocol: "udp" })] });
 });
 
-test("a port has its number at once, keeps it over updates, and is free for others when it is given up", () => {
+test("a port is allocated immediately, is kept across updates, and is released when it is removed", () => {
   const t = setUp();
   const id = t.create("a", { ports: [port(0), port(80, { target: 81 })] });
   const ports = () => t.service(id).endpoint?.ports.map(({ published }) => published);
@@ -110,7 +111,7 @@ test("a port has its number at once, keeps it over updates, and is free for othe
   t.create("b", { ports: [port(80)] });
 });
 
-test("of two services that were given one port from one view, only the first is there", () => {
+test("if two services are allocated the same port from one view, only the first is created", () => {
   const t = setUp();
   const groups = ["a", "b"].map(
     (name) =>

@@ -1,4 +1,4 @@
-/** The published ports of a service: refused where they cannot be, numbered where they can. */
+/** Validates and allocates a service's published ports. */
 import { failure } from "../../lib/errors.ts";
 import { keepsClientAddress } from "../../model/client-address.ts";
 import { nodeNetworks, noEndpoint, publishesIngress } from "../../model/endpoint.ts";
@@ -10,14 +10,15 @@ import { PublishedPorts, portInUse } from "../allocator/published-ports.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 
-/** Largest number of a port. */
+/** The highest port number. */
 const portMax = 65_535;
 
 /**
- * The service's endpoint with a new spec: its ports with their numbers, and the virtual addresses that it had;
- * the allocator gives the others. Throws in swarmkit's words (manager/controlapi/service.go) where the ports cannot be.
+ * Returns the service's endpoint for a new spec, with allocated ports and its existing virtual IPs.
+ * The allocator adds any missing IPs later. Throws with swarmkit's messages for invalid ports
+ * (manager/controlapi/service.go).
  */
-export function endpointOf(
+export function planEndpoint(
   view: View,
   service: Pick<Service, "id" | "spec" | "endpoint">,
 ): Endpoint {
@@ -25,13 +26,13 @@ export function endpointOf(
   checkPorts(spec);
   checkNodeNetworks(spec);
   checkConflicts(view, service);
-  checkWayOut(view, spec);
+  checkEgress(view, spec);
   if (publishesIngress(spec) && ingressNetwork(view) === null) {
     throw rpcError("failed-precondition", noIngressNetwork);
   }
-  const given = new PublishedPorts(view).allocate(service);
-  if (given.kind === "waits") throw rpcError("unavailable", given.reason);
-  return { ...(service.endpoint ?? noEndpoint), ports: given.ports };
+  const portsResult = new PublishedPorts(view).allocate(service);
+  if (portsResult.kind === "waits") throw rpcError("unavailable", portsResult.reason);
+  return { ...(service.endpoint ?? noEndpoint), ports: portsResult.ports };
 }
 
 function checkPorts({ endpointMode, ports }: ServiceSpec): void {
@@ -58,28 +59,31 @@ function checkPorts({ endpointMode, ports }: ServiceSpec): void {
   }
 }
 
-/** A task without a network namespace of its own has the node's ports as they are. */
+/** A task in the host's network namespace binds its ports directly, so they cannot be remapped. */
 function checkNodeNetworks({ task, ports }: ServiceSpec): void {
   const targets = task.networks.map(({ target }) => target);
   if (!targets.includes(nodeNetworks[0])) return;
   if (targets.length > 1) {
     throw failure(
       "invalid",
-      "a service on network host cannot have other networks: its tasks use those of their nodes",
+      "a service on network host cannot have other networks: its tasks use their nodes' network interfaces",
     );
   }
-  const moved = ports.find(
+  const remapped = ports.find(
     (port) => port.mode === "ingress" || (port.published > 0 && port.published !== port.target),
   );
-  if (moved === undefined) return;
+  if (remapped === undefined) return;
   throw failure(
     "invalid",
-    `a service on network host cannot publish port ${moved.target}${moved.mode === "ingress" ? " in ingress mode" : ` as ${moved.published}`}: its tasks open their ports on their nodes themselves`,
+    `a service on network host cannot publish port ${remapped.target}${remapped.mode === "ingress" ? " in ingress mode" : ` as ${remapped.published}`}: its tasks listen directly on their nodes' ports`,
   );
 }
 
-/** Answers to clients whose address is kept need a way out, which tasks on internal networks must not have. */
-function checkWayOut(view: View, spec: ServiceSpec): void {
+/**
+ * Preserving client addresses requires an egress route for the replies, which internal networks do
+ * not provide.
+ */
+function checkEgress(view: View, spec: ServiceSpec): void {
   const targets = spec.task.networks.map(({ target }) => target);
   if (targets.length === 0 || !keepsClientAddress(spec)) return;
   const isInternal = (id: string) => view.table("networks").get(id)?.spec.internal === true;
@@ -90,19 +94,22 @@ function checkWayOut(view: View, spec: ServiceSpec): void {
   );
 }
 
-/** Ingress ports are the service's alone; one in host mode may be open for other services on other nodes. */
+/**
+ * An ingress port belongs to one service. A host-mode port can be shared by services that run on
+ * different nodes.
+ */
 function checkConflicts(view: View, { id, spec }: Pick<Service, "id" | "spec">): void {
   const modes = new Map(
     spec.ports.filter(({ published }) => published > 0).map((port) => [portKey(port), port.mode]),
   );
   if (modes.size === 0) return;
-  const clashes = (port: PublishedPort): boolean => {
+  const conflicts = (port: PublishedPort): boolean => {
     const mode = modes.get(portKey(port));
     return mode !== undefined && (port.mode === "ingress" || mode === "ingress");
   };
   for (const other of view.table("services").all()) {
     if (other.id === id) continue;
-    const port = [...other.spec.ports, ...(other.endpoint?.ports ?? [])].find(clashes);
+    const port = [...other.spec.ports, ...(other.endpoint?.ports ?? [])].find(conflicts);
     if (port !== undefined) throw rpcError("invalid", portInUse(port.published, other, port.mode));
   }
 }

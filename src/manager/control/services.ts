@@ -1,4 +1,7 @@
-/** Services: create, update, roll back, remove. Each decides on a view and returns what to write. */
+/**
+ * Creates, updates, rolls back and removes services. Each function reads a view and returns the
+ * actions to commit.
+ */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -20,12 +23,18 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
-import { endpointOf } from "./service-ports.ts";
+import { planEndpoint } from "./service-ports.ts";
 
-/** Longest time from a secret or config to the services that use it within one deployment of a stack, in ms. */
+/**
+ * A service update within this time after a secret or config renewal counts as part of the same
+ * stack deployment, in ms.
+ */
 const deployMsMax = 60_000;
 
-/** A new service. Throws on a bad spec, a taken name, an unknown network. */
+/**
+ * Returns the actions that create a service. Throws for an invalid spec, a name that is taken or an
+ * unknown network.
+ */
 export function createService(
   view: View,
   spec: ServiceSpec,
@@ -40,7 +49,7 @@ export function createService(
     );
   }
   checkDependencies(view, spec);
-  const files = checkFiles(view, spec);
+  const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
   const resolved = { ...spec, task: { ...spec.task, networks } };
@@ -52,23 +61,26 @@ export function createService(
     previousSpecVersion: null,
     updateStatus: null,
     ...nextRun(spec, null, now),
-    endpoint: endpointOf(view, { id, spec: resolved, endpoint: null }),
+    endpoint: planEndpoint(view, { id, spec: resolved, endpoint: null }),
   };
-  return { id, group: [insertRow("services", row), ...checks, ...files] };
+  return { id, group: [insertRow("services", row), ...checks, ...fileChecks] };
 }
 
-/** The service with a new spec; its old one is kept for one rollback. A job is run again. */
+/**
+ * Returns the actions that update a service. The old spec is kept for one rollback, and a job is
+ * run again.
+ */
 export function updateService(
   view: View,
   reference: string,
   version: number,
-  given: ServiceSpec,
+  requestedSpec: ServiceSpec,
   now: InstantMs,
   registryAuthFrom: "spec" | "previous-spec" = "spec",
 ): { readonly service: Service; readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireVersion(service, version);
-  const spec = withRegistryAuth(given, service, registryAuthFrom);
+  const spec = withRegistryAuth(requestedSpec, service, registryAuthFrom);
   validateServiceSpec(spec);
   if (spec.name !== service.spec.name) {
     throw rpcError("not-implemented", "renaming services is not supported");
@@ -77,46 +89,51 @@ export function updateService(
     throw rpcError("not-implemented", "service mode change is not allowed");
   }
   checkDependencies(view, spec);
-  const files = checkFiles(view, spec);
+  const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   const changed = {
     spec: resolved,
-    endpoint: endpointOf(view, { ...service, spec: resolved }),
+    endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
-    ...previousOf(service, now),
+    ...rollbackTarget(service, now),
     updateStatus: null,
     renewedAt: null,
     ...nextRun(spec, service, now),
   };
-  return { service, group: [updateRow("services", service, changed), ...checks, ...files] };
+  return { service, group: [updateRow("services", service, changed), ...checks, ...fileChecks] };
 }
 
-/** The spec that a rollback of the coming one leads to: of one `stack deploy` that renews a config and then the service, to before both. */
-function previousOf(
+/**
+ * Returns the spec that a rollback of this update restores. If one `stack deploy` renews a config
+ * and then updates the service, a rollback undoes both.
+ */
+function rollbackTarget(
   { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null }: Service,
   now: InstantMs,
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
-  const isOneChange = renewedAt !== null && after(renewedAt, deployMsMax) > now;
-  return isOneChange && previousSpec !== null
+  const isSameDeployment = renewedAt !== null && after(renewedAt, deployMsMax) > now;
+  return isSameDeployment && previousSpec !== null
     ? { previousSpec, previousSpecVersion }
     : { previousSpec: spec, previousSpecVersion: specVersion };
 }
 
-/** Services that wait for each other would never start. */
+/** Rejects dependency cycles, because the services in one would never start. */
 function checkDependencies(view: View, spec: ServiceSpec): void {
-  const circle = findDependencyCycle(spec, (name) => {
+  const cycle = findDependencyCycle(spec, (name) => {
     for (const service of view.table("services").by("name", name)) return service.spec;
     return undefined;
   });
-  if (circle === null) return;
+  if (cycle === null) return;
   throw rpcError(
     "invalid",
-    `label ${dependsOnLabel}: services cannot wait for each other: ${circle.join(" -> ")}`,
+    `label ${dependsOnLabel}: services cannot wait for each other: ${cycle.join(" -> ")}`,
   );
 }
 
-/** Without credentials of its own a spec keeps those that the service had (moby daemon/cluster/services.go). */
+/**
+ * A spec without credentials keeps the service's existing ones (moby daemon/cluster/services.go).
+ */
 function withRegistryAuth(
   spec: ServiceSpec,
   service: Service,
@@ -130,7 +147,10 @@ function withRegistryAuth(
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } };
 }
 
-/** The service back on its previous spec; twice is a redo (swarmkit controlapi/service.go). */
+/**
+ * Returns the actions that restore the previous spec. A second rollback undoes the first (swarmkit
+ * controlapi/service.go).
+ */
 export function rollBackService(
   view: View,
   reference: string,
@@ -142,11 +162,11 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
-  const files = checkFiles(view, service.previousSpec);
+  const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
   const changed = {
     spec: service.previousSpec,
-    endpoint: endpointOf(view, { ...service, spec: service.previousSpec }),
+    endpoint: planEndpoint(view, { ...service, spec: service.previousSpec }),
     specVersion: specVersionOfThisWrite,
     previousSpec: service.spec,
     previousSpecVersion: service.specVersion,
@@ -154,7 +174,7 @@ export function rollBackService(
     renewedAt: null,
     ...nextRun(service.previousSpec, service, now),
   };
-  return { service, group: [updateRow("services", service, changed), ...checks, ...files] };
+  return { service, group: [updateRow("services", service, changed), ...checks, ...fileChecks] };
 }
 
 function rollbackStarted(view: View, now: InstantMs): UpdateStatus {
@@ -167,7 +187,7 @@ function rollbackStarted(view: View, now: InstantMs): UpdateStatus {
   };
 }
 
-/** The row goes at once; the orchestrator ends its tasks. */
+/** Returns the action that deletes the service's row. The orchestrator then stops its tasks. */
 export function removeService(
   view: View,
   reference: string,
@@ -176,7 +196,10 @@ export function removeService(
   return { service, group: [removeRow("services", service)] };
 }
 
-/** News of an update under way take nothing from the next one; a rollback does, since it changes the spec by itself. */
+/**
+ * Throws if the user's version is stale. Progress updates of a rolling update do not make it stale,
+ * but a rollback does, because it changes the spec.
+ */
 function requireVersion({ meta, specVersion, updateStatus }: Service, version: number): void {
   const isRolledBack = updateStatus?.state.startsWith("rollback") ?? false;
   if (version > meta.version || version < (isRolledBack ? meta.version : specVersion)) {
@@ -185,11 +208,11 @@ function requireVersion({ meta, specVersion, updateStatus }: Service, version: n
 }
 
 /**
- * Networks by id, however they were named. Each that `before` did not use is written again as it is: a removal that was
- * decided before this service used it is then out of sequence, and so is this write when the removal came first.
+ * Resolves the spec's networks to IDs. The row of each newly used network is rewritten unchanged,
+ * so that this write conflicts with a concurrent removal in either order.
  */
 function resolveNetworks(view: View, spec: ServiceSpec, before: ServiceSpec | null) {
-  const known = new Set(before?.task.networks.map(({ target }) => target));
+  const previousNetworkIds = new Set(before?.task.networks.map(({ target }) => target));
   const networks: NetworkAttachmentSpec[] = [];
   const checks: ActionGroup[number][] = [];
   for (const attachment of spec.task.networks) {
@@ -209,7 +232,9 @@ function resolveNetworks(view: View, spec: ServiceSpec, before: ServiceSpec | nu
     }
     networks.push({ ...attachment, target: network.id });
     checks.push(
-      known.has(network.id) ? checkRow("networks", network) : updateRow("networks", network, {}),
+      previousNetworkIds.has(network.id)
+        ? checkRow("networks", network)
+        : updateRow("networks", network, {}),
     );
   }
   return { networks, checks };

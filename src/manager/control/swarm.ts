@@ -1,4 +1,6 @@
-/** The cluster row: made once, changed by version, its tokens rotated. And the node rows of those who join. */
+/**
+ * Creates and updates the cluster row, rotates its tokens, and creates the rows of joining nodes.
+ */
 
 import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
@@ -17,8 +19,8 @@ import { type RootChange, requireRotationSupport } from "../ca/root-rotation.ts"
 import { createUnlockKey } from "../ca/unlock-key.ts";
 import { rpcError } from "./commit.ts";
 
-/** The one cluster row. It is there from the first entry on. */
-export function theCluster(view: View): Cluster {
+/** Returns the cluster row. Throws if this manager has not received it yet. */
+export function requireCluster(view: View): Cluster {
   for (const cluster of view.table("clusters").all()) return cluster;
   throw failure(
     "unavailable",
@@ -33,18 +35,21 @@ export interface NewCluster {
   readonly addressPools: readonly string[];
   readonly subnetSize: number;
   readonly dataPathPort: number;
-  /** Named subnet of the ingress network: the first of the pools. */
+  /** The subnet of the ingress network, which is the first free subnet in the pools. */
   readonly ingressSubnet: { readonly subnet: string; readonly gateway: string };
 }
 
-/** The first write of a cluster: its row, its first node, the ingress network. */
+/**
+ * Returns the first write of a cluster, which creates the cluster row, the first node and the
+ * ingress network.
+ */
 export function createCluster(
   cluster: NewCluster,
   first: JoiningNode,
   random: Random,
 ): ActionGroup {
   validateClusterSpec(cluster.spec);
-  refuseOtherTicks(cluster.spec, defaultClusterSpec);
+  rejectTickChanges(cluster.spec, defaultClusterSpec);
   const row: Omit<Cluster, "meta"> = {
     id: cluster.id,
     spec: cluster.spec,
@@ -92,21 +97,24 @@ export interface JoiningNode {
   readonly id: string;
   readonly role: NodeRole;
   readonly availability: Availability;
-  /** Absent: none. */
+  /** The node's initial labels, if any. */
   readonly labels?: Labels;
   readonly address: string;
-  /** `host:port` where it listens. */
+  /** The `host:port` on which the node listens. */
   readonly clusterAddress: string;
-  /** For managers. */
+  /** The Raft peer ID, if the node is a manager. */
   readonly raftId: string | null;
 }
 
-/** The write that takes a node in. `index`: of the store now; nobody read the node at it. */
+/**
+ * Returns the action that adds a node. `index` is the store's current index, which is below any
+ * version of the new row.
+ */
 export function joinNode(node: JoiningNode, index: number): ActionGroup {
   return [insertRow("nodes", nodeRow(node, index))];
 }
 
-/** The row of a node that comes in. */
+/** Returns the row of a joining node. */
 export function nodeRow(node: JoiningNode, index: number): Omit<Node, "meta"> {
   return {
     id: node.id,
@@ -131,8 +139,10 @@ export function nodeRow(node: JoiningNode, index: number): Omit<Node, "meta"> {
   };
 }
 
-/** Managers elect by a clock of their own, which no spec changes. */
-function refuseOtherTicks(spec: ClusterSpec, current: ClusterSpec): void {
+/**
+ * Rejects changes to the Raft ticks, because election timing is not configurable through the spec.
+ */
+function rejectTickChanges(spec: ClusterSpec, current: ClusterSpec): void {
   for (const name of ["electionTick", "heartbeatTick"] as const) {
     if (spec[name] === current[name] || spec[name] === defaultClusterSpec[name]) continue;
     throw rpcError(
@@ -142,7 +152,7 @@ function refuseOtherTicks(spec: ClusterSpec, current: ClusterSpec): void {
   }
 }
 
-/** The cluster with a new spec and, as asked, new tokens. */
+/** Returns the actions that update the cluster spec and rotate the requested tokens and keys. */
 export function updateCluster(
   view: View,
   version: number,
@@ -155,10 +165,10 @@ export function updateCluster(
   random: Random,
   root: RootChange | null,
 ): ActionGroup {
-  const cluster = theCluster(view);
+  const cluster = requireCluster(view);
   if (cluster.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   validateClusterSpec(spec);
-  refuseOtherTicks(spec, cluster.spec);
+  rejectTickChanges(spec, cluster.spec);
   if (spec.name !== cluster.spec.name)
     throw rpcError("invalid", "renaming clusters is not supported");
   const { worker, manager } = cluster.joinTokens;
@@ -167,13 +177,15 @@ export function updateCluster(
     worker: rotate.workerToken ? createToken(digest, random) : worker,
     manager: rotate.managerToken ? createToken(digest, random) : manager,
   };
-  const unlockKey = unlockKeyFor(cluster, spec, rotate.unlockKey, random);
+  const unlockKey = nextUnlockKey(cluster, spec, rotate.unlockKey, random);
   if (root?.nextRoot != null) requireRotationSupport(view);
   return [updateRow("clusters", cluster, { spec, joinTokens, unlockKey, ...root })];
 }
 
-/** The key stays until it is rotated, or autolock is turned off. */
-function unlockKeyFor(
+/**
+ * Returns the unlock key after an update. It is kept until it is rotated or autolock is disabled.
+ */
+function nextUnlockKey(
   cluster: Cluster,
   spec: ClusterSpec,
   rotate: boolean,

@@ -1,8 +1,8 @@
-/** Goal: what users call a task's container leads to one task or says why not. How: tasks of one service, old and new. */
+/** Checks that a container reference resolves to exactly one task or fails with an explanation. */
 import { expect, test } from "vitest";
 import type { Task } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
-import { taskOfContainer } from "./task-containers.ts";
+import { findTaskByContainer } from "./task-containers.ts";
 
 function task(id: string, slot: number, containerId: string | null, state: string): Task {
   const at = { serviceName: "web", slot, nodeId: "n1", meta: { createdAt: Number(id.slice(1)) } };
@@ -32,11 +32,13 @@ test.each<[string, string | null]>([
   ["web.1.t", null],
   ["ff", null],
   ["", null],
-])("%s is %s", (reference, expected) => {
-  expect(taskOfContainer(view, reference)?.id ?? null).toBe(expected);
+])("%s resolves to %s", (reference, expected) => {
+  expect(findTaskByContainer(view, reference)?.id ?? null).toBe(expected);
 });
 
-test("what fits several is refused", () => {
-  expect(() => taskOfContainer(view, "a")).toThrow("Multiple IDs found with provided prefix: a");
-  expect(() => taskOfContainer(view, "web.3")).toThrow("name one of web.3.t5, web.3.t6");
+test("an ambiguous reference is rejected", () => {
+  expect(() => findTaskByContainer(view, "a")).toThrow(
+    "Multiple IDs found with provided prefix: a",
+  );
+  expect(() => findTaskByContainer(view, "web.3")).toThrow("name one of web.3.t5, web.3.t6");
 });

@@ -1,4 +1,4 @@
-/** Finding the task whose container a user names: pure, from the managers' rows. */
+/** Finds the task for a container reference, using only the managers' store. */
 
 import { failure } from "../../lib/errors.ts";
 import { compareCreation } from "../../model/stored.ts";
@@ -7,10 +7,11 @@ import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 
 /**
- * The task by its container's id, a unique beginning of that, its whole name, or `SERVICE.SLOT`. For the last one the task
- * that runs counts, and where none does the newest. Null when nothing fits. Throws ShoalError("invalid") when several do.
+ * Finds a task by container ID, unique ID prefix, full name or `SERVICE.SLOT`. For a slot, it
+ * returns the live task, or else the newest. Returns null if nothing matches, and throws
+ * ShoalError("invalid") if the reference is ambiguous.
  */
-export function taskOfContainer(view: View, reference: string): Task | null {
+export function findTaskByContainer(view: View, reference: string): Task | null {
   const name = reference.replace(/^\//, "");
   // Building the name of every task would be slow in a large swarm, so select candidates first.
   const tasks: Task[] = [];
@@ -21,7 +22,7 @@ export function taskOfContainer(view: View, reference: string): Task | null {
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
   const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
-  if (inSlot.length > 0) return currentOf(inSlot, name);
+  if (inSlot.length > 0) return currentTask(inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;
   const [only, another] = tasks.filter((task) => task.status.containerId?.startsWith(name));
   if (another !== undefined) {
@@ -30,7 +31,7 @@ export function taskOfContainer(view: View, reference: string): Task | null {
   return only ?? null;
 }
 
-function currentOf(tasks: readonly Task[], name: string): Task | null {
+function currentTask(tasks: readonly Task[], name: string): Task | null {
   const live = tasks.filter(
     ({ status }) => status.containerId !== null && !isTerminal(status.state),
   );
@@ -38,7 +39,7 @@ function currentOf(tasks: readonly Task[], name: string): Task | null {
   if (another !== undefined) {
     throw failure(
       "invalid",
-      `${name} is several containers now: name one of ${live.map(taskName).join(", ")}`,
+      `${name} matches several containers; specify one of ${live.map(taskName).join(", ")}`,
     );
   }
   return only ?? [...tasks].sort((a, b) => compareCreation(b, a))[0] ?? null;

@@ -1,4 +1,7 @@
-/** How many tasks of a service run and how many are to, as docker counts them (moby daemon/cluster/services.go). */
+/**
+ * Counts the running, desired and completed tasks of services, as Docker does (moby
+ * daemon/cluster/services.go).
+ */
 
 import type { ServiceCounts } from "../../backend/services.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
@@ -24,7 +27,7 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
   let wanted = 0;
   const completed = new Set<string>();
   yield* eachInSteps(view.table("tasks").by("service", serviceId), (task) => {
-    // Of a job only its present run counts.
+    // For a job, only the current run counts.
     if (task.jobIteration !== service?.job?.iteration) return;
     if (task.jobIteration !== undefined && task.status.state === "complete") {
       completed.add(slotKey(task));
@@ -35,11 +38,18 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
     if (task.status.state === "running" && task.desired === "running" && node?.state !== "down")
       running += 1;
   });
-  return { running, desired: wantedBy(service?.spec.mode) ?? wanted, completed: completed.size };
+  return {
+    running,
+    desired: desiredCount(service?.spec.mode) ?? wanted,
+    completed: completed.size,
+  };
 }
 
-/** How many tasks are to run at a time; null where the nodes decide. */
-function wantedBy(mode: ServiceMode | undefined): number | null {
+/**
+ * Returns the desired number of concurrent tasks, or null for global modes, where it depends on the
+ * nodes.
+ */
+function desiredCount(mode: ServiceMode | undefined): number | null {
   if (mode?.kind === "replicated") return mode.replicas;
   return mode?.kind === "replicated-job" ? mode.maxConcurrent : null;
 }

@@ -1,4 +1,5 @@
-// Goal: a user's change fails only when somebody changed what that user had read, not when the cluster wrote news. Method: changes on a real store.
+// Checks that a user's update conflicts only with other spec changes, and not with status updates
+// from the cluster.
 import { expect, test } from "vitest";
 import { instant } from "../../model/testing/rows.ts";
 import type { RaftStatus } from "../../raft/types.ts";
@@ -23,7 +24,7 @@ function setUp() {
   return { store, clock, write };
 }
 
-test("a node's news leave a change of it alone, another change does not", () => {
+test("a node update conflicts with another update, but not with a status change", () => {
   const { store, write } = setUp();
   const read = write([{ table: "nodes", kind: "put", row: testNode("n"), expect: null }]);
   const row = () => {
@@ -42,7 +43,7 @@ test("a node's news leave a change of it alone, another change does not", () => 
   expect(row().spec.name).toBe("b");
 });
 
-test("news of an update under way leave the next one alone, a rollback does not", () => {
+test("a service update conflicts with a rollback, but not with the progress of a rolling update", () => {
   const { store, clock, write } = setUp();
   const { id, group } = createService(
     store.view(),

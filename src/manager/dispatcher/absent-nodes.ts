@@ -1,4 +1,7 @@
-/** Nodes without a session that are not down by their rows yet, and the time that each has to come. */
+/**
+ * Tracks nodes that have no session but are not marked down yet, and their deadlines for
+ * reconnecting.
+ */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
@@ -6,7 +9,7 @@ import type { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { leaderGraceMs, reconnectGraceMs } from "./limits.ts";
 import { absenceMs, heartbeatScale, type SessionPeer } from "./session.ts";
 
-export interface AbsentNodesParts {
+export interface AbsentNodesOptions {
   readonly store: Store;
   readonly clock: Clock;
   readonly timeouts: Timeouts;
@@ -17,65 +20,80 @@ export class AbsentNodes {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #timeouts: Timeouts;
-  readonly #heartbeats: AbsentNodesParts["heartbeats"];
+  readonly #heartbeats: AbsentNodesOptions["heartbeats"];
   readonly #onOverdue: (nodeId: string) => void;
-  /** Each with the function that cancels its timer. */
-  readonly #waits = new Map<string, () => void>();
-  /** Nodes of the previous leader that have not come yet. Each comes once, so the grace has an end. */
-  readonly #unheard = new Set<string>();
-  #crowdedUntil = 0 as InstantMs;
+  /** The function that cancels each absent node's timer, by node ID. */
+  readonly #timers = new Map<string, () => void>();
+  /**
+   * The nodes that have not connected since this manager became the leader. Each can extend the
+   * grace period only once.
+   */
+  readonly #notYetConnected = new Set<string>();
+  #graceExtendedUntil = 0 as InstantMs;
 
-  constructor(parts: AbsentNodesParts, onOverdue: (nodeId: string) => void) {
-    this.#store = parts.store;
-    this.#clock = parts.clock;
-    this.#timeouts = parts.timeouts;
-    this.#heartbeats = parts.heartbeats;
+  constructor(options: AbsentNodesOptions, onOverdue: (nodeId: string) => void) {
+    this.#store = options.store;
+    this.#clock = options.clock;
+    this.#timeouts = options.timeouts;
+    this.#heartbeats = options.heartbeats;
     this.#onOverdue = onOverdue;
   }
 
   ids(): Iterable<string> {
-    return this.#waits.keys();
+    return this.#timers.keys();
   }
 
   /** Waits for every node that was up under the previous leader. */
   expectAll(): void {
-    const until = this.#endOf(leaderGraceMs);
+    const until = this.#deadline(leaderGraceMs);
     for (const { id, state } of this.#store.view().table("nodes").all()) {
       if (state !== "ready" && state !== "disconnected") continue;
-      this.#unheard.add(id);
+      this.#notYetConnected.add(id);
       this.#wait(id, until);
     }
   }
 
-  /** Waits for a node whose session closed. In a large cluster it dials as slowly as if the leader had died, and so does a node that has lost the follower that carried its session. */
+  /**
+   * Waits for a node whose session has closed. It gets the longer grace period of a leader change
+   * if the cluster is large, or if it lost the follower that relayed its session.
+   */
   expect(nodeId: string, relay?: SessionPeer["relay"]): void {
-    const isCarried = relay !== undefined && relay.nodeId !== nodeId && relay.connection.isClosed;
+    const lostRelay = relay !== undefined && relay.nodeId !== nodeId && relay.connection.isClosed;
     this.forget(nodeId);
     this.#wait(
       nodeId,
-      this.#endOf(this.#isLarge() || isCarried ? leaderGraceMs : reconnectGraceMs),
+      this.#deadline(this.#isLarge() || lostRelay ? leaderGraceMs : reconnectGraceMs),
     );
   }
 
-  /** The node has had its time. It stays absent until its row says that it is down, since stops wait for it. */
+  /**
+   * Reports the node as overdue. It counts as absent until its row is marked down, because task
+   * shutdowns wait for absent nodes.
+   */
   giveUp(nodeId: string): void {
-    this.#waits.set(nodeId, () => {});
+    this.#timers.set(nodeId, () => {});
     this.#onOverdue(nodeId);
   }
 
-  /** The node has a session. In a large cluster the others may be queued behind its handshake, so their grace goes on. */
+  /**
+   * Records that the node has a session. In a large cluster, other nodes may be queued behind its
+   * handshake, so their grace period is extended.
+   */
   arrived(nodeId: string): void {
-    if (this.#unheard.has(nodeId) && this.#isLarge()) {
-      this.#crowdedUntil = this.#endOf(leaderGraceMs);
+    if (this.#notYetConnected.has(nodeId) && this.#isLarge()) {
+      this.#graceExtendedUntil = this.#deadline(leaderGraceMs);
     }
     this.forget(nodeId);
   }
 
-  /** The node is gone, or down by its row: until then it may still lead clients to tasks. */
+  /**
+   * Stops tracking a node. Call it when the node is removed or marked down, because until then it
+   * may still route clients to tasks.
+   */
   forget(nodeId: string): void {
-    this.#waits.get(nodeId)?.();
-    this.#waits.delete(nodeId);
-    this.#unheard.delete(nodeId);
+    this.#timers.get(nodeId)?.();
+    this.#timers.delete(nodeId);
+    this.#notYetConnected.delete(nodeId);
   }
 
   forgetAll(): void {
@@ -86,11 +104,14 @@ export class AbsentNodes {
     return heartbeatScale(this.#store.view(), this.#timeouts.floor) > 1;
   }
 
-  #endOf(usualMs: number): InstantMs {
-    return after(this.#clock.now(), absenceMs(this.#store.view(), usualMs, this.#timeouts.floor));
+  #deadline(baseMs: number): InstantMs {
+    return after(this.#clock.now(), absenceMs(this.#store.view(), baseMs, this.#timeouts.floor));
   }
 
-  /** After `until` the node still gets the time that this process was stalled, and what its patience adds. */
+  /**
+   * Waits until `until`, plus any time for which this process was stalled and the extension from
+   * the node's timeout multiplier.
+   */
   #wait(nodeId: string, until: InstantMs): void {
     const since = this.#clock.now();
     const stalledMs = this.#timeouts.stalledMs;
@@ -98,14 +119,14 @@ export class AbsentNodes {
       const allowedMs = this.#heartbeats.allowedMs(nodeId, until - since);
       const end = after(since, allowedMs + this.#timeouts.stalledMs - stalledMs);
       const now = this.#clock.now();
-      if (this.#crowdedUntil > until) this.#wait(nodeId, this.#crowdedUntil);
+      if (this.#graceExtendedUntil > until) this.#wait(nodeId, this.#graceExtendedUntil);
       else if (end <= now) this.giveUp(nodeId);
       else {
         const next = after(now, Math.min(end - now, reconnectGraceMs));
-        this.#waits.set(nodeId, this.#clock.wakeAt(next, check));
+        this.#timers.set(nodeId, this.#clock.wakeAt(next, check));
       }
     };
     const cancel = this.#clock.wakeAt(until, check);
-    this.#waits.set(nodeId, cancel);
+    this.#timers.set(nodeId, cancel);
   }
 }

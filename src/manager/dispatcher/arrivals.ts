@@ -1,4 +1,7 @@
-/** Connections that are no sessions yet: each says hello in time, and two machines that are the same node are told apart. */
+/**
+ * Tracks connections that are not sessions yet. It enforces the hello timeout and detects two hosts
+ * with the same node ID.
+ */
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
@@ -8,22 +11,22 @@ import type { AgentChannel, Session, SessionPeer } from "./session.ts";
 
 export type Hello = Extract<ToManager, { readonly kind: "hello" }>;
 
-export interface ArrivalsParts {
+export interface ArrivalsOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** The session that a node has. */
-  readonly sessionOf: (nodeId: string) => Session | undefined;
-  /** Tells the second machine that it is a copy, and closes its connection. */
+  /** Returns the node's current session, if any. */
+  readonly getSession: (nodeId: string) => Session | undefined;
+  /** Notifies the second host that it is a duplicate, and closes its connection. */
   readonly refuseDuplicate: (channel: AgentChannel) => void;
 }
 
 export class Arrivals {
-  readonly #parts: ArrivalsParts;
-  /** Each with the function that cancels what it is waited for. */
+  readonly #options: ArrivalsOptions;
+  /** The function that cancels each pending connection's timer. */
   readonly #waiting = new Map<AgentChannel, () => void>();
 
-  constructor(parts: ArrivalsParts) {
-    this.#parts = parts;
+  constructor(options: ArrivalsOptions) {
+    this.#options = options;
   }
 
   add(channel: AgentChannel, timeouts: Timeouts): void {
@@ -31,59 +34,63 @@ export class Arrivals {
     this.#wait(channel, waitMs, () => channel.close(`no hello within ${waitMs} ms`));
   }
 
-  /** True when it was waited for. */
+  /** Stops tracking a connection. Returns true if it was pending. */
   remove(channel: AgentChannel): boolean {
     this.#waiting.get(channel)?.();
     return this.#waiting.delete(channel);
   }
 
-  /** Answers all, and waits for none of them any more. */
+  /** Stops tracking all pending connections and returns them. */
   removeAll(): readonly AgentChannel[] {
     const channels = [...this.#waiting.keys()];
     for (const channel of channels) this.remove(channel);
     return channels;
   }
 
-  /** Takes a connection's first message; null when that is no hello, or when nobody waits for one. */
-  helloOf(channel: AgentChannel, message: ToManager): Hello | null {
+  /**
+   * Handles a connection's first message. Returns null if it is not a hello or the connection is
+   * not pending.
+   */
+  takeHello(channel: AgentChannel, message: ToManager): Hello | null {
     if (!this.remove(channel)) return null;
     if (message.kind === "hello") return message;
-    channel.close(`the first message is hello, not ${String(message.kind)}`);
+    channel.close(`the first message must be hello, not ${String(message.kind)}`);
     return null;
   }
 
   /**
-   * Opens the session, at once unless another process has one as the same node. Then that one gets some time to send a
-   * message: a killed daemon sends none, but the original of a copied machine does, and keeps its session.
+   * Opens the session immediately, unless another process has a session for the same node. In that
+   * case, it waits for a message from that process. A killed daemon sends none, but the original of
+   * a cloned host does and keeps its session.
    */
   admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, open: () => void): void {
-    const { log, sessionOf, refuseDuplicate } = this.#parts;
-    const before = sessionOf(peer.nodeId);
-    if (before === undefined || before.instance === hello.instance) {
-      const isOutdated = (hello.attempt ?? 0) < (before?.attempt ?? 0);
+    const { log, getSession: sessionOf, refuseDuplicate } = this.#options;
+    const existing = sessionOf(peer.nodeId);
+    if (existing === undefined || existing.instance === hello.instance) {
+      const isOutdated = (hello.attempt ?? 0) < (existing?.attempt ?? 0);
       if (isOutdated) channel.close("the agent has opened a newer session");
       else open();
       return;
     }
-    // The next slow heartbeat would come too late; this asks for one now.
-    if (before.scale > 1) before.channel.send({ kind: "pace", slowdown: before.scale });
-    const heardAt = before.lastHeardAt;
+    // The next regular heartbeat would arrive too late, so request one now.
+    if (existing.scale > 1) existing.channel.send({ kind: "pace", slowdown: existing.scale });
+    const heardAt = existing.lastHeardAt;
     this.#wait(channel, duplicateCheckMs, () => {
-      const isAlive = sessionOf(peer.nodeId) === before && before.lastHeardAt > heardAt;
+      const isAlive = sessionOf(peer.nodeId) === existing && existing.lastHeardAt > heardAt;
       if (!isAlive) {
         open();
         return;
       }
-      log.warn({ nodeId: peer.nodeId, address: peer.address }, "two machines are the same node");
+      log.warn({ nodeId: peer.nodeId, address: peer.address }, "two hosts have the same node ID");
       refuseDuplicate(channel);
     });
   }
 
-  #wait(channel: AgentChannel, ms: number, then: () => void): void {
-    const { clock } = this.#parts;
+  #wait(channel: AgentChannel, ms: number, onTimeout: () => void): void {
+    const { clock } = this.#options;
     const cancel = clock.wakeAt(after(clock.now(), ms), () => {
       this.#waiting.delete(channel);
-      then();
+      onTimeout();
     });
     this.#waiting.set(channel, cancel);
   }

@@ -1,4 +1,4 @@
-/** The endpoints of networks and the services on them, as nodes are told of them. */
+/** Builds the network peers and service endpoints that are sent to nodes. */
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
 import { interfaceSettings } from "../../model/endpoint-options.ts";
@@ -12,29 +12,34 @@ import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 
-/** Digits of a container's id that answer as its name. */
+/** The length of the container ID prefix that resolves as a DNS name. */
 const shortIdDigits = 12;
 
-/** Every endpoint of a network: of tasks and, on the ingress network, of the nodes themselves. */
-export function* peersOn(network: Network, view: View): Generator<NetworkPeer> {
+/**
+ * Yields all endpoints on a network: those of tasks and, on the ingress network, those of nodes.
+ */
+export function* networkPeers(network: Network, view: View): Generator<NetworkPeer> {
   for (const task of view.table("tasks").by("network", network.id)) {
-    for (const peer of peersOfTask(task, view)) if (peer.networkId === network.id) yield peer;
+    for (const peer of taskPeers(task, view)) if (peer.networkId === network.id) yield peer;
   }
   if (!network.spec.ingress || network.removed) return;
-  for (const node of view.table("nodes").all()) yield* peerOfNode(node, network.id);
+  for (const node of view.table("nodes").all()) yield* nodePeers(node, network.id);
 }
 
-/** The endpoints of a task: one for each network it is attached to, while it is on a node that is up and not over. */
-export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
+/**
+ * Returns a task's endpoints, one per network. It has none before it is assigned, after it ends, or
+ * while its node is down.
+ */
+export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
   if (task.nodeId === null || task.attachments.length === 0) return [];
   if (isBefore(task.status.state, "assigned") || isTerminal(task.status.state)) return [];
   const node = view.table("nodes").get(task.nodeId);
-  // Peers on a node that is down are left out: clients get an error from the network at once instead of a timeout.
+  // Omit peers on a node that is down, so that clients get an immediate error instead of a timeout.
   if (node === undefined || node.state === "down") return [];
-  const known = written.get(task);
-  if (known?.node === node) return known.peers;
+  const cached = peerCache.get(task);
+  if (cached?.node === node) return cached.peers;
   const { id: taskId, nodeId, serviceId, serviceName } = task;
-  const { containerName, hostname, names } = namesOf(task, node);
+  const { containerName, hostname, names } = containerNames(task, node);
   const interfaces = interfaceSettings(
     task.attachments.map(
       ({ networkId }) =>
@@ -42,12 +47,12 @@ export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
     ),
     task.spec.container.sysctls,
   );
-  const peers = task.attachments.map(({ networkId, address, mac, aliases }, at) => ({
+  const peers = task.attachments.map(({ networkId, address, mac, aliases }, index) => ({
     key: peerKey(networkId, taskId),
     networkId,
     taskId,
     nodeId,
-    nodeAddress: dataPathOf(node),
+    nodeAddress: dataPathAddress(node),
     address,
     mac,
     serviceId,
@@ -56,14 +61,14 @@ export function peersOfTask(task: Task, view: View): readonly NetworkPeer[] {
     containerName,
     aliases: [...aliases, ...names],
     named: isServing(task),
-    ...(interfaces[at]?.ipv6Disabled && { ipv6Disabled: true as const }),
+    ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
   }));
-  written.set(task, { node, peers });
+  peerCache.set(task, { node, peers });
   return peers;
 }
 
-/** Names of the task's container; `names` are those beside its aliases. */
-function namesOf(
+/** Returns the names of the task's container. `names` are DNS names in addition to its aliases. */
+function containerNames(
   task: Task,
   { description }: Node,
 ): Pick<NetworkPeer, "hostname" | "containerName"> & { readonly names: readonly string[] } {
@@ -76,19 +81,25 @@ function namesOf(
   return { hostname, containerName: taskName(task), names: [] };
 }
 
-/** Rows never change, so what follows from two of them is made once, however many nodes are told of it. */
-const written = new WeakMap<
+/**
+ * Rows are immutable, so the peers for a task and node are computed once and shared by all
+ * sessions.
+ */
+const peerCache = new WeakMap<
   Task,
   { readonly node: Node; readonly peers: readonly NetworkPeer[] }
 >();
 
-/** A name leads to a task only while it serves: not before it runs, nor once it was told to stop. */
+/**
+ * Returns whether DNS names resolve to the task, which they do only while it is running and not
+ * being stopped.
+ */
 export function isServing({ status, desired }: Pick<Task, "status" | "desired">): boolean {
   return status.state === "running" && !isTerminal(desired);
 }
 
-/** The node's own endpoint on the ingress network; none before it has an address. */
-export function peerOfNode(node: Node, ingressId: string): readonly NetworkPeer[] {
+/** Returns the node's endpoint on the ingress network, or nothing if it has no address yet. */
+export function nodePeers(node: Node, ingressId: string): readonly NetworkPeer[] {
   const address = node.ingressAddress === null ? null : parseIpv4(node.ingressAddress);
   if (node.ingressAddress === null || address === null) return [];
   return [
@@ -97,7 +108,7 @@ export function peerOfNode(node: Node, ingressId: string): readonly NetworkPeer[
       networkId: ingressId,
       taskId: "",
       nodeId: node.id,
-      nodeAddress: dataPathOf(node),
+      nodeAddress: dataPathAddress(node),
       address: node.ingressAddress,
       mac: macForAddress(address),
       serviceId: "",
@@ -117,28 +128,28 @@ export function nodePeerKey(networkId: string, nodeId: string): string {
   return `${networkId}/node/${nodeId}`;
 }
 
-/** How the service is reached on `networks`; null where it has no address on any of them. */
-export function endpointOn(
+/** Returns the service's endpoint on `networks`, or null if it has no address on any of them. */
+export function serviceEndpoint(
   service: Service,
   networks: ReadonlyMap<string, unknown>,
 ): ServiceEndpoint | null {
   const { endpoint, spec } = service;
-  const own = endpoint?.virtualAddresses.filter(({ networkId }) => networks.has(networkId)) ?? [];
-  if (endpoint === null || own.length === 0) return null;
+  const vips = endpoint?.virtualAddresses.filter(({ networkId }) => networks.has(networkId)) ?? [];
+  if (endpoint === null || vips.length === 0) return null;
   return {
     key: service.id,
     serviceName: spec.name,
-    virtualAddresses: own.map(({ networkId, address }) => ({
+    virtualAddresses: vips.map(({ networkId, address }) => ({
       networkId,
       address,
       aliases: spec.task.networks.find(({ target }) => target === networkId)?.aliases ?? [],
     })),
-    ingressPorts: ingressPortsOf(service),
+    ingressPorts: getIngressPorts(service),
   };
 }
 
-/** The service's ports that every node has. */
-export function ingressPortsOf({ endpoint, spec }: Service): readonly IngressPort[] {
+/** Returns the service's ingress ports. */
+export function getIngressPorts({ endpoint, spec }: Service): readonly IngressPort[] {
   const ports = endpoint?.ports.filter(({ mode }) => mode === "ingress") ?? [];
   return ports.map((port) => {
     const clientAddress = clientAddressMode(spec.labels, port);
@@ -146,7 +157,7 @@ export function ingressPortsOf({ endpoint, spec }: Service): readonly IngressPor
   });
 }
 
-/** Where VXLAN frames reach the node. */
-export function dataPathOf(node: Node): string {
+/** Returns the address on which the node receives VXLAN traffic. */
+export function dataPathAddress(node: Node): string {
   return node.description?.dataPathAddress ?? node.address;
 }

@@ -7,7 +7,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { isSameNetwork, isSamePlain, type Stale } from "./assignments.ts";
-import { dataPathOf, ingressPortsOf, isServing } from "./assignments-peers.ts";
+import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
 
 /** Endpoints that may differ, for every node that has one of their networks. */
 export interface TouchedEndpoints {
@@ -56,7 +56,8 @@ function touchedByNode(before: Node | null, after: Node | null, view: View): Tou
   const node = after ?? before;
   if (node === null) return untouched;
   const endpoints: TouchedEndpoints[] = [];
-  const moved = before === null || after === null || dataPathOf(before) !== dataPathOf(after);
+  const moved =
+    before === null || after === null || dataPathAddress(before) !== dataPathAddress(after);
   const isRenamed = before?.description?.hostname !== after?.description?.hostname;
   if (moved || isRenamed || (before.state === "down") !== (after.state === "down")) {
     for (const task of view.table("tasks").by("node", node.id)) {
@@ -81,7 +82,7 @@ function touchedByService(before: Service | null, after: Service | null): Touche
 function reachOf(service: Service | null): readonly unknown[] {
   return service === null
     ? []
-    : [service.endpoint, service.spec.task.networks, ingressPortsOf(service)];
+    : [service.endpoint, service.spec.task.networks, getIngressPorts(service)];
 }
 
 function touchedByNetwork(before: Network | null, after: Network | null): Touched {

@@ -11,12 +11,12 @@ import type {
 } from "../../wire/session.ts";
 import { ingressNetwork } from "../ingress.ts";
 import {
-  endpointOn,
+  networkPeers,
   nodePeerKey,
+  nodePeers,
   peerKey,
-  peerOfNode,
-  peersOfTask,
-  peersOn,
+  serviceEndpoint,
+  taskPeers,
 } from "./assignments-peers.ts";
 
 /** The rows of an assignment set, by id and key. */
@@ -180,7 +180,7 @@ function diffPeers(have: Assignments, view: View, stale: Stale, moved: Moved): P
   };
   for (const id of stale.tasks) {
     const task = view.table("tasks").get(id);
-    const wanted = task === undefined ? [] : peersOfTask(task, view);
+    const wanted = task === undefined ? [] : taskPeers(task, view);
     compare(
       wanted,
       kept.map((networkId) => peerKey(networkId, id)),
@@ -189,12 +189,12 @@ function diffPeers(have: Assignments, view: View, stale: Stale, moved: Moved): P
   const ingress = stale.nodes.size === 0 ? undefined : kept.find((id) => isIngress(moved, id));
   for (const id of ingress === undefined ? [] : stale.nodes) {
     const node = view.table("nodes").get(id);
-    const wanted = node === undefined || ingress === undefined ? [] : peerOfNode(node, ingress);
+    const wanted = node === undefined || ingress === undefined ? [] : nodePeers(node, ingress);
     compare(wanted, ingress === undefined ? [] : [nodePeerKey(ingress, id)]);
   }
   for (const id of moved.added) {
     const network = moved.now.get(id);
-    if (network !== undefined) part.put.push(...peersOn(network, view));
+    if (network !== undefined) part.put.push(...networkPeers(network, view));
   }
   if (moved.removed.length > 0) {
     for (const { key, networkId } of have.peers.values()) {
@@ -226,7 +226,7 @@ function diffEndpoints(
   }
   for (const id of ids) {
     const service = view.table("services").get(id);
-    const now = service === undefined ? null : endpointOn(service, moved.now);
+    const now = service === undefined ? null : serviceEndpoint(service, moved.now);
     const old = have.endpoints.get(id);
     if (now === null) {
       if (old !== undefined) part.remove.push(id);

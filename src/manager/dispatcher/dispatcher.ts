@@ -120,7 +120,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#arrivals = new Arrivals({
       clock: parts.clock,
       log: parts.log,
-      sessionOf: (nodeId) => this.#sessions.get(nodeId),
+      getSession: (nodeId) => this.#sessions.get(nodeId),
       refuseDuplicate: (channel) => this.#closeChannel(channel, "duplicate"),
     });
   }
@@ -181,7 +181,7 @@ class LeaderDispatcher implements Dispatcher {
         if (this.#sessions.get(session.nodeId) === session) this.#receive(session, message);
         return;
       }
-      const hello = this.#arrivals.helloOf(channel, message);
+      const hello = this.#arrivals.takeHello(channel, message);
       if (hello === null) return;
       this.#arrivals.admit(channel, peer, hello, () => {
         session = this.#openSession(channel, peer, hello);

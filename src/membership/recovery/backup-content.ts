@@ -3,7 +3,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
-import { theCluster } from "../../manager/control/swarm.ts";
+import { requireCluster } from "../../manager/control/swarm.ts";
 import { saveInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";
@@ -58,14 +58,14 @@ export function decodeBackup(bytes: Uint8Array): BackupContent {
   }
   const store = createStore();
   store.load(decodeStore(state));
-  theCluster(store.view());
+  requireCluster(store.view());
   return { store, term, nodeId, release, takenAtMs, isCurrent: isCurrent === true };
 }
 
 export function summaryOf(bytes: Uint8Array): BackupSummary {
   const { store, nodeId, release, takenAtMs, isCurrent } = decodeBackup(bytes);
   const view = store.view();
-  const { id, rootCa, spec } = theCluster(view);
+  const { id, rootCa, spec } = requireCluster(view);
   const nameOf = (nodeId: string) =>
     view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
   return {

@@ -12,7 +12,7 @@ import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { certifyNode } from "../../manager/admission.ts";
 import { withOneManager } from "../../manager/control/one-manager.ts";
-import { theCluster, updateCluster } from "../../manager/control/swarm.ts";
+import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
@@ -75,13 +75,13 @@ export async function beginAlone(
     assert(result?.ok === true, "rows that were just read are as they were");
   };
   write(withOneManager(store.view(), state));
-  const { meta, spec: before } = theCluster(store.view());
+  const { meta, spec: before } = requireCluster(store.view());
   const noRotation = { workerToken: false, managerToken: false, unlockKey: false };
   write(
     updateCluster(store.view(), meta.version, { ...before, ...spec }, noRotation, random, null),
   );
   const { index } = store.view();
-  const cluster = theCluster(store.view());
+  const cluster = requireCluster(store.view());
   const { csrPem, keyPem } = await createNodeKey();
   const saved = await files.load();
   const authority = authorityWith(() => present(saved?.identity, "this node's certificate"));
