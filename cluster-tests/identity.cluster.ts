@@ -5,7 +5,11 @@
 import { cp, mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { certificateAuthority, createNodeKey, identityOf } from "../src/io/cluster/certificates.ts";
+import {
+  certificateAuthority,
+  createNodeKey,
+  parseIdentity,
+} from "../src/io/cluster/certificates.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import { raftVersionMax, raftVersionMin } from "../src/wire/limits.ts";
 import { encodeLinkFrame } from "../src/wire/raft-link.ts";
@@ -145,7 +149,7 @@ test("another cluster's certificate is refused, also a manager's", async () => {
     ["logs", { path: clusterPaths.logs, ...pair }, 401, needed],
   ]);
   // All names are known to the writer of this certificate, but not the root's key.
-  const { nodeId, clusterId } = identityOf((await pairOf(manager)).certificatePem) ?? {
+  const { nodeId, clusterId } = parseIdentity((await pairOf(manager)).certificatePem) ?? {
     nodeId: "",
     clusterId: "",
   };
@@ -263,7 +267,7 @@ test("a manager's certificate is good for its own Raft id only", async () => {
   await manager.docker("node", "promote", "id-w");
   const { certificatePem, keyPem } = await until("the promoted node's certificate", async () => {
     const pair = await pairOf(worker);
-    return identityOf(pair.certificatePem)?.role === "manager" ? pair : null;
+    return parseIdentity(pair.certificatePem)?.role === "manager" ? pair : null;
   });
   const raftIdOf = async (node: LoneNode): Promise<string> => {
     const names = await readdir(join(node.dataRoot, "swarm"));

@@ -1,7 +1,7 @@
 /** A process that holds many agents, each with its own certificate and session. It ends with its parent. */
 
 import { setImmediate } from "node:timers/promises";
-import { createNodeKey, heldCertificate } from "../../src/io/cluster/certificates.ts";
+import { computeCertificateDigests, createNodeKey } from "../../src/io/cluster/certificates.ts";
 import { fetchRoot, openSession, requestJoin } from "../../src/io/cluster/client.ts";
 import type { TlsIdentity } from "../../src/io/cluster/listener.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
@@ -59,7 +59,7 @@ async function join(
   const request = { token, csrPem, availability: "active", clusterAddress, hostname } as const;
   const { nodeId, certificatePem } = await requestJoin(manager, caPem, request);
   const identity = { caPem, certificatePem, keyPem };
-  certificate ??= heldCertificate(caPem, certificatePem);
+  certificate ??= computeCertificateDigests(caPem, certificatePem);
   const description: NodeDescription = {
     hostname,
     os: "linux",

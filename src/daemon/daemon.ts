@@ -7,7 +7,7 @@ import type { Backend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
-import { answers } from "../io/cluster/client.ts";
+import { acceptsTls } from "../io/cluster/client.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
@@ -166,7 +166,7 @@ async function openNode(
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
     engine: serveManager,
-    networkCheck: (body) => networks.check(body as NetworkCheckRequest, answers),
+    networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,
   });

@@ -1,6 +1,6 @@
 /** Goal: a node renews its certificate in time, whatever its clock does. How: a real authority, a clock that the test moves, and managers that answer, fail or are gone. */
 import { expect, test } from "vitest";
-import { certificateAuthority, createNodeKey, validityOf } from "../io/cluster/certificates.ts";
+import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -73,7 +73,7 @@ test("a short certificate is renewed once each time, before it ends", async () =
   await pass(1.4 * hour, 60_000);
   expect(given).toHaveLength(3);
   expect(certificate.isExpired).toBe(false);
-  expect(validityOf(certificate.identity.certificatePem).until).toBeGreaterThan(clock.now());
+  expect(parseValidity(certificate.identity.certificatePem).until).toBeGreaterThan(clock.now());
 });
 
 test("a certificate that is wanted at once is not put off by the plan for its age", async () => {

@@ -1,10 +1,10 @@
 /** This node's certificate: renewed in time from any manager, on a clock that may jump. */
 import {
-  certifies,
+  computeCertificateDigests,
   createNodeKey,
-  heldCertificate,
-  identityOf,
-  validityOf,
+  isValidChain,
+  parseIdentity,
+  parseValidity,
 } from "../io/cluster/certificates.ts";
 import type { requestRenewal } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
@@ -52,7 +52,7 @@ export class NodeCertificate {
   /** `identity`: null while the node's key is locked. */
   constructor(identity: TlsIdentity | null, options: CertificateOptions) {
     this.#identity = identity;
-    this.#validity = identity && validityOf(identity.certificatePem);
+    this.#validity = identity && parseValidity(identity.certificatePem);
     this.#options = options;
   }
 
@@ -71,13 +71,13 @@ export class NodeCertificate {
   }
 
   isFor(role: NodeRole): boolean {
-    return identityOf(this.identity.certificatePem)?.role === role;
+    return parseIdentity(this.identity.certificatePem)?.role === role;
   }
 
   /** The certificate as managers know it. */
   get held(): CertificateDigests {
     const { caPem, certificatePem } = this.identity;
-    this.#held ??= heldCertificate(caPem, certificatePem);
+    this.#held ??= computeCertificateDigests(caPem, certificatePem);
     return this.#held;
   }
 
@@ -93,7 +93,7 @@ export class NodeCertificate {
     const key = await createNodeKey();
     const certificatePem = await this.#certify(key.csrPem);
     const identity = { ...this.identity, certificatePem, keyPem: key.keyPem };
-    if (!certifies(identity.caPem, certificatePem, key.keyPem)) {
+    if (!isValidChain(identity.caPem, certificatePem, key.keyPem)) {
       throw failure("unavailable", strangerText);
     }
     await this.#replace(identity);
@@ -132,7 +132,7 @@ export class NodeCertificate {
   async #trustRoot(): Promise<void> {
     const caPem = this.#root?.certificatePem ?? this.identity.caPem;
     const { certificatePem, keyPem } = this.identity;
-    if (caPem === this.identity.caPem || !certifies(caPem, certificatePem, keyPem)) return;
+    if (caPem === this.identity.caPem || !isValidChain(caPem, certificatePem, keyPem)) return;
     await this.#replace({ caPem, certificatePem, keyPem });
     this.#options.log.info({}, "this node trusts the swarm's new root certificate");
   }
@@ -141,7 +141,7 @@ export class NodeCertificate {
     await this.#options.files.saveIdentity(identity);
     this.#identity = identity;
     this.#held = null;
-    this.#validity = validityOf(identity.certificatePem);
+    this.#validity = parseValidity(identity.certificatePem);
     this.#options.onChange(identity);
   }
 

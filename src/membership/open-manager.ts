@@ -1,6 +1,6 @@
 /** Opens what a manager is made of on this machine: its log, its Raft, its transport, its store. */
 import { mkdir, readdir } from "node:fs/promises";
-import { authorityWith } from "../io/cluster/external-authority.ts";
+import { createManagerAuthority } from "../io/cluster/external-authority.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { NodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { probeHost } from "../io/cluster/probe-host.ts";
@@ -148,7 +148,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       log,
       timeouts,
       dialRelay: options.dialRelay,
-      authority: authorityWith(options.identity),
+      authority: createManagerAuthority(options.identity),
       probeHost,
     });
     return {

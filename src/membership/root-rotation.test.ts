@@ -3,7 +3,7 @@ import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterEach, expect, test } from "vitest";
-import { certificateAuthority, createNodeKey, validityOf } from "../io/cluster/certificates.ts";
+import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
 import { requestRenewal } from "../io/cluster/client.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
@@ -231,7 +231,7 @@ test("after an absence longer than its certificate a manager is back by itself, 
   await nodes.join(worker, clusterOf(manager).joinTokens.worker, address);
   const day = 86_400_000;
   const ends = () =>
-    [manager, worker].map((node) => validityOf(node.identity().certificatePem).until);
+    [manager, worker].map((node) => parseValidity(node.identity().certificatePem).until);
   await rotate(manager, undefined, undefined, 8e9);
   await eventually("both have short certificates", () =>
     ends().every((end) => end < systemClock.now() + day),

@@ -1,6 +1,6 @@
 /** Goal: rights follow the rows, without locking out a new manager or one whose rows are old. How: SwarmAccess over a real store and scripted answers. */
 import { expect, test } from "vitest";
-import type { Need } from "../io/cluster/open-grants.ts";
+import type { RequiredRight } from "../io/cluster/open-grants.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { aCluster, aNode, instant } from "../model/testing/rows.ts";
@@ -13,14 +13,19 @@ const summary: RightsSummary = { managerIds: ["m1"], removedCount: 1, lastRemove
 const partial: RightsSummary = { ...summary, removedCount: 100 };
 const noAnswer = () => Promise.reject(failure("unavailable", "no answer"));
 
-function outcome(access: SwarmAccess, nodeId: string, need: Need, key = "new"): Promise<string> {
+function outcome(
+  access: SwarmAccess,
+  nodeId: string,
+  need: RequiredRight,
+  key = "new",
+): Promise<string> {
   return access.check({ nodeId, clusterId: "c", role: "manager", key: () => key }, need).then(
     () => "allowed",
     (error: ShoalError) => error.code,
   );
 }
 
-test.each<[string, RightsSummary | undefined, string, Need, NodeRights | null, string]>([
+test.each<[string, RightsSummary | undefined, string, RequiredRight, NodeRights | null, string]>([
   ["a listed manager", summary, "m1", "manager", null, "allowed"],
   ["a manager that was just promoted", summary, "n", "manager", "manager", "allowed"],
   ["a demoted manager", summary, "n", "manager", "worker", "forbidden"],
@@ -47,7 +52,7 @@ test("a worker asks once about a member, and again after the next removal", asyn
   expect(await outcome(access, "n", "member")).toBe("forbidden");
 });
 
-test.each<[string, "current" | "behind" | "leaderless", string, Need, string, string]>([
+test.each<[string, "current" | "behind" | "leaderless", string, RequiredRight, string, string]>([
   ["a worker's row", "current", "n", "raft", "new", "forbidden"],
   ["a worker's row", "current", "n", "manager", "new", "forbidden"],
   ["no row", "current", "unknown", "member", "new", "forbidden"],

@@ -2,7 +2,7 @@
  * Decides what another node's certificate may do on this node. A manager reads its rows. A worker uses the summary
  * that the leader sends over its session, and asks a manager when the summary does not settle the question.
  */
-import type { Need, Peer, PeerAccess } from "../io/cluster/open-grants.ts";
+import type { Peer, PeerAccess, RequiredRight } from "../io/cluster/open-grants.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { clusterOf } from "../manager/dispatcher/node-rows.ts";
@@ -78,7 +78,7 @@ export class SwarmAccess implements PeerAccess {
     return () => this.#observers.delete(observe);
   }
 
-  async check(peer: Peer, need: Need): Promise<void> {
+  async check(peer: Peer, need: RequiredRight): Promise<void> {
     const { nodeId } = peer;
     if (this.#isRemoved(nodeId)) throw removed(nodeId);
     if (need === "node") return;

@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { takeBackup } from "../daemon/backend/recovery.ts";
-import { certificateAuthority, createNodeKey, validityOf } from "../io/cluster/certificates.ts";
-import { openedText } from "../io/cluster/locked-keys.ts";
+import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
+import { unlockText } from "../io/cluster/locked-keys.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { silentLog } from "../lib/log.ts";
@@ -254,7 +254,7 @@ test("--force-new-cluster gives a manager whose certificate has expired a new on
     listenAddress: "",
     advertiseAddress: "",
   });
-  expect(validityOf(again.identity().certificatePem).until).toBeGreaterThan(now);
+  expect(parseValidity(again.identity().certificatePem).until).toBeGreaterThan(now);
   expect(again.local()).toMatchObject({ state: "active", nodeId, managerCount: 1 });
 }, 20_000);
 
@@ -380,7 +380,7 @@ test("autolock: a restarted manager needs the key, takes over a new one, and lea
     .raft.propose([
       [{ table: "clusters", kind: "put", row: { ...row, unlockKey }, expect: meta.version }],
     ]);
-  await eventually(() => roots.every((root) => openedText(pem(root), unlockKey, root) !== null));
+  await eventually(() => roots.every((root) => unlockText(pem(root), unlockKey, root) !== null));
   again = await restart(again, roots[1] ?? "");
   await expect(again.unlock(key)).rejects.toThrow("invalid key provided");
   await again.unlock(unlockKey);

@@ -159,7 +159,7 @@ class NodeInSwarm implements SwarmNode {
       try {
         await this.#resumeSaved();
       } catch (error) {
-        keyFile.forget();
+        keyFile.forgetUnlockKey();
         await this.#resumeSaved();
         const why = errorMessage(error);
         throw failure("internal", `swarm component could not be started: ${why}`, error);

@@ -1,7 +1,7 @@
 /** The node's swarm state over restarts: its identity, and the managers' addresses. Files under DATA_ROOT/swarm. */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { certifies, identityOf, isRoot } from "../io/cluster/certificates.ts";
+import { isRoot, isValidChain, parseIdentity } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { type LockableKeyFile, nodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { removeDurably, writeFileAtomic } from "../io/files/atomic-files.ts";
@@ -137,7 +137,7 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
       // Files that the operator keeps here stay, and so does a disk that is mounted here.
       await removeIfEmpty(certificates);
       await removeIfEmpty(root);
-      keyFile.forget();
+      keyFile.forgetUnlockKey();
     },
   };
 }
@@ -172,13 +172,13 @@ function checkIdentity(
 ): void {
   if (!isRoot(identity.caPem)) throw unusable(paths.ca, "it is damaged, or no root certificate");
   const { certificatePem, keyPem, caPem } = identity;
-  if (!certifies(caPem, certificatePem, keyPem)) {
+  if (!isValidChain(caPem, certificatePem, keyPem)) {
     throw unusable(
       paths.node,
       `its key or certificate is damaged, or not of the root in ${paths.ca}`,
     );
   }
-  const holder = identityOf(certificatePem);
+  const holder = parseIdentity(certificatePem);
   if (holder?.nodeId !== state.nodeId || holder.clusterId !== state.clusterId) {
     throw unusable(paths.node, `it is the certificate of another node than ${state.nodeId}`);
   }

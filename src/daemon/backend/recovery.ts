@@ -1,7 +1,7 @@
 /** A swarm after a disaster: a preview of it with this manager alone, and its backup. */
 
 import type { RecoveryPreview } from "../../backend/swarm.ts";
-import { answers } from "../../io/cluster/client.ts";
+import { acceptsTls } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
@@ -42,7 +42,7 @@ export async function recoveryPreview(
   const others = otherManagers(view, ownId).map(async (node) => {
     const address = node.manager?.address ?? node.clusterAddress;
     const hostname = node.description?.hostname ?? "";
-    return { nodeId: node.id, hostname, address, answers: await answers(address) };
+    return { nodeId: node.id, hostname, address, answers: await acceptsTls(address) };
   });
   return { ...preview, otherManagers: await Promise.all(others) };
 }

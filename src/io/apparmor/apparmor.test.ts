@@ -1,4 +1,6 @@
-/** The choice and the loading of AppArmor profiles, against files and a parser that stand in for the kernel's. */
+/**
+ * Tests how AppArmor profiles are selected and loaded, using fake kernel files and a fake parser.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

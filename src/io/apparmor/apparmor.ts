@@ -1,4 +1,4 @@
-/** The host's AppArmor: its loaded profiles, and the loading of the default one. */
+/** Checks which AppArmor profiles the host has loaded, and loads the default profile. */
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -24,14 +24,14 @@ export class AppArmor {
   readonly #log: Log;
   readonly #paths: AppArmorPaths;
   readonly #isEnabled: boolean;
-  /** Why the default profile could not be loaded at the last attempt. */
+  /** The reason why the last attempt to load the default profile failed, or null. */
   #problem: string | null = null;
   #loading: Promise<void> | null = null;
 
   constructor(log: Log, paths: AppArmorPaths = systemPaths) {
     this.#log = log;
     this.#paths = paths;
-    this.#isEnabled = textOf(paths.enabled)?.startsWith("Y") === true;
+    this.#isEnabled = readTextOrNull(paths.enabled)?.startsWith("Y") === true;
   }
 
   /** True if containers get the default profile. */
@@ -62,7 +62,10 @@ export class AppArmor {
     throw failure("invalid", `cannot apply the AppArmor profile "${requested}": ${reason}`);
   }
 
-  /** Package upgrades and aa-remove-unknown can unload the profile at any time, so each use checks for it. */
+  /**
+   * Loads the default profile if it is missing. This runs at every use, because package upgrades
+   * and aa-remove-unknown can unload it at any time.
+   */
   async #ensureDefault(): Promise<void> {
     this.#loading ??= this.#loadDefault()
       .then((problem) => {
@@ -102,19 +105,22 @@ export class AppArmor {
             : `apparmor_parser failed: ${stderr.trim() || errorMessage(error)}`,
         );
       });
-      // A parser that exits early is reported by the callback.
+      // If the parser exits early, the callback reports the error.
       parser.stdin?.on("error", () => {}).end(profile);
     });
   }
 
-  /** Each line of the file is a name followed by its mode, such as "docker-default (enforce)". */
+  /**
+   * Returns the names of the loaded profiles. Each line of the file is a name followed by its mode,
+   * such as "docker-default (enforce)".
+   */
   #loadedProfiles(): readonly string[] | null {
-    const lines = textOf(this.#paths.profiles)?.split("\n");
+    const lines = readTextOrNull(this.#paths.profiles)?.split("\n");
     return lines?.map((line) => line.replace(/ \(\w+\)$/, "")) ?? null;
   }
 }
 
-function textOf(path: string): string | null {
+function readTextOrNull(path: string): string | null {
   try {
     return readFileSync(path, "utf8");
   } catch {

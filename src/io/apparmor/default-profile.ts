@@ -6,11 +6,14 @@ import { defaultAppArmorProfile } from "../../model/apparmor.ts";
  * A deny rule cannot have exceptions, so the pattern lists each position at which a path can differ.
  */
 export function allExcept(base: string, allowed: string): string {
-  const branches = [...allowed].map((letter, at) => `${allowed.slice(0, at)}[^${letter}]`);
+  const branches = [...allowed].map((letter, index) => `${allowed.slice(0, index)}[^${letter}]`);
   return `${base}{${branches.join(",")}}**`;
 }
 
-/** `hasAbi3`: the parser has the feature set of AppArmor 3.0. Pinning it keeps newer kernels from denying more. */
+/**
+ * Returns the source of the default profile. If `hasAbi3` is true, it pins the feature set of
+ * AppArmor 3.0, so that newer kernels do not deny additional operations.
+ */
 export function defaultProfileText(hasAbi3: boolean): string {
   return `${hasAbi3 ? "abi <abi/3.0>," : ""}
 profile ${defaultAppArmorProfile} flags=(attach_disconnected,mediate_deleted) {

@@ -1,4 +1,7 @@
-/** Roots as X.509: the key of one in any usual form, what a user gives as a root, and the bridge from one root to the next. */
+/**
+ * X.509 helpers for root CAs: imports signing keys, validates user-supplied roots, and cross-signs
+ * a new root with the current one.
+ */
 import {
   createHash,
   createPrivateKey,
@@ -11,8 +14,8 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { RootCa } from "../../manager/ca/authority.ts";
 
-/** Least remaining life of a root that a user gives. */
-const givenLifeMinMs = 365 * 24 * 3600 * 1000;
+/** The minimum remaining validity of a user-supplied root certificate. */
+const userRootValidityMinMs = 365 * 24 * 3600 * 1000;
 const rsaBitsMin = 2048;
 const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/g;
 const curves: Readonly<Record<string, string>> = {
@@ -21,30 +24,35 @@ const curves: Readonly<Record<string, string>> = {
   secp521r1: "P-521",
 };
 
-/** A key that signs certificates, and the algorithm that it signs by. */
+/** A key that signs certificates, with its signature algorithm. */
 export interface SigningKey {
   readonly key: webcrypto.CryptoKey;
   readonly algorithm: { readonly name: string; readonly hash: string };
 }
 
-/** SHA-256 of a certificate's public key: the same for every certificate of that key. */
+/**
+ * Returns the SHA-256 of a certificate's public key, which is the same for all certificates with
+ * that key.
+ */
 export function keyDigest(certificate: X509Certificate): string {
   const spki = certificate.publicKey.export({ type: "spki", format: "der" });
   return createHash("sha256").update(spki).digest("hex");
 }
 
-/** SHA-256 of a root certificate's PEM in base 36: the part of a join token that pins the CA. */
+/**
+ * Returns the SHA-256 of a root certificate's PEM in base 36. Join tokens contain it to pin the CA.
+ */
 export function rootDigest(certificatePem: string): string {
   const hex = createHash("sha256").update(certificatePem.trim()).digest("hex");
   return BigInt(`0x${hex}`).toString(36).padStart(50, "0");
 }
 
-/** The certificates in a text, each as its own PEM. */
-export function certificatesIn(text: string): readonly string[] {
+/** Splits PEM text into its individual certificates. */
+export function splitCertificates(text: string): readonly string[] {
   return text.match(certificateBlock) ?? [];
 }
 
-export async function signingKeyOf(keyPem: string): Promise<SigningKey> {
+export async function importSigningKey(keyPem: string): Promise<SigningKey> {
   const key = createPrivateKey(keyPem);
   const curve = curves[key.asymmetricKeyDetails?.namedCurve ?? ""];
   const algorithm =
@@ -58,22 +66,28 @@ export async function signingKeyOf(keyPem: string): Promise<SigningKey> {
   };
 }
 
-/** Names the issuer's key as the issuer does itself: OpenSSL takes no other root for this certificate. */
+/**
+ * Returns the authority key identifier extension. It must match the issuer's own subject key
+ * identifier, or OpenSSL does not accept the issuer for this certificate.
+ */
 export async function authorityKeyId(issuer: x509.X509Certificate): Promise<x509.Extension> {
-  const own = issuer.getExtension(x509.SubjectKeyIdentifierExtension);
-  return own === null
+  const subjectKeyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension);
+  return subjectKeyId === null
     ? await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey)
-    : new x509.AuthorityKeyIdentifierExtension(own.keyId);
+    : new x509.AuthorityKeyIdentifierExtension(subjectKeyId.keyId);
 }
 
-export function serial(): string {
+export function randomSerialNumber(): string {
   const bytes = webcrypto.getRandomValues(new Uint8Array(16));
-  // A leading bit would make the DER integer negative.
+  // Clear the top bit, which would make the DER integer negative.
   bytes[0] = ((bytes[0] ?? 0) & 0x7f) | 0x40;
   return Buffer.from(bytes).toString("hex");
 }
 
-/** The certificate of `next`, signed by `root`: who trusts only `root` accepts what `next` signs. */
+/**
+ * Signs the certificate of `next` with `root`, so that nodes that trust only `root` accept
+ * certificates issued by `next`.
+ */
 export async function crossSign(
   root: Pick<RootCa, "certificatePem" | "keyPem">,
   next: Pick<RootCa, "certificatePem">,
@@ -82,10 +96,10 @@ export async function crossSign(
     new x509.X509Certificate(root.certificatePem),
     new x509.X509Certificate(next.certificatePem),
   ];
-  const { key, algorithm } = await signingKeyOf(root.keyPem);
-  const ownId = subject.getExtension(x509.SubjectKeyIdentifierExtension);
-  const bridge = await x509.X509CertificateGenerator.create({
-    serialNumber: serial(),
+  const { key, algorithm } = await importSigningKey(root.keyPem);
+  const subjectKeyId = subject.getExtension(x509.SubjectKeyIdentifierExtension);
+  const crossSigned = await x509.X509CertificateGenerator.create({
+    serialNumber: randomSerialNumber(),
     subject: subject.subjectName,
     issuer: issuer.subjectName,
     notBefore: new Date(Math.max(Number(subject.notBefore), Number(issuer.notBefore))),
@@ -99,36 +113,48 @@ export async function crossSign(
         x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,
         true,
       ),
-      ownId ?? (await x509.SubjectKeyIdentifierExtension.create(subject.publicKey)),
+      subjectKeyId ?? (await x509.SubjectKeyIdentifierExtension.create(subject.publicKey)),
       await authorityKeyId(issuer),
     ],
   });
-  return `${bridge.toString("pem").trim()}\n`;
+  return `${crossSigned.toString("pem").trim()}\n`;
 }
 
-/** The root in what a user gave; `keyPem` is empty where another authority has the key. Throws ShoalError("invalid"). */
+/**
+ * Parses and validates a user-supplied root. `keyPem` is empty if an external CA holds the key.
+ * Throws ShoalError("invalid").
+ */
 export function readRoot(certificatePem: string, keyPem: string, now: InstantMs): RootCa {
-  const refuse = (why: string, cause?: unknown) => failure("invalid", why, cause);
-  const [pem, ...more] = certificatesIn(`${certificatePem.replaceAll("\r", "")}\n`);
-  if (more.length > 0) {
-    throw refuse("the desired CA certificate cannot contain multiple certificates");
+  const invalidRoot = (reason: string, cause?: unknown) => failure("invalid", reason, cause);
+  const [pem, ...extraCertificates] = splitCertificates(`${certificatePem.replaceAll("\r", "")}\n`);
+  if (extraCertificates.length > 0) {
+    throw invalidRoot("the desired CA certificate cannot contain multiple certificates");
   }
   let certificate: X509Certificate;
   try {
     certificate = new X509Certificate(pem ?? certificatePem);
   } catch (error) {
-    throw refuse("could not parse the desired CA certificate: it must be one in PEM", error);
+    throw invalidRoot(
+      "could not parse the desired CA certificate: it must be in PEM format",
+      error,
+    );
   }
   const usages = new x509.X509Certificate(certificate.raw).getExtension(x509.KeyUsagesExtension);
   const maySign = usages === null || (usages.usages & x509.KeyUsageFlags.keyCertSign) !== 0;
   if (!certificate.ca || !maySign) {
-    throw refuse("the desired CA certificate is not an authority's: it may not sign certificates");
+    throw invalidRoot(
+      "the desired CA certificate is not a CA certificate: it is not allowed to sign certificates",
+    );
   }
   if (!certificate.verify(certificate.publicKey)) {
-    throw refuse("the desired CA certificate is no root: it must be signed by its own key");
+    throw invalidRoot(
+      "the desired CA certificate is not a root certificate: it must be self-signed",
+    );
   }
-  if (Date.parse(certificate.validTo) < now + givenLifeMinMs) {
-    throw refuse("CA certificate expires too soon: it must be good for at least one more year");
+  if (Date.parse(certificate.validTo) < now + userRootValidityMinMs) {
+    throw invalidRoot(
+      "CA certificate expires too soon: it must be valid for at least one more year",
+    );
   }
   const text = `${certificate.toString().trim()}\n`;
   return {
@@ -139,24 +165,27 @@ export function readRoot(certificatePem: string, keyPem: string, now: InstantMs)
   };
 }
 
-/** The key as PKCS#8, when it is the certificate's and of a kind that signs here. */
+/**
+ * Returns the key in PKCS#8 format. Throws if it does not match the certificate or has an
+ * unsupported type.
+ */
 function readKey(keyPem: string, certificate: X509Certificate): string {
   let key: KeyObject;
   try {
     key = createPrivateKey(keyPem);
   } catch (error) {
-    const why = keyPem.includes("ENCRYPTED")
-      ? "it is encrypted; give it without a passphrase"
+    const reason = keyPem.includes("ENCRYPTED")
+      ? "it is encrypted; provide it without a passphrase"
       : errorMessage(error);
-    throw failure("invalid", `could not read the desired CA key: ${why}`, error);
+    throw failure("invalid", `could not read the desired CA key: ${reason}`, error);
   }
   if (!certificate.checkPrivateKey(key)) {
-    throw failure("invalid", "the desired CA key is not the key of the desired CA certificate");
+    throw failure("invalid", "the desired CA key does not match the desired CA certificate");
   }
   const { namedCurve = "", modulusLength = 0 } = key.asymmetricKeyDetails ?? {};
-  const isKnown =
+  const isSupported =
     key.asymmetricKeyType === "rsa" ? modulusLength >= rsaBitsMin : namedCurve in curves;
-  if (!isKnown) {
+  if (!isSupported) {
     throw failure(
       "invalid",
       `the desired CA key must be ECDSA (P-256, P-384 or P-521) or RSA with at least ${rsaBitsMin} bits`,

@@ -3,31 +3,31 @@ import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import {
   certificateAuthority,
-  certifies,
   createNodeKey,
-  identityOf,
   isRoot,
+  isValidChain,
+  parseIdentity,
+  parseValidity,
   rootDigest,
-  validityOf,
 } from "./certificates.ts";
 
 const now = Date.parse("2026-11-21T00:00:00Z") as InstantMs;
 
-test("sign gives a certificate of the root that names node, role and cluster", async () => {
+test("sign issues a certificate under the root with the node ID, role and cluster ID", async () => {
   const root = await certificateAuthority.createRoot(now);
   const key = await createNodeKey();
   const identity = { nodeId: "n".repeat(25), clusterId: "c".repeat(25), role: "worker" } as const;
   const pem = await certificateAuthority.sign(root, key.csrPem, identity, 90 * 86_400_000, now);
-  expect(identityOf(pem)).toEqual(identity);
+  expect(parseIdentity(pem)).toEqual(identity);
   const leaf = new X509Certificate(pem);
   expect(leaf.verify(new X509Certificate(root.certificatePem).publicKey)).toBe(true);
   expect(leaf.ca).toBe(false);
-  expect(validityOf(pem)).toEqual({ from: now - 3_600_000, until: now + 90 * 86_400_000 });
+  expect(parseValidity(pem)).toEqual({ from: now - 3_600_000, until: now + 90 * 86_400_000 });
   expect(root.digest).toBe(rootDigest(root.certificatePem));
   expect(root.digest).toMatch(/^[0-9a-z]{50}$/);
 });
 
-test("sign refuses a request that is broken", async () => {
+test("sign rejects a malformed request", async () => {
   const root = await certificateAuthority.createRoot(now);
   const identity = { nodeId: "n", clusterId: "c", role: "manager" } as const;
   await expect(certificateAuthority.sign(root, "rubbish", identity, 1, now)).rejects.toThrow(
@@ -35,7 +35,7 @@ test("sign refuses a request that is broken", async () => {
   );
 });
 
-test("a key, a certificate and a root belong together, or it is told", async () => {
+test("detects whether a key, a certificate and a root belong together", async () => {
   const [root, other] = [
     await certificateAuthority.createRoot(now),
     await certificateAuthority.createRoot(now),
@@ -45,16 +45,16 @@ test("a key, a certificate and a root belong together, or it is told", async () 
   const pem = await certificateAuthority.sign(root, key.csrPem, identity, 86_400_000, now);
   expect(isRoot(root.certificatePem)).toBe(true);
   expect(isRoot(pem)).toBe(false);
-  expect(certifies(root.certificatePem, pem, key.keyPem)).toBe(true);
-  expect(certifies(root.certificatePem, pem, otherKey.keyPem)).toBe(false);
-  expect(certifies(other.certificatePem, pem, key.keyPem)).toBe(false);
-  expect(certifies(root.certificatePem, pem, "rubbish")).toBe(false);
-  // A flipped bit anywhere within the text between the marks is noticed.
+  expect(isValidChain(root.certificatePem, pem, key.keyPem)).toBe(true);
+  expect(isValidChain(root.certificatePem, pem, otherKey.keyPem)).toBe(false);
+  expect(isValidChain(other.certificatePem, pem, key.keyPem)).toBe(false);
+  expect(isValidChain(root.certificatePem, pem, "rubbish")).toBe(false);
+  // A flipped bit anywhere between the PEM markers is detected.
   const body = pem.indexOf("\n") + 1;
   for (let at = body; at < pem.lastIndexOf("\n-----END"); at += 7) {
     const bytes = Buffer.from(pem);
     bytes[at] = (bytes[at] ?? 0) ^ 0x04;
-    expect(certifies(root.certificatePem, bytes.toString(), key.keyPem)).toBe(false);
+    expect(isValidChain(root.certificatePem, bytes.toString(), key.keyPem)).toBe(false);
   }
   for (let at = 30; at < root.certificatePem.length - 30; at += 7) {
     const bytes = Buffer.from(root.certificatePem);

@@ -1,6 +1,7 @@
 /**
- * X.509 for the cluster: a P-256 root, certificates for nodes, and what a certificate says of its holder.
- * As swarmkit's: CN is the node id, OU the role, O the cluster id (swarmkit ca/certificates.go).
+ * Implements X.509 for the cluster: a P-256 root, node certificates, and parsing of the identity in
+ * a certificate. As in swarmkit, CN is the node ID, OU the role and O the cluster ID (swarmkit
+ * ca/certificates.go).
  */
 import "reflect-metadata";
 import { createPrivateKey, webcrypto, X509Certificate } from "node:crypto";
@@ -13,14 +14,14 @@ import { backdateMs } from "../../manager/ca/renewal.ts";
 import type { CertificateDigests, NodeRole } from "../../model/node.ts";
 import {
   authorityKeyId,
-  certificatesIn,
   crossSign,
+  importSigningKey,
   keyDigest,
+  randomSerialNumber,
   readRoot,
   rootDigest,
   type SigningKey,
-  serial,
-  signingKeyOf,
+  splitCertificates,
 } from "./authority-keys.ts";
 
 export { rootDigest } from "./authority-keys.ts";
@@ -36,7 +37,7 @@ export const certificateAuthority: CertificateAuthority = {
   async createRoot(now) {
     const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-      serialNumber: serial(),
+      serialNumber: randomSerialNumber(),
       name: "CN=swarm-ca",
       notBefore: new Date(now - backdateMs),
       notAfter: new Date(now + rootLifetimeMs),
@@ -62,7 +63,9 @@ export const certificateAuthority: CertificateAuthority = {
   readRoot,
   crossSign,
   verifyExternalCa: () =>
-    Promise.reject(failure("invalid", "there is no manager yet to ask an external CA")),
+    Promise.reject(
+      failure("invalid", "cannot contact an external CA before the manager has started"),
+    ),
 
   async sign(root, csrPem, identity, lifetimeMs, now) {
     let request: x509.Pkcs10CertificateRequest;
@@ -72,14 +75,14 @@ export const certificateAuthority: CertificateAuthority = {
     } catch (error) {
       throw failure(
         "invalid",
-        `signing a certificate: the request is broken: ${String(error)}`,
+        `signing a certificate: the request is malformed: ${String(error)}`,
         error,
       );
     }
-    const { signing, issuer, keyId } = await signerOf(root);
+    const { signing, issuer, keyId } = await getSigner(root);
     const certificate = await x509.X509CertificateGenerator.create({
-      serialNumber: serial(),
-      subject: subjectOf(identity),
+      serialNumber: randomSerialNumber(),
+      subject: formatSubject(identity),
       issuer: issuer.subjectName,
       notBefore: new Date(now - backdateMs),
       notAfter: new Date(now + lifetimeMs),
@@ -113,10 +116,13 @@ interface Signer {
   readonly issuer: x509.X509Certificate;
   readonly keyId: x509.Extension;
 }
-/** The root that signed last: parsing it is a third of the work of each certificate. */
+/**
+ * Caches the most recently used root, because parsing it takes a third of the time to issue a
+ * certificate.
+ */
 let lastSigner: Signer | null = null;
 
-async function signerOf(root: {
+async function getSigner(root: {
   readonly certificatePem: string;
   readonly keyPem: string;
 }): Promise<Signer> {
@@ -126,14 +132,16 @@ async function signerOf(root: {
   const signer = {
     pem,
     issuer,
-    signing: await signingKeyOf(root.keyPem),
+    signing: await importSigningKey(root.keyPem),
     keyId: await authorityKeyId(issuer),
   };
   lastSigner = signer;
   return signer;
 }
 
-/** A fresh node key and the request that asks a manager to certify it. The manager fills in the subject. */
+/**
+ * Creates a node key and a certificate signing request for it. The manager fills in the subject.
+ */
 export async function createNodeKey(): Promise<NodeKey> {
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
@@ -147,19 +155,25 @@ export async function createNodeKey(): Promise<NodeKey> {
   };
 }
 
-/** The identity in a certificate; null when it is not in our form. Does not check whether it can be trusted. */
-export function identityOf(certificatePem: string): Identity | null {
+/**
+ * Returns the identity in a certificate, or null if the subject is not a node identity. Does not
+ * verify the certificate.
+ */
+export function parseIdentity(certificatePem: string): Identity | null {
   const subject = new Map(
     new X509Certificate(certificatePem).subject.split("\n").flatMap((line): [string, string][] => {
-      const at = line.indexOf("=");
-      return at < 0 ? [] : [[line.slice(0, at), line.slice(at + 1)]];
+      const index = line.indexOf("=");
+      return index < 0 ? [] : [[line.slice(0, index), line.slice(index + 1)]];
     }),
   );
-  return identityFrom(subject.get("CN"), subject.get("OU"), subject.get("O"));
+  return identityFromSubject(subject.get("CN"), subject.get("OU"), subject.get("O"));
 }
 
-/** The identity in subject fields as TLS gives them. */
-export function identityFrom(
+/**
+ * Builds an identity from a certificate's subject fields, or returns null if they are not a node
+ * identity.
+ */
+export function identityFromSubject(
   commonName: string | undefined,
   unit: string | undefined,
   organization: string | undefined,
@@ -171,27 +185,28 @@ export function identityFrom(
   return null;
 }
 
-/** True for a whole, self-signed certificate of an authority. */
+/** Returns true for a well-formed, self-signed CA certificate. */
 export function isRoot(certificatePem: string): boolean {
-  return holds(() => {
+  return tryCheck(() => {
     const root = new X509Certificate(certificatePem);
     return root.ca && root.verify(root.publicKey);
   });
 }
 
 /**
- * True when the certificate is the root's, itself or over the bridges that follow it in its text, and the key is the
- * certificate's. Says nothing of dates.
+ * Returns true if the key matches the certificate, and the certificate chains to the root, either
+ * directly or through the intermediates that follow it in the PEM text. Validity dates are not
+ * checked.
  */
-export function certifies(rootPem: string, certificatePem: string, keyPem: string): boolean {
-  return holds(() => {
-    const [leaf, ...bridges] = parsed(certificatePem);
+export function isValidChain(rootPem: string, certificatePem: string, keyPem: string): boolean {
+  return tryCheck(() => {
+    const [leaf, ...intermediates] = parseCertificates(certificatePem);
     const root = new X509Certificate(rootPem);
     if (leaf === undefined || !leaf.checkPrivateKey(createPrivateKey(keyPem))) return false;
     let last = leaf;
     while (!last.verify(root.publicKey)) {
-      const at = bridges.findIndex((bridge) => last.verify(bridge.publicKey));
-      const [next] = at < 0 ? [] : bridges.splice(at, 1);
+      const index = intermediates.findIndex((intermediate) => last.verify(intermediate.publicKey));
+      const [next] = index < 0 ? [] : intermediates.splice(index, 1);
       if (next === undefined) return false;
       last = next;
     }
@@ -199,11 +214,16 @@ export function certifies(rootPem: string, certificatePem: string, keyPem: strin
   });
 }
 
-/** The certificate of a node in the digests by which managers know it. */
-export function heldCertificate(caPem: string, certificatePem: string): CertificateDigests {
-  const [leaf, ...bridges] = parsed(certificatePem);
+/** Returns the digests by which managers identify a node's certificate. */
+export function computeCertificateDigests(
+  caPem: string,
+  certificatePem: string,
+): CertificateDigests {
+  const [leaf, ...intermediates] = parseCertificates(certificatePem);
   assert(leaf !== undefined, "a node has a certificate");
-  const issuer = [new X509Certificate(caPem), ...bridges].find((one) => leaf.verify(one.publicKey));
+  const issuer = [new X509Certificate(caPem), ...intermediates].find((candidate) =>
+    leaf.verify(candidate.publicKey),
+  );
   return {
     trustRoot: rootDigest(caPem),
     issuerKey: issuer === undefined ? "" : keyDigest(issuer),
@@ -211,12 +231,15 @@ export function heldCertificate(caPem: string, certificatePem: string): Certific
   };
 }
 
-function parsed(text: string): X509Certificate[] {
-  return certificatesIn(text).map((pem) => new X509Certificate(pem));
+function parseCertificates(text: string): X509Certificate[] {
+  return splitCertificates(text).map((pem) => new X509Certificate(pem));
 }
 
-/** False, too, for what does not parse: Node then throws OpenSSL's words, which say nothing to a user. */
-function holds(check: () => boolean): boolean {
+/**
+ * Runs `check` and returns false if it throws. Node.js throws OpenSSL errors for unparsable input,
+ * and they are not useful to users.
+ */
+function tryCheck(check: () => boolean): boolean {
   try {
     return check();
   } catch {
@@ -224,8 +247,8 @@ function holds(check: () => boolean): boolean {
   }
 }
 
-/** Since when and until when a certificate is good. */
-export function validityOf(certificatePem: string): {
+/** Returns the validity period of a certificate. */
+export function parseValidity(certificatePem: string): {
   readonly from: InstantMs;
   readonly until: InstantMs;
 } {
@@ -233,7 +256,7 @@ export function validityOf(certificatePem: string): {
   return { from: Date.parse(validFrom) as InstantMs, until: Date.parse(validTo) as InstantMs };
 }
 
-function subjectOf(identity: Identity): string {
+function formatSubject(identity: Identity): string {
   return `CN=${identity.nodeId}, OU=${roleUnits[identity.role]}, O=${identity.clusterId}`;
 }
 

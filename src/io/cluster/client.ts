@@ -1,4 +1,7 @@
-/** The other end of the cluster's port: fetch the CA, join, renew, open a session, read a node's logs. */
+/**
+ * The client for the cluster port. It fetches the CA, joins, renews certificates, opens sessions
+ * and reads other nodes' logs.
+ */
 
 import type { IncomingMessage } from "node:http";
 import { Agent, type RequestOptions, request } from "node:https";
@@ -28,17 +31,20 @@ import {
   type ToManager,
 } from "../../wire/session.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
-import { identityFrom, rootDigest } from "./certificates.ts";
+import { identityFromSubject, rootDigest } from "./certificates.ts";
 import { engineProtocol, type TlsIdentity } from "./listener.ts";
 import { channelOf } from "./ws-channel.ts";
 
-/** Silence after which a connection to a node's API is asked for a sign of life, in ms. */
-const aliveMs = 5_000;
+/** The idle time after which TCP keepalive probes start on a connection to a node's API. */
+const keepAliveMs = 5_000;
 
-/** Connections for blobs stay open: a node that waits for its turn asks several others each second, and a handshake costs more than the question. */
+/**
+ * Keeps blob connections open. A node that is waiting for a blob polls several peers each second,
+ * and a handshake costs more than the request.
+ */
 const blobAgent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
 
-/** Splits `host:port`; the port defaults to 2377. */
+/** Splits `host:port`. The port defaults to 2377. */
 function splitAddress(address: string): { readonly host: string; readonly port: number } {
   const match = /^(.*?)(?::(\d+))?$/.exec(address.trim());
   const host = match?.[1] ?? "";
@@ -49,10 +55,12 @@ function splitAddress(address: string): { readonly host: string; readonly port: 
   return { host, port };
 }
 
-/** The cluster's root certificate, taken from `address` and pinned by `digest`. Refuses any other certificate. */
+/**
+ * Fetches the cluster's root certificate from `address`, and rejects it unless it matches `digest`.
+ */
 export async function fetchRoot(address: string, digest: string): Promise<string> {
   const { host, port } = splitAddress(address);
-  const body = await ask(
+  const body = await requestJson(
     { host, port, path: clusterPaths.ca, method: "GET", rejectUnauthorized: false },
     null,
     `asking ${address} for its CA`,
@@ -61,7 +69,7 @@ export async function fetchRoot(address: string, digest: string): Promise<string
   if (typeof certificatePem !== "string" || rootDigest(certificatePem) !== digest) {
     throw failure(
       "unauthorized",
-      `remote CA does not match fingerprint. Expected: ${digest}; the node at ${address} is of another cluster, or somebody is in between. Check the address, or get the token anew with \`docker swarm join-token\``,
+      `remote CA does not match fingerprint. Expected: ${digest}; the node at ${address} belongs to another cluster, or the connection is being intercepted. Check the address, or get the token again with \`docker swarm join-token\``,
     );
   }
   return certificatePem;
@@ -82,12 +90,12 @@ export async function requestJoin(
     timeout: Math.round(requestTimeoutMs * timeoutFactor),
     method: "POST",
     ca: caPem,
-    checkServerIdentity: managersOnly,
+    checkServerIdentity: requireManagerCertificate,
   };
-  return (await ask(options, body, `joining through ${address}`)) as JoinReply;
+  return (await requestJson(options, body, `joining through ${address}`)) as JoinReply;
 }
 
-/** Asks the manager at `address` for a new certificate for this node. */
+/** Requests a new certificate for this node from the manager at `address`. */
 export async function requestRenewal(
   address: string,
   identity: TlsIdentity,
@@ -101,15 +109,22 @@ export async function requestRenewal(
     path: clusterPaths.renew,
     method: "POST",
   };
-  return (await ask(options, { csrPem }, `renewing the certificate at ${address}`)) as RenewReply;
+  return (await requestJson(
+    options,
+    { csrPem },
+    `renewing the certificate at ${address}`,
+  )) as RenewReply;
 }
 
-/** Asks the manager at `address` about a place of a container of this node; its refusal begins with `doing`. */
+/**
+ * Sends a network attachment request for a container to the manager at `address`. Error messages
+ * start with `operation`.
+ */
 export async function requestAttachment(
   address: string,
   identity: TlsIdentity,
   request: AttachmentRequest,
-  doing: string,
+  operation: string,
 ): Promise<unknown> {
   const { host, port } = splitAddress(address);
   const options = {
@@ -119,10 +134,13 @@ export async function requestAttachment(
     path: clusterPaths.attachments,
     method: "POST",
   };
-  return await ask(options, request, doing);
+  return await requestJson(options, request, operation);
 }
 
-/** Asks the manager at `address` for the rights of another node. Every failure is "unavailable", so that the next manager is asked. */
+/**
+ * Requests another node's rights from the manager at `address`. Every failure is "unavailable", so
+ * that the caller tries the next manager.
+ */
 export async function requestNodeRights(
   address: string,
   identity: TlsIdentity,
@@ -132,14 +150,18 @@ export async function requestNodeRights(
   const path = `${clusterPaths.nodeRights}?${new URLSearchParams({ node: nodeId })}`;
   const options = { ...clientOptions(identity, "manager"), host, port, path, method: "GET" };
   try {
-    const reply = await ask(options, null, `asking ${address} for the rights of node ${nodeId}`);
+    const reply = await requestJson(
+      options,
+      null,
+      `asking ${address} for the rights of node ${nodeId}`,
+    );
     return (reply as NodeRightsReply).rights;
   } catch (error) {
     throw failure("unavailable", errorMessage(error), error);
   }
 }
 
-/** Has the node at `address` try its ways to others. */
+/** Asks the node at `address` to test its connectivity to other nodes. */
 export async function requestNetworkCheck(
   address: string,
   identity: TlsIdentity,
@@ -148,10 +170,10 @@ export async function requestNetworkCheck(
   const { host, port } = splitAddress(address);
   const path = clusterPaths.networkCheck;
   const options = { ...clientOptions(identity, null), host, port, path, method: "POST" };
-  return (await ask(options, request, `asking ${address}`)) as NetworkCheckReply;
+  return (await requestJson(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
-/** Opens a node's session with the manager at `address`; the handshake may take `timeoutFactor` times as long as usual. */
+/** Opens a session with the manager at `address`. `timeoutFactor` scales the handshake timeout. */
 export async function openSession(
   address: string,
   identity: TlsIdentity,
@@ -160,7 +182,7 @@ export async function openSession(
   return channelOf(await openSocket(address, clusterPaths.session, identity, timeoutFactor));
 }
 
-/** An open websocket to a manager. Rejects with the manager's words when it refuses. */
+/** Opens a WebSocket to a manager. Rejects with the manager's error message if it refuses. */
 export async function openSocket(
   address: string,
   path: string,
@@ -169,8 +191,12 @@ export async function openSocket(
 ): Promise<WebSocket> {
   const { host, port } = splitAddress(address);
   const socket = new WebSocket(`wss://${host}:${port}${path}`, {
-    // By an agent, because ws types know only a yes-or-no checkServerIdentity.
-    agent: new Agent({ secureContext: contextOf(identity), checkServerIdentity: managersOnly }),
+    // The TLS options are passed through an agent, because the ws types only allow a
+    // checkServerIdentity that returns a boolean.
+    agent: new Agent({
+      secureContext: getSecureContext(identity),
+      checkServerIdentity: requireManagerCertificate,
+    }),
     handshakeTimeout: Math.round(connectTimeoutMs * timeoutFactor),
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
@@ -184,7 +210,7 @@ export async function openSocket(
     socket.once("unexpected-response", (_request, response: IncomingMessage) => {
       readText(response)
         .then((text) =>
-          reject(refusal(response.statusCode ?? 500, text, `connecting to ${address}`)),
+          reject(toResponseError(response.statusCode ?? 500, text, `connecting to ${address}`)),
         )
         .catch(reject)
         .finally(() => socket.terminate());
@@ -195,22 +221,28 @@ export async function openSocket(
   });
 }
 
-/** A process can still write output after its input has ended. Node passes this option to the socket, but its types omit it. */
+/**
+ * A process can still write output after its input has closed. Node.js passes this option to the
+ * socket, but its types omit it.
+ */
 const halfOpen = { allowHalfOpen: true };
 
-/** A connection to the API of node `nodeId` at `address`. Rejects with the node's words when it refuses. */
+/**
+ * Opens a connection to the API of node `nodeId` at `address`. Rejects with the node's error
+ * message if it refuses.
+ */
 export async function openEngine(
   address: string,
   identity: TlsIdentity,
   nodeId: string,
 ): Promise<Duplex> {
   const { host, port } = splitAddress(address);
-  const doing = `connecting to ${address}`;
+  const operation = `connecting to ${address}`;
   return await new Promise((resolve, reject) => {
     const outgoing = request({
       ...clientOptions(identity, null),
       checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
-        identityIn(certificate)?.nodeId === nodeId
+        parsePeerIdentity(certificate)?.nodeId === nodeId
           ? undefined
           : failure("unavailable", "another node has this address now"),
       host,
@@ -223,25 +255,28 @@ export async function openEngine(
     });
     outgoing.once("upgrade", (_response, socket: Socket, head: Buffer) => {
       socket.setTimeout(0);
-      // A machine that lost its power says nothing.
-      socket.setKeepAlive(true, aliveMs);
+      // Keepalive detects a host that lost power without closing the connection.
+      socket.setKeepAlive(true, keepAliveMs);
       if (head.byteLength > 0) socket.unshift(head);
       resolve(socket);
     });
     outgoing.once("response", (response) => {
       readText(response)
-        .then((text) => reject(refusal(response.statusCode ?? 500, text, doing)))
+        .then((text) => reject(toResponseError(response.statusCode ?? 500, text, operation)))
         .catch(reject);
     });
     outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
     outgoing.once("error", (error) =>
-      reject(failure("unavailable", `${doing}: ${errorMessage(error)}`, error)),
+      reject(failure("unavailable", `${operation}: ${errorMessage(error)}`, error)),
     );
     outgoing.end();
   });
 }
 
-/** Lines of newline-delimited JSON that the node at `address` answers for its logs. Fails when it gives no sign of life for `silentMsMax`. */
+/**
+ * Streams logs from the node at `address` as lines of JSON. Fails if the node sends nothing for
+ * `silentMsMax`.
+ */
 export async function* readLogs(
   address: string,
   identity: TlsIdentity,
@@ -264,21 +299,21 @@ export async function* readLogs(
     `reading logs from ${address}`,
   );
   if (response.statusCode !== 200) {
-    throw refusal(
+    throw toResponseError(
       response.statusCode ?? 500,
       await readText(response),
       `reading logs from ${address}`,
     );
   }
-  let rest = "";
+  let partialLine = "";
   response.setEncoding("utf8");
   try {
     for await (const chunk of response) {
-      // The timeout is for a silent node only, not for a slow consumer of these lines.
+      // The timeout applies only to a silent node, not to a slow consumer of these lines.
       response.socket.setTimeout(0);
-      const lines = (rest + String(chunk)).split("\n");
-      rest = lines.pop() ?? "";
-      // An empty one says that the node is there.
+      const lines = (partialLine + String(chunk)).split("\n");
+      partialLine = lines.pop() ?? "";
+      // Empty lines are keepalives.
       yield* lines.filter((line) => line !== "");
       response.socket.setTimeout(silentMsMax);
     }
@@ -287,7 +322,10 @@ export async function* readLogs(
   }
 }
 
-/** A blob of the node at `address`, or while it is busy others that have it. `path`: the digest and its query. */
+/**
+ * Fetches a blob from the node at `address`. If that node is busy, returns other nodes that have
+ * the blob. `path` is the digest and its query string.
+ */
 export async function getBlob(
   address: string,
   identity: TlsIdentity,
@@ -295,7 +333,7 @@ export async function getBlob(
   signal: AbortSignal,
 ): Promise<{ readonly blob: IncomingMessage } | { readonly holders: readonly string[] }> {
   const { host, port } = splitAddress(address);
-  const doing = `asking ${address} for an image`;
+  const operation = `asking ${address} for an image`;
   const response = await send(
     {
       ...clientOptions(identity, null),
@@ -307,73 +345,78 @@ export async function getBlob(
       signal,
     },
     null,
-    doing,
+    operation,
   );
   if (response.statusCode === 200) return { blob: response };
   const text = await readText(response);
-  if (response.statusCode !== 429) throw refusal(response.statusCode ?? 500, text, doing);
+  if (response.statusCode !== 429)
+    throw toResponseError(response.statusCode ?? 500, text, operation);
   const { holders } = JSON.parse(text) as { readonly holders?: unknown };
   return { holders: Array.isArray(holders) ? holders.map(String) : [] };
 }
 
-/** True when something accepts TLS connections at `address`. */
-export async function answers(address: string): Promise<boolean> {
+/** Returns true if a server accepts TLS connections at `address`. */
+export async function acceptsTls(address: string): Promise<boolean> {
   const { host, port } = splitAddress(address);
   return await new Promise((resolve) => {
     const socket = connectTls({ host, port, rejectUnauthorized: false, timeout: connectTimeoutMs });
-    const end = (ok: boolean) => {
+    const finish = (ok: boolean) => {
       socket.destroy();
       resolve(ok);
     };
-    socket.once("secureConnect", () => end(true));
-    socket.once("error", () => end(false));
-    socket.once("timeout", () => end(false));
+    socket.once("secureConnect", () => finish(true));
+    socket.once("error", () => finish(false));
+    socket.once("timeout", () => finish(false));
   });
 }
 
 function clientOptions(identity: TlsIdentity, role: "manager" | null) {
   return {
-    secureContext: contextOf(identity),
-    // An agent tells its connections apart by these three.
+    secureContext: getSecureContext(identity),
+    // An HTTPS agent pools its connections by these three options.
     ca: identity.caPem,
     cert: identity.certificatePem,
     key: identity.keyPem,
-    // Names in certificates are roles and node ids, not hosts: addresses may change.
-    checkServerIdentity: role === "manager" ? managersOnly : () => undefined,
+    // Certificates contain roles and node IDs instead of hostnames, because addresses may change.
+    checkServerIdentity: role === "manager" ? requireManagerCertificate : () => undefined,
   };
 }
 
-/** Reading key and certificates costs as much as a handshake, and a node without a leader dials again and again. */
+/**
+ * Caches TLS contexts. Parsing the key and certificates costs as much as a handshake, and a node
+ * without a leader reconnects repeatedly.
+ */
 const contexts = new WeakMap<TlsIdentity, SecureContext>();
 
-function contextOf(identity: TlsIdentity): SecureContext {
+function getSecureContext(identity: TlsIdentity): SecureContext {
   const { caPem: ca, certificatePem: cert, keyPem: key } = identity;
   const context = contexts.get(identity) ?? createSecureContext({ ca, cert, key });
   contexts.set(identity, context);
   return context;
 }
 
-/** Refuses a server whose certificate, though the cluster's own, is not a manager's. */
-function managersOnly(host: string, certificate: PeerCertificate): Error | undefined {
-  return identityIn(certificate)?.role === "manager"
+/** Rejects a server whose certificate belongs to this cluster but not to a manager. */
+function requireManagerCertificate(host: string, certificate: PeerCertificate): Error | undefined {
+  return parsePeerIdentity(certificate)?.role === "manager"
     ? undefined
     : failure("unavailable", `the node at ${host} is not a manager`);
 }
 
-function identityIn(certificate: PeerCertificate): Identity | null {
+function parsePeerIdentity(certificate: PeerCertificate): Identity | null {
   const subject: Partial<Record<"CN" | "OU" | "O", unknown>> = certificate.subject ?? {};
   const text = (value: unknown) => (typeof value === "string" ? value : undefined);
-  return identityFrom(text(subject.CN), text(subject.OU), text(subject.O));
+  return identityFromSubject(text(subject.CN), text(subject.OU), text(subject.O));
 }
 
 async function send(
   options: RequestOptions,
   body: unknown,
-  doing: string,
+  operation: string,
 ): Promise<IncomingMessage> {
   return await new Promise((resolve, reject) => {
     const { timeout = requestTimeoutMs } = options;
-    // A machine that is gone does not even connect: others are asked sooner.
+    // Use the shorter connect timeout until the connection is established, so that the caller moves
+    // on from a dead host sooner.
     let waitMs = Math.min(timeout, connectTimeoutMs);
     const outgoing = request({ agent: false, ...options, timeout: waitMs }, resolve);
     outgoing.once("socket", (socket) => {
@@ -385,28 +428,33 @@ async function send(
       else socket.once("connect", connected);
     });
     outgoing.once("timeout", () => outgoing.destroy(new Error(`no answer in ${waitMs} ms`)));
-    let isAnswered = false;
+    let hasResponse = false;
     outgoing.once("response", () => {
-      isAnswered = true;
+      hasResponse = true;
     });
     outgoing.once("error", (error: NodeJS.ErrnoException) => {
-      // The node has closed an idle connection just when it was used again.
-      if (outgoing.reusedSocket && !isAnswered && error.code === "ECONNRESET") {
-        resolve(send(options, body, doing));
-      } else reject(failure("unavailable", `${doing}: ${errorMessage(error)}`, error));
+      // Retry if the server closed an idle connection just as it was being reused.
+      if (outgoing.reusedSocket && !hasResponse && error.code === "ECONNRESET") {
+        resolve(send(options, body, operation));
+      } else reject(failure("unavailable", `${operation}: ${errorMessage(error)}`, error));
     });
     outgoing.end(body === null ? undefined : JSON.stringify(body));
   });
 }
 
-async function ask(options: RequestOptions, body: unknown, doing: string): Promise<unknown> {
-  const response = await send(options, body, doing);
+async function requestJson(
+  options: RequestOptions,
+  body: unknown,
+  operation: string,
+): Promise<unknown> {
+  const response = await send(options, body, operation);
   const text = await readText(response);
-  if (response.statusCode !== 200) throw refusal(response.statusCode ?? 500, text, doing);
+  if (response.statusCode !== 200)
+    throw toResponseError(response.statusCode ?? 500, text, operation);
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw failure("internal", `${doing}: the answer is no JSON`, error);
+    throw failure("internal", `${operation}: the response is not valid JSON`, error);
   }
 }
 
@@ -416,8 +464,8 @@ async function readText(response: IncomingMessage): Promise<string> {
   return text;
 }
 
-/** The refusal of a node, as the error that it was there. */
-function refusal(status: number, text: string, doing: string): Error {
+/** Converts a node's error response into a ShoalError, keeping its code if it has one. */
+function toResponseError(status: number, text: string, operation: string): Error {
   let message = text;
   let code: ErrorCode =
     status === 503 ? "unavailable" : status === 401 ? "unauthorized" : "internal";
@@ -428,5 +476,5 @@ function refusal(status: number, text: string, doing: string): Error {
   } catch (error) {
     message = `${text.slice(0, 200)} (${errorMessage(error)})`;
   }
-  return failure(code, `${doing}: ${message}`);
+  return failure(code, `${operation}: ${message}`);
 }

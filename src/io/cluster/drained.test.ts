@@ -2,7 +2,7 @@ import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { drained } from "./drained.ts";
 
-test("each wait takes its listeners away", async () => {
+test("each wait removes its listeners", async () => {
   const stream = new PassThrough({ highWaterMark: 1 });
   const count = () =>
     ["drain", "close", "error"].reduce((sum, event) => sum + stream.listenerCount(event), 0);

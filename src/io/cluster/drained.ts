@@ -1,14 +1,14 @@
-/** Waiting for a slow reader, without leaving a listener behind for each wait. */
+/** Waits for a slow reader without leaking event listeners. */
 import { once } from "node:events";
 import type { Writable } from "node:stream";
 
-/** Resolves when the stream takes more, or is closed. */
+/** Resolves when the stream can accept more data or has closed. */
 export async function drained(stream: Writable): Promise<void> {
-  const either = new AbortController();
-  const { signal } = either;
+  const listeners = new AbortController();
+  const { signal } = listeners;
   try {
     await Promise.race([once(stream, "drain", { signal }), once(stream, "close", { signal })]);
   } finally {
-    either.abort();
+    listeners.abort();
   }
 }

@@ -1,21 +1,27 @@
-/** Authorities outside the swarm that speak cfssl's protocol: they sign what the managers ask them to, and keep the root's key. */
+/**
+ * The client for external CAs that use the CFSSL protocol. They hold the root's key and sign
+ * certificates at the managers' request.
+ */
 import { X509Certificate } from "node:crypto";
 import { type RequestOptions, request } from "node:https";
 import * as x509 from "@peculiar/x509";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { CertificateAuthority, Identity, RootCa } from "../../manager/ca/authority.ts";
-import { certificatesIn, keyDigest, signingKeyOf } from "./authority-keys.ts";
-import { certificateAuthority, identityOf, roleUnits } from "./certificates.ts";
+import { importSigningKey, keyDigest, splitCertificates } from "./authority-keys.ts";
+import { certificateAuthority, parseIdentity, roleUnits } from "./certificates.ts";
 import type { TlsIdentity } from "./listener.ts";
 
-/** How long one authority may take to answer, in ms. */
-const answerMs = 5_000;
-const answerBytesMax = 256 * 1024;
-/** Name of cfssl's profile that makes certificates of authorities, as docker asks for it. */
+/** The timeout for a request to one external CA. */
+const requestTimeoutMs = 5_000;
+const responseBytesMax = 256 * 1024;
+/** The name of the CFSSL profile that issues CA certificates, the same as in Docker. */
 const authorityProfile = "CA";
 
-/** The managers' authority: a root with URLs is signed for at those, with `identity` as the client. */
-export function authorityWith(identity: () => TlsIdentity): CertificateAuthority {
+/**
+ * Creates the managers' certificate authority. If a root has external URLs, signing requests go to
+ * them, with `identity` as the client certificate.
+ */
+export function createManagerAuthority(identity: () => TlsIdentity): CertificateAuthority {
   return {
     ...certificateAuthority,
     async sign(root, csrPem, subject, lifetimeMs, now) {
@@ -23,33 +29,33 @@ export function authorityWith(identity: () => TlsIdentity): CertificateAuthority
         return await certificateAuthority.sign(root, csrPem, subject, lifetimeMs, now);
       }
       const unit = roleUnits[subject.role];
-      const pem = await askAny(root, identity(), {
+      const pem = await requestCertificate(root, identity(), {
         certificate_request: csrPem,
         hosts: [unit, subject.nodeId, ...(subject.role === "manager" ? ["swarm-ca"] : [])],
         subject: { CN: subject.nodeId, names: [{ OU: unit, O: subject.clusterId }] },
       });
-      refuseOther(pem, subject);
+      requireSubject(pem, subject);
       return pem;
     },
     async crossSign(root, next) {
       if (root.urls === undefined || root.urls.length === 0) {
         return await certificateAuthority.crossSign(root, next);
       }
-      const bridge = await askAny(root, identity(), {
-        certificate_request: await requestOf(next),
+      const crossSigned = await requestCertificate(root, identity(), {
+        certificate_request: await createRootCsr(next),
         subject: {
           CN: new x509.X509Certificate(next.certificatePem).subjectName.getField("CN")[0],
         },
         profile: authorityProfile,
       });
-      const given = new X509Certificate(bridge);
-      if (!given.ca || keyDigest(given) !== next.keyDigest) {
+      const issued = new X509Certificate(crossSigned);
+      if (!issued.ca || keyDigest(issued) !== next.keyDigest) {
         throw failure(
           "invalid",
           `the external CA did not certify the new root as an authority; its profile "${authorityProfile}" must allow that`,
         );
       }
-      return bridge;
+      return crossSigned;
     },
     async verifyExternalCa(root) {
       const problems: string[] = [];
@@ -61,13 +67,16 @@ export function authorityWith(identity: () => TlsIdentity): CertificateAuthority
           problems.push(errorMessage(error));
         }
       }
-      throw failure("invalid", problems.join("; ") || "none is given for it");
+      throw failure("invalid", problems.join("; ") || "no URL is configured for it");
     },
   };
 }
 
-/** The certificate that the first authority to answer makes; it must be of `root`. */
-async function askAny(
+/**
+ * Requests a certificate from each external CA in turn, and returns the first one that is signed by
+ * `root`.
+ */
+async function requestCertificate(
   root: RootCa & { readonly urls?: readonly string[] },
   identity: TlsIdentity,
   body: object,
@@ -76,9 +85,9 @@ async function askAny(
   for (const url of root.urls ?? []) {
     try {
       const { status, text } = await send(url, root, identity, { method: "POST" }, body);
-      const pem = certificateIn(text, status);
+      const pem = parseSignResponse(text, status);
       if (!new X509Certificate(pem).verify(new X509Certificate(root.certificatePem).publicKey)) {
-        throw new Error("what it signed is not of the root certificate that it is to sign for");
+        throw new Error("the returned certificate was not issued by the expected root");
       }
       return pem;
     } catch (error) {
@@ -88,33 +97,36 @@ async function askAny(
   throw failure("unavailable", `no external CA signed a certificate: ${problems.join("; ")}`);
 }
 
-/** cfssl answers {success, result: {certificate}, errors: [{code, message}]}. */
-function certificateIn(text: string, status: number): string {
-  let answer: {
+/**
+ * Extracts the certificate from a CFSSL response, which has the form `{success, result:
+ * {certificate}, errors: [{code, message}]}`.
+ */
+function parseSignResponse(text: string, status: number): string {
+  let response: {
     readonly success?: unknown;
     readonly result?: { readonly certificate?: unknown } | null;
     readonly errors?: readonly { readonly message?: unknown }[];
   } | null;
   try {
-    answer = JSON.parse(text);
+    response = JSON.parse(text);
   } catch {
-    throw new Error(`status ${status}, and the answer is no JSON: ${text.slice(0, 100)}`);
+    throw new Error(`status ${status}, and the response is not valid JSON: ${text.slice(0, 100)}`);
   }
-  const certificate = answer?.result?.certificate;
-  if (answer?.success === true && typeof certificate === "string") {
-    const [pem] = certificatesIn(`${certificate}\n`);
+  const certificate = response?.result?.certificate;
+  if (response?.success === true && typeof certificate === "string") {
+    const [pem] = splitCertificates(`${certificate}\n`);
     if (pem !== undefined) return `${pem.trim()}\n`;
   }
-  const errors = (answer?.errors ?? []).map(({ message }) => String(message)).join(", ");
+  const errors = (response?.errors ?? []).map(({ message }) => String(message)).join(", ");
   throw new Error(`status ${status}: ${errors || "it sent no certificate"}`);
 }
 
-function refuseOther(pem: string, wanted: Identity): void {
-  const given = identityOf(pem);
+function requireSubject(pem: string, wanted: Identity): void {
+  const issued = parseIdentity(pem);
   const isSame =
-    given?.nodeId === wanted.nodeId &&
-    given.clusterId === wanted.clusterId &&
-    given.role === wanted.role;
+    issued?.nodeId === wanted.nodeId &&
+    issued.clusterId === wanted.clusterId &&
+    issued.role === wanted.role;
   if (isSame) return;
   throw failure(
     "unavailable",
@@ -122,24 +134,30 @@ function refuseOther(pem: string, wanted: Identity): void {
   );
 }
 
-/** The request that has the root's own key certified by another authority. */
-async function requestOf(root: RootCa): Promise<string> {
+/**
+ * Creates a certificate signing request for the root's own key, so that another CA can cross-sign
+ * it.
+ */
+async function createRootCsr(root: RootCa): Promise<string> {
   const certificate = new x509.X509Certificate(root.certificatePem);
-  const { key, algorithm } = await signingKeyOf(root.keyPem);
+  const { key, algorithm } = await importSigningKey(root.keyPem);
   const publicKey = await certificate.publicKey.export(
     { ...algorithm, ...(key.algorithm as object) },
     ["verify"],
   );
-  const made = await x509.Pkcs10CertificateRequestGenerator.create({
+  const csr = await x509.Pkcs10CertificateRequestGenerator.create({
     name: certificate.subjectName,
     keys: { publicKey, privateKey: key },
     signingAlgorithm: algorithm,
     extensions: [new x509.BasicConstraintsExtension(true, undefined, true)],
   });
-  return `${made.toString("pem").trim()}\n`;
+  return `${csr.toString("pem").trim()}\n`;
 }
 
-/** Its server must have a certificate of the root that it signs for, as docker wants it. */
+/**
+ * Sends a request to an external CA. As in Docker, its server certificate must be issued by the
+ * root that it signs for.
+ */
 async function send(
   url: string,
   root: Pick<RootCa, "certificatePem">,
@@ -148,7 +166,7 @@ async function send(
   body: object | null,
 ): Promise<{ readonly status: number; readonly text: string }> {
   if (!URL.canParse(url) || new URL(url).protocol !== "https:") {
-    throw new Error(`"${url}" is no https URL`);
+    throw new Error(`"${url}" is not an https URL`);
   }
   const response = await new Promise<import("node:http").IncomingMessage>((resolve, reject) => {
     const outgoing = request(
@@ -160,7 +178,7 @@ async function send(
         cert: identity.certificatePem,
         key: identity.keyPem,
         headers: { "Content-Type": "application/json" },
-        signal: AbortSignal.timeout(answerMs),
+        signal: AbortSignal.timeout(requestTimeoutMs),
       },
       resolve,
     );
@@ -170,7 +188,7 @@ async function send(
   let text = "";
   for await (const chunk of response) {
     text += String(chunk);
-    if (text.length > answerBytesMax) throw new Error("its answer is too long");
+    if (text.length > responseBytesMax) throw new Error("the response is too long");
   }
   return { status: response.statusCode ?? 0, text };
 }

@@ -1,4 +1,7 @@
-/** Goal: who may ask for what on the cluster's port. How: a real listener on loopback, real certificates of each role, of nobody, and of another cluster. */
+/**
+ * Tests authorization on the cluster port. A real listener on loopback receives requests with
+ * certificates of each role, with no certificate, and with one from another cluster.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -25,10 +28,10 @@ let root: Awaited<ReturnType<typeof certificateAuthority.createRoot>>;
 let listener: ClusterListener;
 let address: string;
 const longLine = `${"x".repeat(64 * 1024)}\n`;
-/** Lets the followed logs go on. */
-let speak: () => void = () => {};
+/** Makes the followed logs emit more lines. */
+let emitMoreLogs: () => void = () => {};
 const spoken = new Promise<void>((resolve) => {
-  speak = resolve;
+  emitMoreLogs = resolve;
 });
 
 async function identity(
@@ -50,7 +53,8 @@ async function identity(
 
 beforeAll(async () => {
   root = await certificateAuthority.createRoot(now);
-  // Port 0 would hide the number behind the contract; take a free one first.
+  // Find a free port first, because the listener does not expose the actual port if it is given
+  // port 0.
   const { createServer } = await import("node:net");
   const port = await new Promise<number>((resolve) => {
     const probe = createServer().listen(0, "127.0.0.1", () => {
@@ -111,7 +115,7 @@ test("the CA is fetched without a certificate and pinned by its digest", async (
   );
 });
 
-test("join needs no certificate, but the manager's must be of the pinned CA", async () => {
+test("joining needs no client certificate, but the manager's must be issued by the pinned CA", async () => {
   const request = {
     token: "t",
     csrPem: "c",
@@ -128,7 +132,7 @@ test("join needs no certificate, but the manager's must be of the pinned CA", as
   );
 });
 
-test("a worker's certificate opens a session and nothing that is the managers'", async () => {
+test("a worker's certificate opens a session but no manager-only path", async () => {
   const worker = await identity("worker", "w1");
   const channel = await openSession(address, worker);
   const welcome = await new Promise<ToAgent>((resolve) => {
@@ -143,13 +147,13 @@ test("a worker's certificate opens a session and nothing that is the managers'",
   expect(await requestRenewal(address, worker, "csr")).toEqual({ nodeId: "w1" });
 });
 
-test("a manager's certificate opens the raft connection", async () => {
+test("a manager's certificate opens the Raft connection", async () => {
   const socket = await openSocket(address, clusterPaths.raft, await identity("manager", "m2"));
   expect(socket.readyState).toBe(socket.OPEN);
   socket.terminate();
 });
 
-test("certificates of another root, another cluster and a removed node are each refused", async () => {
+test("certificates from another root, another cluster and a removed node are rejected", async () => {
   const foreign = await certificateAuthority.createRoot(now);
   const forged = { ...(await identity("manager", "m3", foreign)), caPem: root.certificatePem };
   await expect(openSocket(address, clusterPaths.raft, forged)).rejects.toThrow(
@@ -162,7 +166,7 @@ test("certificates of another root, another cluster and a removed node are each 
   );
 });
 
-test("a log that says nothing for long is followed on, and so is one that nobody reads for long", async () => {
+test("a followed log stays open if it is idle for a long time, or if its reader is slow", async () => {
   const manager = await identity("manager", "m2");
   const never = new AbortController().signal;
   const silentMsMax = 2 * pingIntervalMs;
@@ -172,11 +176,11 @@ test("a log that says nothing for long is followed on, and so is one that nobody
     expect((await lines.next()).value).toBe("before");
     return lines;
   };
-  // The second has more to say than fits into all buffers on the way.
+  // The second log produces more data than all intermediate buffers can hold.
   const [silent, unread] = await Promise.all([follow(0), follow(400)]);
   const after = silent.next();
   await new Promise((resolve) => setTimeout(resolve, silentMsMax + pingIntervalMs));
-  speak();
+  emitMoreLogs();
   expect((await after).value).toBe("after");
   expect((await silent.next()).done).toBe(true);
   for (let left = 400; left > 0; left--) expect((await unread.next()).value).toHaveLength(65_536);

@@ -1,6 +1,7 @@
 /**
- * The port that nodes know each other by (2377): HTTPS and websockets, mutual TLS.
- * The certificate identifies a client. One table here says what each path needs, and `PeerAccess` says who has it now.
+ * The server for the cluster port (2377), which serves HTTPS and WebSockets with mutual TLS. A
+ * client is identified by its certificate. `requiredRights` lists the right that each path
+ * requires, and `PeerAccess` checks whether the client currently has it.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -21,11 +22,11 @@ import {
 import { clusterPaths } from "../../wire/session.ts";
 import { ConnectionLimit, listenerCaps } from "../connections/connection-limit.ts";
 import { keyDigest } from "./authority-keys.ts";
-import { identityFrom } from "./certificates.ts";
+import { identityFromSubject } from "./certificates.ts";
 import { drained } from "./drained.ts";
-import { type Need, OpenGrants, type PeerAccess } from "./open-grants.ts";
+import { OpenGrants, type PeerAccess, type RequiredRight } from "./open-grants.ts";
 
-/** A connection without an authorized request in progress is closed after this time, in milliseconds. */
+/** A connection without an authorized request in progress is closed after this time. */
 const unauthorizedMsMax = 60_000;
 
 /** The node's own certificate and key, and the CA that it trusts. */
@@ -35,47 +36,49 @@ export interface TlsIdentity {
   readonly keyPem: string;
 }
 export interface ClusterHandlers {
-  /** The root certificate: public, pinned by the joiner's token. */
+  /**
+   * Returns the root certificate. It is public, and a joining node verifies it against its token.
+   */
   ca(): unknown;
   join(body: unknown, seenAddress: string): Promise<unknown>;
   renew(body: unknown, peer: Identity): Promise<unknown>;
-  /** Places of the node's containers on networks. */
+  /** Handles network attachment requests for the peer's containers. */
   attachments(body: unknown, peer: Identity): Promise<unknown>;
-  /** Tries this node's ways to others, for a manager. */
+  /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
-  /** A node's agent. */
+  /** Accepts the session of a node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
-  /** A follower's connection that carries its nodes' sessions. */
+  /** Accepts the connection over which a follower relays its nodes' sessions. */
   relay(socket: WebSocket, peer: Identity): void;
-  /** Another manager's Raft. */
+  /** Accepts a Raft connection from another manager. */
   raft(socket: WebSocket, peer: Identity): void;
-  /** Writes a task's log; the socket is closed by the asker or at the end. */
+  /** Streams a task's log until it ends or the client disconnects. */
   logs(query: URLSearchParams, signal: AbortSignal): AsyncIterable<string>;
-  /** Another manager's connection to this node's API. */
+  /** Accepts a manager's connection to this node's API. */
   engine(connection: Duplex, peer: Identity): void;
-  /** Writes a blob of an image; `address` is the asker's. */
+  /** Serves an image blob. `address` is the client's address. */
   blobs(
     digest: string,
     query: URLSearchParams,
     address: string,
     response: ServerResponse,
   ): Promise<void>;
-  /** Answers a worker that asks for the current rights of another node. */
+  /** Returns the current rights of a node to a worker that requests them. */
   nodeRights(nodeId: string): Promise<unknown>;
   readonly access: PeerAccess;
-  /** True when the node was last heard of with this key (SHA-256 of the public one). */
+  /** Returns true if this is the node's last known key. `key` is the SHA-256 of the public key. */
   isKeyOf(nodeId: string, key: string): boolean;
 }
 export interface ClusterListener {
-  /** `host:port` it is bound to. */
+  /** The bound address as `host:port`. */
   readonly address: string;
-  /** New handshakes use this certificate from now on. */
+  /** Sets the certificate for new handshakes. */
   setIdentity(identity: TlsIdentity): void;
   close(): Promise<void>;
 }
 
 /** The right that each path requires of the client. */
-const needs: Readonly<Record<string, Need | "nothing">> = {
+const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.ca]: "nothing",
   [clusterPaths.join]: "nothing",
   [clusterPaths.renew]: "node",
@@ -99,7 +102,10 @@ const upgradedPaths: readonly string[] = [
 /** The protocol of a connection to a node's API, in its `Upgrade` header. */
 export const engineProtocol = "shoal-engine";
 
-/** Listens on host and port. Rejects with ShoalError("unavailable") naming the address when it is taken. */
+/**
+ * Starts listening. Rejects with ShoalError("unavailable"), including the address, if it is already
+ * in use.
+ */
 export async function listenForCluster(
   host: string,
   port: number,
@@ -121,9 +127,9 @@ class MutualTlsListener implements ClusterListener {
   readonly #server: Server;
   readonly #limit: ConnectionLimit;
   readonly #grants: OpenGrants;
-  readonly #sessions = webSocketServer(messageBytesMax);
-  readonly #managers = webSocketServer(raftFrameBytesMax);
-  /** Connections that speak another protocol than HTTP, or are being refused. */
+  readonly #sessionServer = webSocketServer(messageBytesMax);
+  readonly #managerServer = webSocketServer(raftFrameBytesMax);
+  /** The connections that have been upgraded from HTTP, or whose upgrade is being rejected. */
   readonly #upgraded = new Set<Duplex>();
 
   constructor(
@@ -137,7 +143,8 @@ class MutualTlsListener implements ClusterListener {
     this.#clusterId = clusterId;
     this.#handlers = handlers;
     this.#log = log;
-    // authorize() looks at the certificate: some paths need none.
+    // The certificate is checked in #authorize instead of during the handshake, because some paths
+    // do not need one.
     const access = { requestCert: true, rejectUnauthorized: false };
     this.#server = createServer({ ...tlsOptions(identity), ...access });
     this.#limit = new ConnectionLimit(listenerCaps.cluster, log, { idleMs: unauthorizedMsMax });
@@ -148,8 +155,8 @@ class MutualTlsListener implements ClusterListener {
   async listen(host: string, port: number): Promise<void> {
     const log = this.#log;
     this.#server.on("request", (request, response) => {
-      this.#answer(request, response).catch((error: unknown) => {
-        log.error({ error: errorMessage(error) }, "answering a node failed");
+      this.#handleRequest(request, response).catch((error: unknown) => {
+        log.error({ error: errorMessage(error) }, "failed to handle a request from a node");
         response.destroy();
       });
     });
@@ -172,7 +179,7 @@ class MutualTlsListener implements ClusterListener {
 
   async close(): Promise<void> {
     this.#grants.close();
-    for (const { clients } of [this.#sessions, this.#managers]) {
+    for (const { clients } of [this.#sessionServer, this.#managerServer]) {
       for (const client of clients) client.terminate();
     }
     for (const connection of this.#upgraded) connection.destroy();
@@ -184,21 +191,23 @@ class MutualTlsListener implements ClusterListener {
   }
 
   /**
-   * Returns the client's identity, or null if the path needs none, and rejects with the refusal to send.
-   * Until `exchange` closes, the connection is not idle, and it is closed if the client loses its rights.
+   * Returns the client's identity, or null if the path does not require one. Rejects with the error
+   * to send to the client. Until `exchange` closes, the connection counts as active, and it is
+   * closed if the client loses its rights.
    */
   async #authorize(
     request: IncomingMessage,
     path: string,
     exchange: ServerResponse | Duplex,
   ): Promise<Identity | null> {
-    const need = needs[path];
-    if (need === undefined) throw failure("not-found", `no such path: ${path}`);
-    if (need === "nothing") return null;
+    const requiredRight = requiredRights[path];
+    if (requiredRight === undefined) throw failure("not-found", `no such path: ${path}`);
+    if (requiredRight === "nothing") return null;
     const socket = request.socket as TLSSocket;
-    const peer = peerOf(socket);
-    const isKnown = socket.authorized || (path === clusterPaths.renew && this.#isAbsentee(socket));
-    if (!isKnown || peer === null) {
+    const peer = getPeerIdentity(socket);
+    const isAuthenticated =
+      socket.authorized || (path === clusterPaths.renew && this.#missedRootRotation(socket));
+    if (!isAuthenticated || peer === null) {
       throw failure(
         "unauthorized",
         `${path}: a certificate of this cluster is needed: ${String(socket.authorizationError ?? "none was given")}`,
@@ -206,9 +215,12 @@ class MutualTlsListener implements ClusterListener {
     }
     const { nodeId, clusterId, role } = peer;
     if (clusterId !== this.#clusterId) {
-      throw failure("unauthorized", `${path}: the certificate of ${nodeId} is of another cluster`);
+      throw failure(
+        "unauthorized",
+        `${path}: the certificate of ${nodeId} belongs to another cluster`,
+      );
     }
-    if ((need === "manager" || need === "raft") && role !== "manager") {
+    if ((requiredRight === "manager" || requiredRight === "raft") && role !== "manager") {
       throw failure(
         "forbidden",
         `${path}: node ${nodeId} is a ${role}; this needs a manager's certificate`,
@@ -218,7 +230,7 @@ class MutualTlsListener implements ClusterListener {
       const certificate = socket.getPeerX509Certificate();
       return certificate === undefined ? "" : keyDigest(certificate);
     };
-    const release = await this.#grants.grant({ ...peer, key }, need, socket);
+    const release = await this.#grants.grant({ ...peer, key }, requiredRight, socket);
     if (socket.destroyed) {
       release();
       throw failure("unavailable", `${path}: the connection of node ${nodeId} is closed`);
@@ -229,12 +241,13 @@ class MutualTlsListener implements ClusterListener {
   }
 
   /**
-   * True for a node that was away while the root certificate was changed: it may get a new certificate, because it has
-   * the key that it had when it was last here. Whoever has the old root's key can forge its certificate, not that.
+   * Returns true for a node that was offline during a root rotation. It may renew its certificate
+   * because it still has its last known key. An attacker with the old root's key could forge the
+   * node's certificate, but would not have that key.
    */
-  #isAbsentee(socket: TLSSocket): boolean {
+  #missedRootRotation(socket: TLSSocket): boolean {
     const certificate = socket.getPeerX509Certificate();
-    const peer = peerOf(socket);
+    const peer = getPeerIdentity(socket);
     if (certificate === undefined || peer === null) return false;
     return (
       Date.parse(certificate.validTo) > Date.now() &&
@@ -242,15 +255,18 @@ class MutualTlsListener implements ClusterListener {
     );
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = new URL(request.url ?? "/", "https://cluster");
     try {
       await this.#route(url, request, response);
     } catch (error) {
-      const { status, code } = refusalOf(error);
+      const { status, code } = toErrorStatus(error);
       const message = errorMessage(error);
       if (status === 500) {
-        this.#log.error({ path: url.pathname, error: message }, "answering a node failed");
+        this.#log.error(
+          { path: url.pathname, error: message },
+          "failed to handle a request from a node",
+        );
       }
       if (response.headersSent) response.destroy();
       else reply(response, status, { code, message });
@@ -289,21 +305,24 @@ class MutualTlsListener implements ClusterListener {
     throw failure("not-found", `${path} is a websocket`);
   }
 
-  /** The lines of a log as they come; an empty one is a sign of life, so that silence is told from a connection that is lost. */
+  /**
+   * Streams log lines to the client. Empty lines are keepalives, so that the client can distinguish
+   * an idle log from a lost connection.
+   */
   async #writeLogs(response: ServerResponse, query: URLSearchParams): Promise<void> {
-    const gone = new AbortController();
-    response.on("close", () => gone.abort());
+    const disconnected = new AbortController();
+    response.on("close", () => disconnected.abort());
     response.writeHead(200, { "Content-Type": "application/x-ndjson" });
     response.flushHeaders();
-    const alive = setInterval(() => {
+    const keepAliveTimer = setInterval(() => {
       if (!response.writableNeedDrain) response.write("\n");
     }, pingIntervalMs);
     try {
-      for await (const line of this.#handlers.logs(query, gone.signal)) {
+      for await (const line of this.#handlers.logs(query, disconnected.signal)) {
         if (!response.write(line)) await drained(response);
       }
     } finally {
-      clearInterval(alive);
+      clearInterval(keepAliveTimer);
     }
     response.end();
   }
@@ -315,17 +334,17 @@ class MutualTlsListener implements ClusterListener {
     socket.once("close", () => this.#upgraded.delete(socket));
     let peer: Identity;
     try {
-      const known = await this.#authorize(request, path, socket);
-      if (known === null || !upgradedPaths.includes(path)) {
-        throw failure("not-found", `${path} is no websocket`);
+      const identity = await this.#authorize(request, path, socket);
+      if (identity === null || !upgradedPaths.includes(path)) {
+        throw failure("not-found", `${path} is not a websocket`);
       }
-      peer = known;
+      peer = identity;
     } catch (error) {
       refuseUpgrade(socket, error);
       return;
     }
     if (path === clusterPaths.engine) {
-      // The end of what goes into a program is not the end of what it says.
+      // A process can still write output after its input has closed.
       socket.allowHalfOpen = true;
       if (head.byteLength > 0) socket.unshift(head);
       socket.write(
@@ -333,16 +352,16 @@ class MutualTlsListener implements ClusterListener {
       );
       this.#handlers.engine(socket, peer);
     } else if (path === clusterPaths.raft) {
-      this.#managers.handleUpgrade(request, socket, head, (webSocket) =>
+      this.#managerServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.raft(webSocket, peer),
       );
     } else if (path === clusterPaths.relay) {
-      this.#managers.handleUpgrade(request, socket, head, (webSocket) =>
+      this.#managerServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.relay(webSocket, peer),
       );
     } else {
       const address = plainAddress(request.socket.remoteAddress);
-      this.#sessions.handleUpgrade(request, socket, head, (webSocket) =>
+      this.#sessionServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.session(webSocket, peer, address),
       );
     }
@@ -353,7 +372,7 @@ function webSocketServer(maxPayload: number): WebSocketServer {
   return new WebSocketServer({ noServer: true, maxPayload, perMessageDeflate: false });
 }
 
-function refusalOf(error: unknown): { readonly status: number; readonly code: string } {
+function toErrorStatus(error: unknown): { readonly status: number; readonly code: string } {
   return error instanceof ShoalError
     ? { status: httpStatusForCode(error.code), code: error.code }
     : { status: 500, code: "internal" };
@@ -361,10 +380,10 @@ function refusalOf(error: unknown): { readonly status: number; readonly code: st
 
 function refuseUpgrade(socket: Duplex, error: unknown): void {
   const body = JSON.stringify({ message: errorMessage(error) });
-  // The rest of what a refused node says is read, or its connection would stay open.
+  // Drain the rest of the client's data, or the connection would stay open.
   socket.resume();
   socket.end(
-    `HTTP/1.1 ${refusalOf(error).status} Refused\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`,
+    `HTTP/1.1 ${toErrorStatus(error).status} Refused\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`,
   );
 }
 
@@ -380,8 +399,10 @@ function tlsOptions(identity: TlsIdentity) {
 async function listen(server: Server, host: string, port: number): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     server.once("error", (error: NodeJS.ErrnoException) => {
-      const why = error.code === "EADDRINUSE" ? "the address is already in use" : error.message;
-      reject(failure("unavailable", `listening for the cluster on ${host}:${port}: ${why}`, error));
+      const reason = error.code === "EADDRINUSE" ? "the address is already in use" : error.message;
+      reject(
+        failure("unavailable", `listening for the cluster on ${host}:${port}: ${reason}`, error),
+      );
     });
     server.listen(port, host, () => {
       server.removeAllListeners("error");
@@ -390,17 +411,19 @@ async function listen(server: Server, host: string, port: number): Promise<void>
   });
 }
 
-/** The identity in the peer's certificate, whether trusted or not. */
-export function peerOf(socket: TLSSocket): Identity | null {
+/** Returns the identity in the peer's certificate, whether or not it is trusted. */
+export function getPeerIdentity(socket: TLSSocket): Identity | null {
   const subject = socket.getPeerCertificate()?.subject;
-  return subject ? identityFrom(first(subject.CN), first(subject.OU), first(subject.O)) : null;
+  return subject
+    ? identityFromSubject(first(subject.CN), first(subject.OU), first(subject.O))
+    : null;
 }
 
 function first(value: string | string[] | undefined): string | undefined {
   return Array.isArray(value) ? value[0] : value;
 }
 
-/** An IPv4 address that came in on a dual-stack socket, as IPv4. */
+/** Converts an IPv4-mapped address from a dual-stack socket to plain IPv4. */
 function plainAddress(address: string | undefined): string {
   return (address ?? "").replace(/^::ffff:/, "");
 }
@@ -416,7 +439,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   try {
     return parseLimitedJson(text, "the request");
   } catch (error) {
-    throw failure("invalid", `the request is no JSON: ${errorMessage(error)}`, error);
+    throw failure("invalid", `the request is not valid JSON: ${errorMessage(error)}`, error);
   }
 }
 

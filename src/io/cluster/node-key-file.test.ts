@@ -1,4 +1,7 @@
-/** Goal: a locked key file tells nobody its secrets, opens with its key alone, and loses nothing over changes of the key. */
+/**
+ * Tests that a locked key file does not reveal its secrets, opens only with its unlock key, and
+ * keeps its contents when that key changes.
+ */
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,7 +20,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(join(path, ".."), { recursive: true }));
 
-test("a locked file holds its certificate in the clear and nothing else", async () => {
+test("a locked file contains only its certificate in plaintext", async () => {
   const before = await readFile(path, "utf8");
   expect(await nodeKeyFile(path).lockWith("one")).toBe(true);
   const text = await readFile(path, "utf8");
@@ -36,7 +39,7 @@ test("a locked file holds its certificate in the clear and nothing else", async 
   expect(blocks(await readFile(path, "utf8"))).toEqual(blocks(before));
 });
 
-test("a data key is exposed from each new lock until it is changed, over restarts too", async () => {
+test("after each new lock, the data key counts as exposed until it is rotated, even across restarts", async () => {
   const file = nodeKeyFile(path);
   expect(await file.isExposed()).toBe(false);
   await file.lockWith("one");
@@ -53,7 +56,7 @@ test("a data key is exposed from each new lock until it is changed, over restart
   expect(await again.isExposed()).toBe(true);
 });
 
-test("damage is told from a wrong key", async () => {
+test("corruption is distinguished from a wrong key", async () => {
   await nodeKeyFile(path).lockWith("one");
   const text = await readFile(path, "utf8");
   const from = text.indexOf("LOCKED KEYS-----") + 17;

@@ -1,7 +1,7 @@
 /**
- * The node key file: this node's private key, its certificate, and the data keys of its Raft log, in one PEM file.
- * Every change replaces the whole file, one after the other. A swarm with autolock has an unlock key: all but the
- * certificate is sealed with it then.
+ * The node key file, a PEM file with this node's private key, its certificate and the data keys of
+ * its Raft log. Changes are serialized, and each one replaces the whole file. If the swarm has
+ * autolock enabled, everything except the certificate is encrypted with the unlock key.
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -9,51 +9,74 @@ import { assert } from "../../lib/assert.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { writeFileAtomic } from "../files/atomic-files.ts";
-import { lockedText, openedText } from "./locked-keys.ts";
+import { lockText, unlockText } from "./locked-keys.ts";
 
-/** Bytes of an AES-256 key. */
+/** The length of an AES-256 key. */
 export const DATA_KEY_BYTES = 32;
 const BLOCK = "SHOAL DATA KEYS";
 const blockPattern = new RegExp(`-----BEGIN ${BLOCK}-----([^-]+)-----END ${BLOCK}-----\\n?`);
 
-/** Data keys that encrypt Raft's log and snapshots. */
+/** The data keys that encrypt the Raft log and snapshots. */
 export interface DataKeys {
   readonly current: Uint8Array;
-  /** Still needed for what was written before the last rotation; null when nothing is left of that. */
+  /** The key for data written before the last rotation, or null if no such data remains. */
   readonly previous: Uint8Array | null;
 }
 export interface NodeKeyFile {
   readonly path: string;
-  /** Key and certificate as PEM; the data keys stay as they are. */
+  /** Saves the private key and the certificate. The data keys are unchanged. */
   saveIdentity(keyPem: string, certificatePem: string): Promise<void>;
-  /** Null when there is no file yet, or none in it. Throws ShoalError("internal") naming the file when they are damaged. */
+  /**
+   * Returns the data keys, or null if the file does not exist or has none. Throws
+   * ShoalError("internal"), including the path, if they are corrupt.
+   */
   dataKeys(): Promise<DataKeys | null>;
-  /** Null removes them: nobody reads what they sealed any more. */
+  /**
+   * Saves the data keys. Null removes them, which makes the data that they encrypted unreadable.
+   */
   saveDataKeys(keys: DataKeys | null): Promise<void>;
 }
-/** A key file that an unlock key can seal. What needs its secrets throws ShoalError("unavailable") while it is locked. */
+/**
+ * A key file that can be encrypted with an unlock key. While it is locked, methods that need its
+ * secrets throw ShoalError("unavailable").
+ */
 export interface LockableKeyFile extends NodeKeyFile {
-  /** True when the file is sealed with an unlock key that was not given yet. */
+  /** Returns true if the file is encrypted and its unlock key has not been provided yet. */
   isLocked(): Promise<boolean>;
-  /** Key and certificate in the clear, as PEM. */
+  /** Returns the decrypted PEM text with the key and the certificate. */
   text(): Promise<string>;
-  /** Gives the unlock key. False when the file is sealed with another one; then nothing changed. */
+  /**
+   * Provides the unlock key. Returns false and changes nothing if the file is encrypted with a
+   * different key.
+   */
   unlock(unlockKey: string): Promise<boolean>;
-  /** Seals the file with `unlockKey` from now on; null: no longer. True when that is another than before. */
+  /**
+   * Encrypts the file with `unlockKey`, or removes the encryption if it is null. Returns true if
+   * the key has changed.
+   */
   lockWith(unlockKey: string | null): Promise<boolean>;
-  /** True while the current data key was once in this file without the seal that it has now: it is to be changed. */
+  /**
+   * Returns true if the current data key was ever stored without the current unlock key, in which
+   * case it must be rotated.
+   */
   isExposed(): Promise<boolean>;
-  /** Forgets the unlock key: the next thing in this place is another file. */
-  forget(): void;
+  /** Discards the unlock key, because a new file will replace this one. */
+  forgetUnlockKey(): void;
 }
 
-/** A key's name, which can be told to anybody: it is made from the key, so that a damaged key is not taken for another. */
+/**
+ * Returns a non-secret ID for a data key. It is derived from the key, so a corrupt key cannot be
+ * mistaken for a valid one.
+ */
 export function dataKeyId(key: Uint8Array): string {
   assert(key.length === DATA_KEY_BYTES, "a data key has 32 bytes");
   return createHash("sha256").update("shoal data key\0").update(key).digest("hex").slice(0, 16);
 }
 
-/** The key file at `path`; nothing is read yet. One object a file: it puts changes in order. */
+/**
+ * Returns a handle to the key file at `path` without reading it. Use only one handle per file,
+ * because the handle serializes changes.
+ */
 export function nodeKeyFile(path: string): LockableKeyFile {
   return new PemKeyFile(path);
 }
@@ -81,15 +104,15 @@ class PemKeyFile implements LockableKeyFile {
   saveDataKeys(keys: DataKeys | null): Promise<void> {
     return this.#changes.run(async () => {
       const text = await this.#read();
-      const exposed = keys === null ? null : exposedIn(text);
-      const next = withBlock(text, keys === null ? "" : blockOf(keys, exposed));
+      const exposed = keys === null ? null : findExposedKeyId(text);
+      const next = withBlock(text, keys === null ? "" : formatDataKeys(keys, exposed));
       if (text !== next) await this.#write(next);
     });
   }
 
   isLocked(): Promise<boolean> {
     return this.#changes.run(
-      async () => openedText(await this.#readRaw(), this.#unlockKey, this.path) === null,
+      async () => unlockText(await this.#readRaw(), this.#unlockKey, this.path) === null,
     );
   }
 
@@ -99,7 +122,7 @@ class PemKeyFile implements LockableKeyFile {
 
   unlock(unlockKey: string): Promise<boolean> {
     return this.#changes.run(async () => {
-      if (openedText(await this.#readRaw(), unlockKey, this.path) === null) return false;
+      if (unlockText(await this.#readRaw(), unlockKey, this.path) === null) return false;
       this.#unlockKey = unlockKey;
       return true;
     });
@@ -113,9 +136,10 @@ class PemKeyFile implements LockableKeyFile {
       const before = this.#unlockKey;
       this.#unlockKey = unlockKey;
       try {
-        // These data keys are known to everybody who has an old copy of the file and its old key, if it had one.
+        // The data keys can be read from an old copy of the file, with the old unlock key if there
+        // was one. Mark them as exposed.
         const exposed = keys === null || unlockKey === null ? null : dataKeyId(keys.current);
-        const next = keys === null ? text : withBlock(text, blockOf(keys, exposed));
+        const next = keys === null ? text : withBlock(text, formatDataKeys(keys, exposed));
         if (text !== "") await this.#write(next);
         return true;
       } catch (error) {
@@ -129,16 +153,16 @@ class PemKeyFile implements LockableKeyFile {
     return this.#changes.run(async () => {
       const text = await this.#read();
       const keys = parseDataKeys(text, this.path);
-      return keys !== null && exposedIn(text) === dataKeyId(keys.current);
+      return keys !== null && findExposedKeyId(text) === dataKeyId(keys.current);
     });
   }
 
-  forget(): void {
+  forgetUnlockKey(): void {
     this.#unlockKey = null;
   }
 
   async #read(): Promise<string> {
-    const text = openedText(await this.#readRaw(), this.#unlockKey, this.path);
+    const text = unlockText(await this.#readRaw(), this.#unlockKey, this.path);
     if (text !== null) return text;
     throw failure(
       "unavailable",
@@ -146,7 +170,7 @@ class PemKeyFile implements LockableKeyFile {
     );
   }
 
-  /** Empty when there is no file. */
+  /** Returns the file's raw text, or an empty string if it does not exist. */
   async #readRaw(): Promise<string> {
     try {
       return await readFile(this.path, "utf8");
@@ -158,7 +182,7 @@ class PemKeyFile implements LockableKeyFile {
 
   async #write(text: string): Promise<void> {
     const key = this.#unlockKey;
-    await writeFileAtomic(this.path, key === null ? text : lockedText(text, key));
+    await writeFileAtomic(this.path, key === null ? text : lockText(text, key));
   }
 }
 
@@ -166,19 +190,22 @@ function withBlock(text: string, block: string): string {
   return text.replace(blockPattern, "").replace(/[^\n]$/, "$&\n") + block;
 }
 
-/** `exposed`: id of a data key that was once in the file without its present seal. */
-function blockOf(keys: DataKeys, exposed: string | null): string {
-  const named = (key: Uint8Array): object => ({
+/**
+ * Serializes the data keys as a PEM block. `exposed` is the ID of a key that was once stored
+ * without the current unlock key.
+ */
+function formatDataKeys(keys: DataKeys, exposed: string | null): string {
+  const withId = (key: Uint8Array): object => ({
     id: dataKeyId(key),
     key: Buffer.from(key).toString("base64"),
   });
   const value = {
     version: 1,
-    current: named(keys.current),
-    previous: keys.previous === null ? null : named(keys.previous),
+    current: withId(keys.current),
+    previous: keys.previous === null ? null : withId(keys.previous),
     ...(exposed === dataKeyId(keys.current) && { exposed }),
   };
-  const body = { sha256: sumOf(value), value };
+  const body = { sha256: checksum(value), value };
   const lines = Buffer.from(JSON.stringify(body))
     .toString("base64")
     .replace(/.{64}/g, "$&\n")
@@ -186,15 +213,18 @@ function blockOf(keys: DataKeys, exposed: string | null): string {
   return `-----BEGIN ${BLOCK}-----\n${lines}\n-----END ${BLOCK}-----\n`;
 }
 
-/** The id of the data key that `text` says is exposed. The block was checked before, or is about to be. */
-function exposedIn(text: string): string | null {
+/**
+ * Returns the ID of the data key that is marked as exposed, or null. This function does not
+ * validate the block.
+ */
+function findExposedKeyId(text: string): string | null {
   const body = blockPattern.exec(text)?.[1];
   if (body === undefined) return null;
   try {
     const { value } = JSON.parse(Buffer.from(body, "base64").toString("utf8"));
     return typeof value?.exposed === "string" ? value.exposed : null;
   } catch {
-    // Its damage is told by who reads the keys.
+    // A corrupt block is reported when the keys are loaded.
     return null;
   }
 }
@@ -202,51 +232,54 @@ function exposedIn(text: string): string | null {
 function parseDataKeys(text: string, path: string): DataKeys | null {
   const body = blockPattern.exec(text)?.[1];
   if (body === undefined) {
-    if (text.includes(BLOCK)) throw damaged(path, "their block is cut");
+    if (text.includes(BLOCK)) throw corruptKeysError(path, "their block is truncated");
     return null;
   }
   let outer: { readonly sha256?: unknown; readonly value?: unknown } | null;
   try {
     outer = JSON.parse(Buffer.from(body, "base64").toString("utf8"));
   } catch (error) {
-    throw damaged(path, errorMessage(error));
+    throw corruptKeysError(path, errorMessage(error));
   }
   if (
     typeof outer?.value !== "object" ||
     outer.value === null ||
-    outer.sha256 !== sumOf(outer.value)
+    outer.sha256 !== checksum(outer.value)
   ) {
-    throw damaged(path, "their checksum does not match");
+    throw corruptKeysError(path, "their checksum does not match");
   }
   const parsed = outer.value as {
     readonly version?: unknown;
     readonly current?: unknown;
     readonly previous?: unknown;
   };
-  if (parsed.version !== 1) throw damaged(path, "they are of another version than 1");
+  if (parsed.version !== 1) throw corruptKeysError(path, "their format version is not 1");
   const previous = parsed.previous ?? null;
   return {
-    current: keyFrom(parsed.current, path),
-    previous: previous === null ? null : keyFrom(previous, path),
+    current: parseDataKey(parsed.current, path),
+    previous: previous === null ? null : parseDataKey(previous, path),
   };
 }
 
-function sumOf(value: unknown): string {
+function checksum(value: unknown): string {
   return createHash("sha256").update(JSON.stringify(value)).digest("hex");
 }
 
-function keyFrom(value: unknown, path: string): Uint8Array {
+function parseDataKey(value: unknown, path: string): Uint8Array {
   const { id, key } = (value ?? {}) as { id?: unknown; key?: unknown };
   const bytes = typeof key === "string" ? new Uint8Array(Buffer.from(key, "base64")) : null;
   if (bytes?.length !== DATA_KEY_BYTES || id !== dataKeyId(bytes)) {
-    throw damaged(path, `data key ${typeof id === "string" ? id : "?"} is not what its id says`);
+    throw corruptKeysError(
+      path,
+      `data key ${typeof id === "string" ? id : "?"} does not match its ID`,
+    );
   }
   return bytes;
 }
 
-function damaged(path: string, why: string): Error {
+function corruptKeysError(path: string, reason: string): Error {
   return failure(
     "internal",
-    `reading the data keys in ${path}: ${why}; without them this node's raft log cannot be read. Restore the file from a backup of this node`,
+    `reading the data keys in ${path}: ${reason}; without them this node's raft log cannot be read. Restore the file from a backup of this node`,
   );
 }

@@ -6,12 +6,13 @@ import type { Identity } from "../../manager/ca/authority.ts";
 
 /**
  * The right that a path requires of a node with a valid certificate.
- * - `node`: it is not known to be removed. The manager that handles the request checks the node's row itself.
- * - `member`: it is in the swarm.
- * - `manager`: it is a manager.
- * - `raft`: it is a manager, or may have become one while this manager was away.
+ * - `node`: the node is not known to be removed. The manager that handles the request checks the
+ *   node's row itself.
+ * - `member`: the node is in the swarm.
+ * - `manager`: the node is a manager.
+ * - `raft`: the node is a manager, or may have become one while this manager was offline.
  */
-export type Need = "node" | "member" | "manager" | "raft";
+export type RequiredRight = "node" | "member" | "manager" | "raft";
 
 export interface Peer extends Identity {
   /** Returns the SHA-256 of the certificate's public key. */
@@ -19,15 +20,21 @@ export interface Peer extends Identity {
 }
 
 export interface PeerAccess {
-  /** Rejects with ShoalError("forbidden") when the peer lacks the right, and with "unavailable" when that cannot be determined now. */
-  check(peer: Peer, need: Need): Promise<void>;
-  /** Reports changes of rights, with the ids of the nodes that stopped being managers. Returns a function that unsubscribes. */
+  /**
+   * Rejects with ShoalError("forbidden") if the peer lacks the right, and with "unavailable" if
+   * that cannot be determined at the moment.
+   */
+  check(peer: Peer, need: RequiredRight): Promise<void>;
+  /**
+   * Calls `observe` whenever rights change, with the IDs of the nodes that are no longer managers.
+   * Returns a function that unsubscribes.
+   */
   onChange(observe: (demoted: ReadonlySet<string>) => void): () => void;
 }
 
 interface Grant {
   readonly peer: Peer;
-  readonly need: Need;
+  readonly need: RequiredRight;
   readonly socket: Duplex;
 }
 
@@ -40,14 +47,14 @@ export class OpenGrants {
   constructor(access: PeerAccess, log: Log) {
     this.#access = access;
     this.#log = log;
-    this.close = access.onChange((demoted) => this.#review(demoted));
+    this.close = access.onChange((demoted) => this.#recheckGrants(demoted));
   }
 
   /** Checks the peer's right now and after every change of rights, until the returned function is called. */
-  async grant(peer: Peer, need: Need, socket: Duplex): Promise<() => void> {
+  async grant(peer: Peer, need: RequiredRight, socket: Duplex): Promise<() => void> {
     const grant = { peer, need, socket };
-    // The dispatcher closes the session of a removed node itself, after it has told the node why.
-    // Other grants are recorded before the check, so that a change during the check is not missed.
+    // The dispatcher closes the session of a removed node itself, after sending the reason. Other
+    // grants are recorded before the check, so that a change during the check is not missed.
     if (need !== "node") this.#grants.add(grant);
     try {
       await this.#access.check(peer, need);
@@ -58,10 +65,11 @@ export class OpenGrants {
     return () => this.#grants.delete(grant);
   }
 
-  #review(demoted: ReadonlySet<string>): void {
+  #recheckGrants(demoted: ReadonlySet<string>): void {
     for (const grant of this.#grants) {
       const { peer, need, socket } = grant;
-      // A pipelined request that was never answered does not report its end.
+      // A pipelined request that never got a response does not emit a close event, so its grant is
+      // removed here.
       if (socket.destroyed) {
         this.#grants.delete(grant);
         continue;

@@ -1,4 +1,4 @@
-/** Checks whether a host is up, whether or not a process listens on the port. */
+/** Checks whether a host is up, even if no process listens on the port. */
 import { connect } from "node:net";
 
 /** Resolves to true if the host accepts or refuses a TCP connection to `host:port` in time. */

@@ -2,7 +2,7 @@
 import type { TLSSocket } from "node:tls";
 import type { WebSocket } from "ws";
 import type { PeerId } from "../../raft/types.ts";
-import { peerOf } from "../cluster/listener.ts";
+import { getPeerIdentity } from "../cluster/listener.ts";
 
 /**
  * Why what is at the other end of `socket` may not be `peer`, or null when it may. Asked at each greeting, and again
@@ -24,5 +24,5 @@ export function byCertificate(
 function certifiedNode(socket: WebSocket): string | null {
   const inner = (socket as unknown as { readonly _socket?: Partial<TLSSocket> | null })._socket;
   if (typeof inner?.getPeerCertificate !== "function") return null;
-  return peerOf(inner as TLSSocket)?.nodeId ?? null;
+  return getPeerIdentity(inner as TLSSocket)?.nodeId ?? null;
 }

@@ -82,12 +82,12 @@ test.each<[string, Partial<NetworkSpec>, string]>([
   [
     "no block",
     { subnet: "10.0.9" },
-    "invalid: network new: invalid subnet 10.0.9: it is no IPv4 block",
+    "invalid: network new: invalid subnet 10.0.9: expected an IPv4 subnet",
   ],
   [
     "IPv6",
     { subnet: "fd00::/64" },
-    "invalid: network new: invalid subnet fd00::/64: it is no IPv4 block",
+    "invalid: network new: invalid subnet fd00::/64: expected an IPv4 subnet",
   ],
   [
     "host bits",
@@ -122,7 +122,7 @@ test.each<[string, Partial<NetworkSpec>, string]>([
   [
     "a gateway elsewhere",
     { subnet: "11.0.0.0/24", gateway: "11.0.1.1" },
-    "invalid: network new: invalid gateway 11.0.1.1: it is no host address of 11.0.0.0/24; use one such as 11.0.0.1",
+    "invalid: network new: invalid gateway 11.0.1.1: it is not a host address of 11.0.0.0/24; use one such as 11.0.0.1",
   ],
   [
     "the broadcast address as gateway",

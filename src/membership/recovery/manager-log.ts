@@ -1,6 +1,6 @@
 /** The Raft log of a manager that does not run: read into a store, and begun anew for a cluster of one manager. */
 import { createNodeKey } from "../../io/cluster/certificates.ts";
-import { authorityWith } from "../../io/cluster/external-authority.ts";
+import { createManagerAuthority } from "../../io/cluster/external-authority.ts";
 import type { LogCipher } from "../../io/raft-log/cipher.ts";
 import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../../io/raft-log/raft-log.ts";
@@ -84,7 +84,9 @@ export async function beginAlone(
   const cluster = requireCluster(store.view());
   const { csrPem, keyPem } = await createNodeKey();
   const saved = await files.load();
-  const authority = authorityWith(() => present(saved?.identity, "this node's certificate"));
+  const authority = createManagerAuthority(() =>
+    present(saved?.identity, "this node's certificate"),
+  );
   const certificatePem = await certifyNode(
     ...([cluster, state.nodeId, "manager", csrPem, authority, clock] as const),
   );

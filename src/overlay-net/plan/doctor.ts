@@ -87,11 +87,11 @@ function pairFindings(
   const advice = direct
     ? `open UDP ${dataPathPort} between them in both directions`
     : `add a route from ${name} to ${peer.dataPathAddress}, and open UDP ${dataPathPort} along it`;
-  const lost = { what: `overlay network packets to ${peer.dataPathAddress} are lost`, advice };
+  const lost = { what: `overlay packets to ${peer.dataPathAddress} are lost`, advice };
   found.push(finding(`udp ${dataPathPort}`, overlay ? null : lost));
   if (!overlay || longest === null) return found;
   const tooLong = {
-    what: `packets of ${ingressMtu} bytes are lost, but small ones arrive`,
+    what: `packets of ${ingressMtu} bytes are lost, small ones are not`,
     advice: `raise the path MTU to ${ingressMtu + vxlanOverheadBytes} bytes, or create networks with a smaller --opt com.docker.network.driver.mtu`,
   };
   return [...found, finding("mtu", longest ? null : tooLong)];

@@ -62,7 +62,7 @@ test.each([
 test.each([
   [{ subnet: "172.17.3.0/24" }, /^forbidden: .*Pool overlaps with other one on this address space/],
   [{ subnet: "10.1.0.1/24" }, /^invalid: .*it should be 10.1.0.0\/24/],
-  [{ subnet: "fd00::/64" }, /^invalid: .*no IPv4 block/],
+  [{ subnet: "fd00::/64" }, /^invalid: .*expected an IPv4 subnet/],
   [{ subnet: "10.1.0.0/24", gateway: "10.2.0.1" }, /^invalid: .*invalid gateway 10.2.0.1/],
   [{ subnet: "10.1.0.0/24", addressRange: "10.0.0.0/8" }, /bigger than its parent subnet/],
   [option("driver.mtu", "many"), /^invalid: failed to parse com.docker.network.driver.mtu value/],
@@ -111,14 +111,17 @@ describe("a macvlan network", () => {
     ["bridge", "bridge", /^0$/],
     ["bridge", "passthru", /^forbidden: cannot use mode passthru, macvlan network lan is already/],
     ["passthru", "private", /^forbidden: macvlan network lan is already using .* in mode passthru/],
-  ] as const)("mode %s on a parent that is already used in mode %s", (first, second, answer) => {
-    const planned = plan(macvlan({ parent: "eth0", macvlan_mode: second }), [other(first)]);
-    expect(typeof planned === "string" ? planned : "0").toMatch(answer);
-  });
+  ] as const)(
+    "on a parent that is in use in mode %s, a new network in mode %s",
+    (first, second, answer) => {
+      const planned = plan(macvlan({ parent: "eth0", macvlan_mode: second }), [other(first)]);
+      expect(typeof planned === "string" ? planned : "0").toMatch(answer);
+    },
+  );
   test.each([
     [{ parent: "eth0" }, { parent: "eth0", mode: "bridge" }, false],
     [{ macvlan_mode: "private" }, { parent: null, mode: "private" }, true],
-  ])("%j has external connectivity: %j", (options, wanted, internal) => {
+  ])("the options %j are parsed as %j", (options, wanted, internal) => {
     const numbers = { number: 1, subnet: "10.1.0.0/24", gateway: "10.1.0.1" };
     const network = buildLocalNetwork("id", asked(macvlan(options)), numbers);
     expect(network).toMatchObject({ macvlan: wanted, internal, mtu: 65_535 });

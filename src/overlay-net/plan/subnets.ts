@@ -1,4 +1,7 @@
-/** Subnets that users ask for, of overlay networks and of those of one node alone: which can be, in docker's words. */
+/**
+ * Validates the subnets that users request for overlay and node-local networks, with Docker's error
+ * messages.
+ */
 import { failure, ShoalError } from "../../lib/errors.ts";
 import {
   type Cidr,
@@ -13,14 +16,14 @@ import { defaultGateway, isHostAddress } from "./addresses.ts";
 
 export const prefixLengthMin = 8;
 
-/** A block that is taken, and by what. */
+/** A subnet that is in use. `by` describes its owner for error messages. */
 export interface UsedSubnet {
   readonly block: Cidr;
   readonly by: string;
 }
-type AddressWishes = Pick<NetworkSpec, "name" | "gateway" | "addressRange" | "reservedAddresses">;
+type AddressSettings = Pick<NetworkSpec, "name" | "gateway" | "addressRange" | "reservedAddresses">;
 
-/** The block that `text` means, or why it cannot be the network's. */
+/** Parses the subnet in `text`. Returns an error if it is invalid or overlaps one of `taken`. */
 export function checkSubnet(
   network: string,
   text: string,
@@ -31,7 +34,7 @@ export function checkSubnet(
   if (parsed === null) {
     return failure(
       "invalid",
-      `network ${network}: invalid subnet ${text}: it is no IPv4 block such as 10.0.9.0/24`,
+      `network ${network}: invalid subnet ${text}: expected an IPv4 subnet such as 10.0.9.0/24`,
     );
   }
   const { address, block } = parsed;
@@ -55,44 +58,50 @@ export function checkSubnet(
   );
 }
 
-/** The gateway of a network with this subnet, or why its addresses cannot be as asked for. */
-export function planGateway(spec: AddressWishes, subnet: Cidr): string | ShoalError {
+/**
+ * Returns the gateway of a network with this subnet, or an error if the requested addresses are
+ * invalid.
+ */
+export function planGateway(spec: AddressSettings, subnet: Cidr): string | ShoalError {
   const gateway = chooseGateway(spec, subnet);
   if (gateway instanceof ShoalError) return gateway;
-  const wrong = whatIsWrong(spec, subnet, gateway);
-  return wrong === null ? gateway : failure("invalid", `invalid network config:\n${wrong}`);
+  const problem = findAddressProblem(spec, subnet, gateway);
+  return problem === null ? gateway : failure("invalid", `invalid network config:\n${problem}`);
 }
 
-/** Of the addresses that are not for endpoints, in docker's words (moby api/types/network/ipam.go). */
-function whatIsWrong(spec: AddressWishes, subnet: Cidr, gateway: string): string | null {
-  const whole = formatCidr(subnet);
+/**
+ * Validates the IP range and the auxiliary addresses. Returns Docker's error message, or null if
+ * they are valid (moby api/types/network/ipam.go).
+ */
+function findAddressProblem(spec: AddressSettings, subnet: Cidr, gateway: string): string | null {
+  const subnetText = formatCidr(subnet);
   if (spec.addressRange !== null) {
     const range = parseCidr(spec.addressRange);
-    const start = `invalid ip-range ${spec.addressRange}`;
-    if (range === null) return `${start}: invalid CIDR block notation`;
+    const prefix = `invalid ip-range ${spec.addressRange}`;
+    if (range === null) return `${prefix}: invalid CIDR block notation`;
     if (range.block.prefixLength < subnet.prefixLength) {
-      return `${start}: CIDR block is bigger than its parent subnet ${whole}`;
+      return `${prefix}: CIDR block is bigger than its parent subnet ${subnetText}`;
     }
     if (range.address !== range.block.base) {
-      return `${start}: it should be ${formatCidr(range.block)}`;
+      return `${prefix}: it should be ${formatCidr(range.block)}`;
     }
     if (!overlaps(range.block, subnet)) {
-      return `${start}: parent subnet ${whole} doesn't contain ip-range`;
+      return `${prefix}: parent subnet ${subnetText} doesn't contain ip-range`;
     }
   }
   for (const [name, text] of Object.entries(spec.reservedAddresses)) {
     const address = parseIpv4(text);
-    const start = `invalid auxiliary address ${name}`;
-    if (address === null) return `${start}: invalid address`;
+    const prefix = `invalid auxiliary address ${name}`;
+    if (address === null) return `${prefix}: invalid address`;
     if (!isHostAddress(subnet, address)) {
-      return `${start}: parent subnet ${whole} doesn't contain this address`;
+      return `${prefix}: parent subnet ${subnetText} doesn't contain this address`;
     }
-    if (text === gateway) return `${start}: ${text} is the gateway`;
+    if (text === gateway) return `${prefix}: ${text} is the gateway`;
   }
   return null;
 }
 
-function chooseGateway(spec: AddressWishes, subnet: Cidr): string | ShoalError {
+function chooseGateway(spec: AddressSettings, subnet: Cidr): string | ShoalError {
   if (spec.gateway === null) {
     const reserved = Object.values(spec.reservedAddresses);
     let address = defaultGateway(subnet);
@@ -104,6 +113,6 @@ function chooseGateway(spec: AddressWishes, subnet: Cidr): string | ShoalError {
   const first = formatIpv4(defaultGateway(subnet));
   return failure(
     "invalid",
-    `network ${spec.name}: invalid gateway ${spec.gateway}: it is no host address of ${formatCidr(subnet)}; use one such as ${first}`,
+    `network ${spec.name}: invalid gateway ${spec.gateway}: it is not a host address of ${formatCidr(subnet)}; use one such as ${first}`,
   );
 }

@@ -2,23 +2,23 @@
 import type { NativeMacvlan } from "../../wire/native.ts";
 
 export interface WantedPort {
-  /** Name of the veth in the sandbox. */
+  /** The name of the veth in the sandbox. */
   readonly port: string;
   readonly containerId: string;
-  /** Name of the interface in the container. */
+  /** The name of the interface in the container. */
   readonly name: string;
-  /** `a.b.c.d/len`. */
+  /** The IPv4 address with its prefix length. */
   readonly address: string;
   readonly mac: string;
   readonly mtu: number;
-  /** Where the container's default route leads; null when that is another interface's. */
+  /** The gateway of the container's default route, or null if that route uses another interface. */
   readonly gateway: string | null;
-  /** It reaches no other such port. Absent: false. */
+  /** If true, the port cannot reach other isolated ports. */
   readonly isolated?: true;
-  /** Absent: it has IPv4 alone. */
+  /** The IPv6 settings. Absent for an IPv4-only interface. */
   readonly ipv6?: { readonly address: string; readonly gateway: string | null };
   readonly linkLocal?: readonly string[];
   readonly sysctls?: readonly string[];
-  /** Absent: it is a port of the sandbox's bridge. */
+  /** The macvlan settings. Absent for an ordinary bridge port. */
   readonly macvlan?: NativeMacvlan;
 }

@@ -1,12 +1,12 @@
-/** A network of one node alone, for tests. */
+/** Creates a node-local network for tests. */
 import type { LocalNetwork } from "../local-network.ts";
 
-export function aLocalNetwork(over: Partial<LocalNetwork> = {}): LocalNetwork {
+export function aLocalNetwork(overrides: Partial<LocalNetwork> = {}): LocalNetwork {
   return {
     id: "bridge",
     name: "bridge",
     number: 0,
-    bridgeName: over.number ? `br-${over.number}` : "docker0",
+    bridgeName: overrides.number ? `br-${overrides.number}` : "docker0",
     subnet: "172.17.0.0/16",
     gateway: "172.17.0.1",
     addressRange: null,
@@ -16,6 +16,6 @@ export function aLocalNetwork(over: Partial<LocalNetwork> = {}): LocalNetwork {
     mtu: 1500,
     internal: false,
     isolated: false,
-    ...over,
+    ...overrides,
   };
 }
