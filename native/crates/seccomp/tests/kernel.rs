@@ -312,7 +312,7 @@ fn answer(listener: &OwnedFd) {
     assert_eq!(sent, 0);
 }
 
-/// This is a measurement, not a strict threshold. Run with --nocapture to see it.
+/// Mainly a measurement, with only a generous upper bound. Run with --nocapture to see the timings.
 #[test]
 fn compiling_is_fast_enough_to_do_for_each_container() {
     let profile = profile_of_docker();
@@ -339,6 +339,6 @@ fn compiling_is_fast_enough_to_do_for_each_container() {
     );
     assert!(
         compiled.as_millis() < 20,
-        "{compiled:?} is not what this compiler takes"
+        "{compiled:?} is too slow for compiling the default profile"
     );
 }

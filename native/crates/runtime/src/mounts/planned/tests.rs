@@ -70,7 +70,7 @@ fn plan_errors_name_the_invalid_mount() {
         ),
         (
             json!({"destination": "/a", "type": "bind", "source": "/x", "uidMappings": maps}),
-            "both",
+            "must be specified together",
         ),
     ] {
         let failure = plan_of(json!([mount])).expect_err(word);
