@@ -4,7 +4,7 @@ import { failure } from "../lib/errors.ts";
 import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
 import { requireCluster } from "../manager/control/swarm.ts";
-import { clusterOf } from "../manager/dispatcher/node-rows.ts";
+import { findCluster } from "../manager/dispatcher/node-rows.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../model/feature-level.ts";
@@ -35,7 +35,7 @@ export function createSignInStore(swarm: SwarmNode): SignInStore {
   return {
     current() {
       const manager = swarm.managerOrNull();
-      return manager === null ? null : clusterOf(manager.store.view());
+      return manager === null ? null : findCluster(manager.store.view());
     },
     read,
     async update(decide) {

@@ -17,7 +17,7 @@ import { commit } from "./control/commit.ts";
 import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode, requireCluster } from "./control/swarm.ts";
-import { managersOf } from "./dispatcher/node-rows.ts";
+import { managerAddresses } from "./dispatcher/node-rows.ts";
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import { requireManagerCandidate } from "./feature-levels.ts";
 import type { RaftNode } from "./raft-node.ts";
@@ -96,7 +96,7 @@ export async function admitNode(
     role,
     certificatePem,
     caPem: cluster.rootCa.certificatePem,
-    managers: managersOf(store.view()).filter((manager) => manager !== clusterAddress),
+    managers: managerAddresses(store.view()).filter((manager) => manager !== clusterAddress),
     seenAddress,
     raftId,
   };

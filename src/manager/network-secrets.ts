@@ -6,7 +6,7 @@ import { isEncrypted, type NetworkSecret, type StoredNetworkSecrets } from "../m
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
-import { clusterOf } from "./dispatcher/node-rows.ts";
+import { findCluster } from "./dispatcher/node-rows.ts";
 
 /** How long packets are sent with one secret, as in docker. */
 const sendingMs: number = 12 * 60 * 60 * 1000;
@@ -55,7 +55,7 @@ export const networkSecretsController: Controller = {
     yield "secrets";
   },
   reconcile(_key, view, now, random) {
-    const cluster = clusterOf(view);
+    const cluster = findCluster(view);
     if (cluster === null) return noChange;
     const have = cluster.networkSecrets ?? null;
     if (!hasEncrypted(view)) return have === null ? noChange : written(cluster, null);

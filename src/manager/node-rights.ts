@@ -1,7 +1,7 @@
 /** The rights of nodes, derived from the node rows and the cluster row. */
 import type { View } from "../store/types.ts";
 import { lastRemovedMax, type NodeRights, type RightsSummary } from "../wire/node-rights.ts";
-import { clusterOf } from "./dispatcher/node-rows.ts";
+import { findCluster } from "./dispatcher/node-rows.ts";
 
 /** A node has a manager's rights from the time it gets its Raft id until Raft has removed it. */
 export function rightsOf(view: View, nodeId: string): NodeRights {
@@ -11,7 +11,7 @@ export function rightsOf(view: View, nodeId: string): NodeRights {
 }
 
 export function rightsSummaryOf(view: View): RightsSummary {
-  const removed = clusterOf(view)?.removedNodes ?? [];
+  const removed = findCluster(view)?.removedNodes ?? [];
   return {
     managerIds: [...view.table("nodes").by("manager", "yes")].map(({ id }) => id).sort(),
     removedCount: removed.length,

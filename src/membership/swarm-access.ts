@@ -5,7 +5,7 @@
 import type { Peer, PeerAccess, RequiredRight } from "../io/cluster/open-grants.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
-import { clusterOf } from "../manager/dispatcher/node-rows.ts";
+import { findCluster } from "../manager/dispatcher/node-rows.ts";
 import { rightsOf, rightsSummaryOf } from "../manager/node-rights.ts";
 import type { RaftNode } from "../manager/raft-node.ts";
 import type { Change, Store, View } from "../store/types.ts";
@@ -121,12 +121,12 @@ export class SwarmAccess implements PeerAccess {
   /** The rows of this node's manager. Null on a worker, and on a new manager that has not received them yet. */
   #view(): View | null {
     const view = this.#manager?.store.view();
-    return view === undefined || clusterOf(view) === null ? null : view;
+    return view === undefined || findCluster(view) === null ? null : view;
   }
 
   #isRemoved(nodeId: string): boolean {
     const view = this.#view();
-    const ids = view === null ? this.#summary?.lastRemoved : clusterOf(view)?.removedNodes;
+    const ids = view === null ? this.#summary?.lastRemoved : findCluster(view)?.removedNodes;
     return ids?.includes(nodeId) ?? false;
   }
 

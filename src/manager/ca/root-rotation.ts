@@ -14,7 +14,7 @@ import type { Node } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, noChange } from "../controller.ts";
-import { clusterOf } from "../dispatcher/node-rows.ts";
+import { findCluster } from "../dispatcher/node-rows.ts";
 import type { CertificateAuthority, Signer } from "./authority.ts";
 import { createToken } from "./join-token.ts";
 
@@ -165,7 +165,7 @@ export function currentIssuer({
 
 /** Returns the nodes that the rotation is waiting for. */
 export function awaitedNodes(view: View, now: InstantMs): readonly Node[] {
-  const issuerKey = clusterOf(view)?.nextRoot?.keyDigest;
+  const issuerKey = findCluster(view)?.nextRoot?.keyDigest;
   if (issuerKey === undefined) return [];
   return [...view.table("nodes").all()].filter(({ state, description, meta }) => {
     if (isUnavailable(state)) return false;
@@ -179,7 +179,7 @@ export function awaitedNodes(view: View, now: InstantMs): readonly Node[] {
  * missed one.
  */
 export function rotationWarnings(view: View, now: InstantMs): readonly string[] {
-  const cluster = clusterOf(view);
+  const cluster = findCluster(view);
   if (cluster === null) return [];
   const issuerKey = currentIssuer(cluster).root.keyDigest;
   const awaited = awaitedNodes(view, now);
@@ -217,7 +217,7 @@ export const rootRotationController: Controller = {
     yield "root";
   },
   reconcile(_key, view, now, random) {
-    const cluster = clusterOf(view);
+    const cluster = findCluster(view);
     if (cluster?.nextRoot == null) return noChange;
     const awaited = awaitedNodes(view, now);
     if (awaited.length > 0) {

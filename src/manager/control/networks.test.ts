@@ -142,7 +142,12 @@ test.each<[string, Partial<NetworkSpec>, (string | null | undefined)[], string |
     "not supported by any node of this swarm: host says that it has no ESP",
   ],
   ["one node that can", {}, ["it has no ESP", null], 1416],
-  ["an earlier manager", {}, [null, undefined], "needs managers that know it; upgrade host first"],
+  [
+    "an earlier manager",
+    {},
+    [null, undefined],
+    "is not supported by all managers; upgrade host first",
+  ],
   ["the ingress network", { ingress: true }, [null], "is not supported for the ingress network"],
   [
     "an odd path",

@@ -40,5 +40,5 @@ test("an ambiguous reference is rejected", () => {
   expect(() => findTaskByContainer(view, "a")).toThrow(
     "Multiple IDs found with provided prefix: a",
   );
-  expect(() => findTaskByContainer(view, "web.3")).toThrow("name one of web.3.t5, web.3.t6");
+  expect(() => findTaskByContainer(view, "web.3")).toThrow("specify one of web.3.t5, web.3.t6");
 });

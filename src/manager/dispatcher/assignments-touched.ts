@@ -1,4 +1,6 @@
-/** The nodes that a row's change concerns, and which part of their assignments it makes stale. */
+/**
+ * Determines which nodes a row change affects, and which parts of their assignments become stale.
+ */
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
@@ -6,25 +8,30 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
-import { isSameNetwork, isSamePlain, type Stale } from "./assignments.ts";
+import { isJsonEqual, isSameNetwork, type Stale } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
 
-/** Endpoints that may differ, for every node that has one of their networks. */
+/**
+ * The endpoints of one row that may have changed. They affect every node on one of their networks.
+ */
 export interface TouchedEndpoints {
   readonly of: Exclude<keyof Stale, "own">;
   readonly id: string;
   readonly networkIds: readonly string[];
 }
 export interface Touched {
-  /** Nodes whose own tasks or networks may differ. */
+  /** The nodes whose own tasks or networks may have changed. */
   readonly nodes: readonly string[];
   readonly endpoints: readonly TouchedEndpoints[];
-  /** Networks that differ, for every node that has them. */
+  /** The networks that have changed. They affect every node that has them. */
   readonly networks: readonly string[];
 }
 const untouched: Touched = { nodes: [], endpoints: [], networks: [] };
 
-/** The nodes, endpoints and networks that `change` concerns; `view` is the one behind it. */
+/**
+ * Returns the nodes, endpoints and networks that `change` affects. `view` is the state after the
+ * change.
+ */
 export function touchedBy(change: Change, view: View): Touched {
   switch (change.table) {
     case "tasks":
@@ -49,23 +56,27 @@ function touchedByTask(before: Task | null, after: Task | null): Touched {
   const task = after ?? before;
   if (task === null || isSameForPeers(before, after)) return { ...untouched, nodes: [...nodes] };
   const attachments = [...(before?.attachments ?? []), ...(after?.attachments ?? [])];
-  return { ...untouched, nodes: [...nodes], endpoints: touchedOn("tasks", task.id, attachments) };
+  return {
+    ...untouched,
+    nodes: [...nodes],
+    endpoints: touchedEndpoints("tasks", task.id, attachments),
+  };
 }
 
 function touchedByNode(before: Node | null, after: Node | null, view: View): Touched {
   const node = after ?? before;
   if (node === null) return untouched;
   const endpoints: TouchedEndpoints[] = [];
-  const moved =
+  const addressChanged =
     before === null || after === null || dataPathAddress(before) !== dataPathAddress(after);
   const isRenamed = before?.description?.hostname !== after?.description?.hostname;
-  if (moved || isRenamed || (before.state === "down") !== (after.state === "down")) {
+  if (addressChanged || isRenamed || (before.state === "down") !== (after.state === "down")) {
     for (const task of view.table("tasks").by("node", node.id)) {
-      endpoints.push(...touchedOn("tasks", task.id, task.attachments));
+      endpoints.push(...touchedEndpoints("tasks", task.id, task.attachments));
     }
   }
   const ingress = ingressNetwork(view);
-  if (ingress !== null && (moved || before.ingressAddress !== after.ingressAddress)) {
+  if (ingress !== null && (addressChanged || before.ingressAddress !== after.ingressAddress)) {
     endpoints.push({ of: "nodes", id: node.id, networkIds: [ingress.id] });
   }
   return { ...untouched, endpoints };
@@ -73,13 +84,14 @@ function touchedByNode(before: Node | null, after: Node | null, view: View): Tou
 
 function touchedByService(before: Service | null, after: Service | null): Touched {
   const service = after ?? before;
-  if (service === null || isSamePlain(reachOf(before), reachOf(after))) return untouched;
+  if (service === null || isJsonEqual(endpointFields(before), endpointFields(after)))
+    return untouched;
   const addresses = [before, after].flatMap((row) => row?.endpoint?.virtualAddresses ?? []);
-  return { ...untouched, endpoints: touchedOn("services", service.id, addresses) };
+  return { ...untouched, endpoints: touchedEndpoints("services", service.id, addresses) };
 }
 
-/** All that nodes are told of a service. */
-function reachOf(service: Service | null): readonly unknown[] {
+/** Returns the parts of a service that are sent to nodes. */
+function endpointFields(service: Service | null): readonly unknown[] {
   return service === null
     ? []
     : [service.endpoint, service.spec.task.networks, getIngressPorts(service)];
@@ -87,21 +99,24 @@ function reachOf(service: Service | null): readonly unknown[] {
 
 function touchedByNetwork(before: Network | null, after: Network | null): Touched {
   const network = after ?? before;
-  const same = before !== null && after !== null && isSameNetwork(before, after);
-  return network === null || same ? untouched : { ...untouched, networks: [network.id] };
+  const isUnchanged = before !== null && after !== null && isSameNetwork(before, after);
+  return network === null || isUnchanged ? untouched : { ...untouched, networks: [network.id] };
 }
 
-function touchedOn(
-  of: TouchedEndpoints["of"],
+function touchedEndpoints(
+  table: TouchedEndpoints["of"],
   id: string,
   addresses: readonly { readonly networkId: string }[],
 ): readonly TouchedEndpoints[] {
   const networkIds = [...new Set(addresses.map(({ networkId }) => networkId))];
-  return networkIds.length === 0 ? [] : [{ of, id, networkIds }];
+  return networkIds.length === 0 ? [] : [{ of: table, id, networkIds }];
 }
 
-/** Where in its life a task is, as far as others care: not placed, on its way, serving, over. */
-function phaseOf(task: Task): number {
+/**
+ * Returns the task's phase as its peers see it: 0 for unassigned, 1 for starting or stopping, 2 for
+ * serving, and 3 for ended.
+ */
+function peerPhase(task: Task): number {
   const { state } = task.status;
   if (isBefore(state, "assigned")) return 0;
   if (isTerminal(state)) return 3;
@@ -112,8 +127,8 @@ function isSameForPeers(before: Task | null, after: Task | null): boolean {
   if (before === null || after === null) return before === after;
   return (
     before.nodeId === after.nodeId &&
-    isSamePlain(before.attachments, after.attachments) &&
-    phaseOf(before) === phaseOf(after)
+    isJsonEqual(before.attachments, after.attachments) &&
+    peerPhase(before) === peerPhase(after)
   );
 }
 
@@ -123,7 +138,7 @@ function isSameForItsNode(before: Task | null, after: Task | null): boolean {
     before.nodeId === after.nodeId &&
     before.desired === after.desired &&
     isSuspended(before) === isSuspended(after) &&
-    isSamePlain(before.attachments, after.attachments) &&
+    isJsonEqual(before.attachments, after.attachments) &&
     isTerminal(before.status.state) === isTerminal(after.status.state) &&
     isBefore(before.status.state, "assigned") === isBefore(after.status.state, "assigned")
   );

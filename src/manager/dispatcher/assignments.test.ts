@@ -1,4 +1,5 @@
-// Goal: what a node was sent, patch after patch, always equals what a full look gives. Method: random changes to a real store.
+// Checks that applying the diffs sent to a node always yields its full assignments. The tests make
+// random changes to a real store.
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Network } from "../../model/network.ts";
@@ -11,11 +12,11 @@ import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { testNode, testService, testServiceSpec, testTask, testTaskSpec } from "../testing/rows.ts";
 import {
+  activeIngressNetwork,
+  applyDiff,
   assignmentsFor,
   diffAssignments,
-  networkOfAll,
-  nothingStale,
-  patch,
+  emptyStale,
   type Stale,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
@@ -125,7 +126,7 @@ describe("assignmentsFor", () => {
     expect(peers.get("net1/b")?.named ?? null).toBe(named);
   });
 
-  test("keeps an ended task until its row goes, but not its networks", () => {
+  test("keeps an ended task until its row is deleted, but drops its networks", () => {
     const t = setUp();
     t.put("a", { nodeId: "n1", status: inState("failed"), attachments: [attachment("net1", 2)] });
     const { tasks, networks } = assignmentsFor(t.store.view(), "n1", notHeld);
@@ -133,7 +134,7 @@ describe("assignmentsFor", () => {
     expect(networks.size).toBe(0);
   });
 
-  test("an address given out changes nobody's assignments", () => {
+  test("allocating an address does not change any assignments", () => {
     const t = setUp();
     t.put("a", { nodeId: "n1", status: inState("running"), attachments: [attachment("net1", 2)] });
     const have = assignmentsFor(t.store.view(), "n1", notHeld);
@@ -142,7 +143,7 @@ describe("assignmentsFor", () => {
     const { changes } = t.proposer.commit([updateRow("networks", row, { cursor: "10.0.0.9" })]);
     const view = t.store.view();
     for (const one of changes) expect(touchedBy(one, view).networks).toEqual([]);
-    const all = { ...nothingStale(), own: true };
+    const all = { ...emptyStale(), own: true };
     expect(diffAssignments(have, view, "n1", all, notHeld)).toBeNull();
   });
 });
@@ -185,7 +186,7 @@ type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
 function putService(t: ReturnType<typeof setUp>, one: Extract<Step, { kind: "service" }>): void {
   const old = t.store.view().table("services").get(one.id);
-  // Each service has a port of its own: two cannot hold one.
+  // Give each service a different port, because two cannot publish the same one.
   const number = one.published === null ? 0 : one.published + (one.id === "s1" ? 0 : 100);
   const port = {
     name: "",
@@ -235,7 +236,7 @@ function take(t: ReturnType<typeof setUp>, one: Step): void {
   }
 }
 
-test("what a change touches is all that differs", async () => {
+test("the parts that a change marks as stale cover all differences", async () => {
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
       const t = setUp();
@@ -247,12 +248,12 @@ test("what a change touches is all that differs", async () => {
       ]);
       const ids = ["n1", "n2"];
       const sent = new Map(ids.map((id) => [id, assignmentsFor(t.store.view(), id, notHeld)]));
-      const stale = new Map<string, Stale>(ids.map((id) => [id, nothingStale()]));
+      const stale = new Map<string, Stale>(ids.map((id) => [id, emptyStale()]));
       let ofAll: string | undefined;
       t.store.watch(({ changes }) => {
         const view = t.store.view();
         const touched = changes.map((one) => touchedBy(one, view));
-        const now = networkOfAll(view)?.id;
+        const now = activeIngressNetwork(view)?.id;
         for (const [id, one] of stale) {
           if (now !== ofAll || touched.some(({ nodes }) => nodes.includes(id))) one.own = true;
           for (const { of, id: row } of touched.flatMap(({ endpoints }) => endpoints)) {
@@ -265,9 +266,9 @@ test("what a change touches is all that differs", async () => {
         take(t, one);
         const now = t.store.view();
         for (const [id, have] of sent) {
-          const diff = diffAssignments(have, now, id, stale.get(id) ?? nothingStale(), notHeld);
-          if (diff !== null) patch(have, diff);
-          stale.set(id, nothingStale());
+          const diff = diffAssignments(have, now, id, stale.get(id) ?? emptyStale(), notHeld);
+          if (diff !== null) applyDiff(have, diff);
+          stale.set(id, emptyStale());
           expect(have).toEqual(assignmentsFor(now, id, notHeld));
         }
       }

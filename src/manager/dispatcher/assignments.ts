@@ -1,4 +1,4 @@
-/** The assignments of one node as a value, and their difference from what it was sent. */
+/** Computes a node's assignments, and the diff from what was last sent to it. */
 import type { Network } from "../../model/network.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -19,11 +19,11 @@ import {
   taskPeers,
 } from "./assignments-peers.ts";
 
-/** The rows of an assignment set, by id and key. */
+/** The items of an assignment set, indexed by ID or key. */
 export type Assignments = {
   readonly [K in keyof AssignmentSet]: ReadonlyMap<string, AssignmentSet[K][number]>;
 };
-/** An assignment set that its owner changes in place. */
+/** An assignment set that can be modified in place. */
 export type MutableAssignments = {
   readonly [K in keyof AssignmentSet]: Map<string, AssignmentSet[K][number]>;
 };
@@ -35,57 +35,64 @@ export interface AssignmentDiff {
 
 /** The parts of a node's assignments that may differ from what it was sent. */
 export interface Stale {
-  /** Its own tasks, what they read, or which networks it has. */
+  /** True if the node's own tasks, their secrets and configs, or its networks may have changed. */
   own: boolean;
-  /** Ids of rows whose endpoints may differ. */
+  /** The IDs of the rows whose endpoints may have changed. */
   readonly tasks: Set<string>;
   readonly nodes: Set<string>;
   readonly services: Set<string>;
 }
-export function nothingStale(): Stale {
+export function emptyStale(): Stale {
   return { own: false, tasks: new Set(), nodes: new Set(), services: new Set() };
 }
 
-/** True for a task whose node must not hear yet that it is to stop. */
+/** Returns true if the task's stop request must not be sent to its node yet. */
 export type IsHeld = (taskId: string) => boolean;
 
-/** All that node `nodeId` needs: what is its own, and on its networks every endpoint and service. */
+/**
+ * Returns the full assignments of a node: its tasks and their dependencies, and all endpoints and
+ * services on its networks.
+ */
 export function assignmentsFor(view: View, nodeId: string, isHeld: IsHeld): MutableAssignments {
-  const have = { ...noTasks(), peers: new Map(), endpoints: new Map() };
-  const diff = diffAssignments(have, view, nodeId, { ...nothingStale(), own: true }, isHeld);
-  if (diff !== null) patch(have, diff);
-  return have;
+  const sent = { ...noTasks(), peers: new Map(), endpoints: new Map() };
+  const diff = diffAssignments(sent, view, nodeId, { ...emptyStale(), own: true }, isHeld);
+  if (diff !== null) applyDiff(sent, diff);
+  return sent;
 }
 
-/** The network that every node has while a service publishes an ingress port; null: none. */
-export function networkOfAll(view: View): Network | null {
+/**
+ * Returns the ingress network if a service publishes an ingress port, because every node then needs
+ * it. Otherwise returns null.
+ */
+export function activeIngressNetwork(view: View): Network | null {
   const ingress = ingressNetwork(view);
   if (ingress === null) return null;
   const published = view.table("services").by("network", ingress.id).next().done !== true;
   return published ? ingress : null;
 }
 
-type TasksAndNeeds = Pick<MutableAssignments, "tasks" | "networks" | "secrets" | "configs">;
+type TasksAndDependencies = Pick<MutableAssignments, "tasks" | "networks" | "secrets" | "configs">;
 
-function noTasks(): TasksAndNeeds {
+function noTasks(): TasksAndDependencies {
   return { tasks: new Map(), networks: new Map(), secrets: new Map(), configs: new Map() };
 }
 
 /**
- * The node's tasks, ended ones too until their rows go (their logs and containers are kept as long), and the networks,
- * secrets and configs of those that run or will.
+ * Returns the node's tasks, and the networks, secrets and configs of those that have not ended.
+ * Ended tasks are included until their rows are deleted, so that their containers and logs are
+ * kept.
  */
-function tasksAndNeedsOf(view: View, nodeId: string, isHeld: IsHeld): TasksAndNeeds {
+function tasksAndDependencies(view: View, nodeId: string, isHeld: IsHeld): TasksAndDependencies {
   const set = noTasks();
   for (const task of view.table("tasks").by("node", nodeId)) {
     if (isBefore(task.status.state, "assigned")) continue;
-    const over = isTerminal(task.status.state);
+    const hasEnded = isTerminal(task.status.state);
     const assigned = assignedTask(task);
     set.tasks.set(
       task.id,
-      !over && isHeld(task.id) ? { ...assigned, desired: "running" } : assigned,
+      !hasEnded && isHeld(task.id) ? { ...assigned, desired: "running" } : assigned,
     );
-    if (over) continue;
+    if (hasEnded) continue;
     for (const { networkId } of task.attachments) {
       const network = view.table("networks").get(networkId);
       if (network !== undefined) set.networks.set(networkId, network);
@@ -99,83 +106,91 @@ function tasksAndNeedsOf(view: View, nodeId: string, isHeld: IsHeld): TasksAndNe
       if (config !== undefined) set.configs.set(id, config);
     }
   }
-  const ofAll = networkOfAll(view);
-  if (ofAll !== null) set.networks.set(ofAll.id, ofAll);
+  const ingress = activeIngressNetwork(view);
+  if (ingress !== null) set.networks.set(ingress.id, ingress);
   return set;
 }
 
-/** The set as it is sent. */
-export function setOf(have: Assignments): AssignmentSet {
+/** Converts assignments to their wire format. */
+export function toAssignmentSet(sent: Assignments): AssignmentSet {
   return {
-    tasks: [...have.tasks.values()],
-    networks: [...have.networks.values()],
-    peers: [...have.peers.values()],
-    endpoints: [...have.endpoints.values()],
-    secrets: [...have.secrets.values()],
-    configs: [...have.configs.values()],
+    tasks: [...sent.tasks.values()],
+    networks: [...sent.networks.values()],
+    peers: [...sent.peers.values()],
+    endpoints: [...sent.endpoints.values()],
+    secrets: [...sent.secrets.values()],
+    configs: [...sent.configs.values()],
   };
 }
 
-/** The difference between node `nodeId`'s assignments and `have`, in the stale parts only, so that the cost follows the change; null when nothing differs. */
+/**
+ * Returns the diff from `sent` to the node's current assignments, or null if they are equal. Only
+ * the stale parts are compared, so the cost is proportional to the change.
+ */
 export function diffAssignments(
-  have: Assignments,
+  sent: Assignments,
   view: View,
   nodeId: string,
   stale: Stale,
   isHeld: IsHeld,
 ): AssignmentDiff | null {
-  const own = stale.own ? tasksAndNeedsOf(view, nodeId, isHeld) : have;
-  const moved: Moved = {
-    added: stale.own ? missing(own.networks, have.networks) : [],
-    removed: stale.own ? missing(have.networks, own.networks) : [],
+  const own = stale.own ? tasksAndDependencies(view, nodeId, isHeld) : sent;
+  const networkChanges: NetworkChanges = {
+    added: stale.own ? missingKeys(own.networks, sent.networks) : [],
+    removed: stale.own ? missingKeys(sent.networks, own.networks) : [],
     now: own.networks,
   };
-  const peers = diffPeers(have, view, stale, moved);
-  const endpoints = diffEndpoints(have, view, stale, moved);
+  const peers = diffPeers(sent, view, stale, networkChanges);
+  const endpoints = diffEndpoints(sent, view, stale, networkChanges);
   const diff: AssignmentDiff = {
     put: {
-      tasks: changed(have.tasks, own.tasks, isSameTask),
-      networks: changed(have.networks, own.networks, isSameNetwork),
+      tasks: changedValues(sent.tasks, own.tasks, isSameTask),
+      networks: changedValues(sent.networks, own.networks, isSameNetwork),
       peers: peers.put,
       endpoints: endpoints.put,
-      // Their content never changes, and labels are no business of a node.
-      secrets: changed(have.secrets, own.secrets, () => true),
-      configs: changed(have.configs, own.configs, () => true),
+      // The content of a secret or config never changes, and nodes do not use the labels.
+      secrets: changedValues(sent.secrets, own.secrets, () => true),
+      configs: changedValues(sent.configs, own.configs, () => true),
     },
     remove: {
-      tasks: missing(have.tasks, own.tasks),
-      networks: moved.removed,
+      tasks: missingKeys(sent.tasks, own.tasks),
+      networks: networkChanges.removed,
       peers: peers.remove,
       endpoints: endpoints.remove,
-      secrets: missing(have.secrets, own.secrets),
-      configs: missing(have.configs, own.configs),
+      secrets: missingKeys(sent.secrets, own.secrets),
+      configs: missingKeys(sent.configs, own.configs),
     },
   };
   return isEmpty(diff) ? null : diff;
 }
 
-/** How the networks of a node change. */
-interface Moved {
+/** The change to a node's set of networks. */
+interface NetworkChanges {
   readonly added: readonly string[];
   readonly removed: readonly string[];
   readonly now: ReadonlyMap<string, Network>;
 }
-interface Part<V> {
+interface MapDiff<V> {
   readonly put: V[];
   readonly remove: string[];
 }
 
-function diffPeers(have: Assignments, view: View, stale: Stale, moved: Moved): Part<NetworkPeer> {
-  const part: Part<NetworkPeer> = { put: [], remove: [] };
-  const kept = [...moved.now.keys()].filter((id) => have.networks.has(id));
+function diffPeers(
+  sent: Assignments,
+  view: View,
+  stale: Stale,
+  networkChanges: NetworkChanges,
+): MapDiff<NetworkPeer> {
+  const mapDiff: MapDiff<NetworkPeer> = { put: [], remove: [] };
+  const kept = [...networkChanges.now.keys()].filter((id) => sent.networks.has(id));
   const compare = (wanted: readonly NetworkPeer[], keys: readonly string[]): void => {
     const found = new Map(wanted.map((peer) => [peer.key, peer]));
     for (const key of keys) {
-      const old = have.peers.get(key);
-      const now = found.get(key);
-      if (now === undefined) {
-        if (old !== undefined) part.remove.push(key);
-      } else if (old === undefined || !isSamePeer(old, now)) part.put.push(now);
+      const old = sent.peers.get(key);
+      const latest = found.get(key);
+      if (latest === undefined) {
+        if (old !== undefined) mapDiff.remove.push(key);
+      } else if (old === undefined || !isSamePeer(old, latest)) mapDiff.put.push(latest);
     }
   };
   for (const id of stale.tasks) {
@@ -186,80 +201,82 @@ function diffPeers(have: Assignments, view: View, stale: Stale, moved: Moved): P
       kept.map((networkId) => peerKey(networkId, id)),
     );
   }
-  const ingress = stale.nodes.size === 0 ? undefined : kept.find((id) => isIngress(moved, id));
+  const ingress =
+    stale.nodes.size === 0 ? undefined : kept.find((id) => isIngress(networkChanges, id));
   for (const id of ingress === undefined ? [] : stale.nodes) {
     const node = view.table("nodes").get(id);
     const wanted = node === undefined || ingress === undefined ? [] : nodePeers(node, ingress);
     compare(wanted, ingress === undefined ? [] : [nodePeerKey(ingress, id)]);
   }
-  for (const id of moved.added) {
-    const network = moved.now.get(id);
-    if (network !== undefined) part.put.push(...networkPeers(network, view));
+  for (const id of networkChanges.added) {
+    const network = networkChanges.now.get(id);
+    if (network !== undefined) mapDiff.put.push(...networkPeers(network, view));
   }
-  if (moved.removed.length > 0) {
-    for (const { key, networkId } of have.peers.values()) {
-      if (moved.removed.includes(networkId)) part.remove.push(key);
+  if (networkChanges.removed.length > 0) {
+    for (const { key, networkId } of sent.peers.values()) {
+      if (networkChanges.removed.includes(networkId)) mapDiff.remove.push(key);
     }
   }
-  return part;
+  return mapDiff;
 }
 
-function isIngress({ now }: Moved, networkId: string): boolean {
+function isIngress({ now }: NetworkChanges, networkId: string): boolean {
   return now.get(networkId)?.spec.ingress === true;
 }
 
 function diffEndpoints(
-  have: Assignments,
+  sent: Assignments,
   view: View,
   stale: Stale,
-  moved: Moved,
-): Part<ServiceEndpoint> {
-  const part: Part<ServiceEndpoint> = { put: [], remove: [] };
+  networkChanges: NetworkChanges,
+): MapDiff<ServiceEndpoint> {
+  const mapDiff: MapDiff<ServiceEndpoint> = { put: [], remove: [] };
   const ids = new Set(stale.services);
-  for (const networkId of moved.added) {
+  for (const networkId of networkChanges.added) {
     for (const { id } of view.table("services").by("network", networkId)) ids.add(id);
   }
-  if (moved.removed.length > 0) {
-    for (const { key, virtualAddresses } of have.endpoints.values()) {
-      if (virtualAddresses.some(({ networkId }) => moved.removed.includes(networkId))) ids.add(key);
+  if (networkChanges.removed.length > 0) {
+    for (const { key, virtualAddresses } of sent.endpoints.values()) {
+      if (virtualAddresses.some(({ networkId }) => networkChanges.removed.includes(networkId)))
+        ids.add(key);
     }
   }
   for (const id of ids) {
     const service = view.table("services").get(id);
-    const now = service === undefined ? null : serviceEndpoint(service, moved.now);
-    const old = have.endpoints.get(id);
-    if (now === null) {
-      if (old !== undefined) part.remove.push(id);
-    } else if (old === undefined || !isSamePlain(old, now)) part.put.push(now);
+    const latest = service === undefined ? null : serviceEndpoint(service, networkChanges.now);
+    const old = sent.endpoints.get(id);
+    if (latest === null) {
+      if (old !== undefined) mapDiff.remove.push(id);
+    } else if (old === undefined || !isJsonEqual(old, latest)) mapDiff.put.push(latest);
   }
-  return part;
+  return mapDiff;
 }
 
-/** Does `diff` to `have`, as the node does on receiving it. */
-export function patch(have: MutableAssignments, { put, remove }: AssignmentDiff): void {
-  patchMap(have.tasks, put.tasks, (item) => item.id, remove.tasks);
-  patchMap(have.networks, put.networks, (item) => item.id, remove.networks);
-  patchMap(have.peers, put.peers, (item) => item.key, remove.peers);
-  patchMap(have.endpoints, put.endpoints, (item) => item.key, remove.endpoints);
-  patchMap(have.secrets, put.secrets, (item) => item.id, remove.secrets);
-  patchMap(have.configs, put.configs, (item) => item.id, remove.configs);
+/** Applies a diff to `sent`, as the node does when it receives it. */
+export function applyDiff(sent: MutableAssignments, { put, remove }: AssignmentDiff): void {
+  patchMap(sent.tasks, put.tasks, (item) => item.id, remove.tasks);
+  patchMap(sent.networks, put.networks, (item) => item.id, remove.networks);
+  patchMap(sent.peers, put.peers, (item) => item.key, remove.peers);
+  patchMap(sent.endpoints, put.endpoints, (item) => item.key, remove.endpoints);
+  patchMap(sent.secrets, put.secrets, (item) => item.id, remove.secrets);
+  patchMap(sent.configs, put.configs, (item) => item.id, remove.configs);
 }
 
 function patchMap<V>(
-  have: Map<string, V>,
+  sent: Map<string, V>,
   put: readonly V[],
-  keyOf: (item: V) => string,
+  getKey: (item: V) => string,
   remove: readonly string[],
 ): void {
-  for (const key of remove) have.delete(key);
-  for (const item of put) have.set(keyOf(item), item);
+  for (const key of remove) sent.delete(key);
+  for (const item of put) sent.set(getKey(item), item);
 }
 
-/** A task as its node sees it; kept by row, so that it is made once however often it is asked for. */
+/** Converts a task to the form that is sent to its node. The result is cached per row. */
 function assignedTask(task: Task): AssignedTask {
   const found = assigned.get(task);
   if (found !== undefined) return found;
-  const made: AssignedTask = {
+  const result: AssignedTask = {
     id: task.id,
     serviceId: task.serviceId,
     serviceName: task.serviceName,
@@ -274,72 +291,81 @@ function assignedTask(task: Task): AssignedTask {
     genericResources: task.genericResources,
     ...(task.attached === undefined ? {} : { attached: task.attached }),
   };
-  assigned.set(task, made);
-  return made;
+  assigned.set(task, result);
+  return result;
 }
 const assigned = new WeakMap<Task, AssignedTask>();
 
-/** The node of a suspended task leaves it as it is: it neither stops it nor starts it. */
+/**
+ * Returns the desired state to send. A suspended task keeps its current state, so the node neither
+ * stops nor starts it.
+ */
 function desiredOnNode(task: Task): Task["desired"] {
   if (!isSuspended(task)) return task.desired;
   return task.status.state === "running" ? "running" : "ready";
 }
 
-/** The spec, name and slot of a task never change. */
-function isSameTask(have: AssignedTask, want: AssignedTask): boolean {
+/** A task's spec, name and slot never change, so they are not compared. */
+function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
-    have === want ||
-    (have.desired === want.desired && isSamePlain(have.attachments, want.attachments))
+    sent === current ||
+    (sent.desired === current.desired && isJsonEqual(sent.attachments, current.attachments))
   );
 }
 
-/** The cursor and the versions are the managers' own affair: they change with each address given out. */
-export function isSameNetwork(have: Network, want: Network): boolean {
+/**
+ * Compares two networks, ignoring the cursor and version, which change with every address
+ * allocation.
+ */
+export function isSameNetwork(sent: Network, current: Network): boolean {
   return (
-    have === want ||
-    (have.vni === want.vni &&
-      have.subnet === want.subnet &&
-      have.gateway === want.gateway &&
-      have.mtu === want.mtu &&
-      have.ipv6?.subnet === want.ipv6?.subnet &&
-      isSamePlain(have.spec, want.spec))
+    sent === current ||
+    (sent.vni === current.vni &&
+      sent.subnet === current.subnet &&
+      sent.gateway === current.gateway &&
+      sent.mtu === current.mtu &&
+      sent.ipv6?.subnet === current.ipv6?.subnet &&
+      isJsonEqual(sent.spec, current.spec))
   );
 }
 
-function isSamePeer(have: NetworkPeer, want: NetworkPeer): boolean {
+function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
   return (
-    have === want ||
-    (have.nodeId === want.nodeId &&
-      have.nodeAddress === want.nodeAddress &&
-      have.address === want.address &&
-      have.mac === want.mac &&
-      have.named === want.named &&
-      have.serviceName === want.serviceName &&
-      have.hostname === want.hostname &&
-      have.containerName === want.containerName &&
-      isSamePlain(have.aliases, want.aliases))
+    sent === current ||
+    (sent.nodeId === current.nodeId &&
+      sent.nodeAddress === current.nodeAddress &&
+      sent.address === current.address &&
+      sent.mac === current.mac &&
+      sent.named === current.named &&
+      sent.serviceName === current.serviceName &&
+      sent.hostname === current.hostname &&
+      sent.containerName === current.containerName &&
+      isJsonEqual(sent.aliases, current.aliases))
   );
 }
 
-export function isSamePlain(a: unknown, b: unknown): boolean {
+export function isJsonEqual(a: unknown, b: unknown): boolean {
   return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
 
-function changed<V>(
-  have: ReadonlyMap<string, V>,
-  want: ReadonlyMap<string, V>,
+function changedValues<V>(
+  sent: ReadonlyMap<string, V>,
+  current: ReadonlyMap<string, V>,
   isSame: (a: V, b: V) => boolean,
 ): V[] {
   const found: V[] = [];
-  for (const [key, wanted] of want) {
-    const old = have.get(key);
+  for (const [key, wanted] of current) {
+    const old = sent.get(key);
     if (old === undefined || !isSame(old, wanted)) found.push(wanted);
   }
   return found;
 }
 
-function missing(have: ReadonlyMap<string, unknown>, want: ReadonlyMap<string, unknown>): string[] {
-  return [...have.keys()].filter((key) => !want.has(key));
+function missingKeys(
+  sent: ReadonlyMap<string, unknown>,
+  current: ReadonlyMap<string, unknown>,
+): string[] {
+  return [...sent.keys()].filter((key) => !current.has(key));
 }
 
 function isEmpty({ put, remove }: AssignmentDiff): boolean {

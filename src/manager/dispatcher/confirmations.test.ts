@@ -1,4 +1,5 @@
-// Goal: only a leader that a majority has confirmed gives assignments. Method: a confirmation that the test decides.
+// Checks that a leader sends assignments only after a quorum has confirmed it. The test controls
+// the confirmation.
 import { expect, test } from "vitest";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { createTestChannel } from "../testing/channel.ts";

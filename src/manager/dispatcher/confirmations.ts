@@ -1,27 +1,27 @@
 /**
- * Connections of agents that wait until a majority has confirmed this leader. A leader that is deposed and does not
- * know it yet has old assignments, and an agent that took them would stop its newer tasks.
+ * Holds agent connections until a quorum has confirmed this leader. A deposed leader that does not
+ * know it yet has stale assignments, which would make an agent stop its newer tasks.
  */
 import type { AgentChannel } from "./session.ts";
 
-export interface ConfirmationsParts {
-  /** Resolves when the store holds all that was committed at the time of the call. */
+export interface ConfirmationsOptions {
+  /** Resolves when the store contains everything that was committed at the time of the call. */
   readonly linearize: () => Promise<void>;
-  /** Sends the agent on to another manager. */
+  /** Redirects the agent to another manager. */
   readonly refuse: (channel: AgentChannel) => void;
 }
 
 export class Confirmations {
-  readonly #parts: ConfirmationsParts;
+  readonly #options: ConfirmationsOptions;
   readonly #waiting = new Set<AgentChannel>();
 
-  constructor(parts: ConfirmationsParts) {
-    this.#parts = parts;
+  constructor(options: ConfirmationsOptions) {
+    this.#options = options;
   }
 
   /** Calls `accept` after the confirmation, unless the connection was closed or refused meanwhile. */
   add(channel: AgentChannel, accept: () => void): void {
-    const { linearize, refuse } = this.#parts;
+    const { linearize, refuse } = this.#options;
     this.#waiting.add(channel);
     channel.onClose(() => this.#waiting.delete(channel));
     linearize().then(
@@ -33,6 +33,6 @@ export class Confirmations {
   refuseAll(): void {
     const channels = [...this.#waiting];
     this.#waiting.clear();
-    for (const channel of channels) this.#parts.refuse(channel);
+    for (const channel of channels) this.#options.refuse(channel);
   }
 }

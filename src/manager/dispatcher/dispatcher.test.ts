@@ -44,7 +44,7 @@ describe("a session", () => {
     ]);
   });
 
-  test("is told that its node is on record once that is stored, and once only", async () => {
+  test("receives `registered` exactly once, after the node's state is stored", async () => {
     const t = setUp();
     t.proposer.commit([updateRow("nodes", t.node("n1"), { state: "unknown" })]);
     t.proposer.unavailable = true;
@@ -60,7 +60,7 @@ describe("a session", () => {
     expect(kinds(pair).filter((kind) => kind === "registered")).toHaveLength(1);
   });
 
-  test("takes back what an earlier leader wrote of the node when it was silent", async () => {
+  test("reverts the down state that an earlier leader wrote for the node", async () => {
     const t = setUp();
     const pair = t.connect("n1");
     await t.clock.advance(10);
@@ -71,7 +71,7 @@ describe("a session", () => {
     expect(t.node("n1")).toMatchObject({ state: "ready", stateMessage: "" });
   });
 
-  test("of a node that is as it was writes nothing", async () => {
+  test("of an unchanged node writes nothing", async () => {
     const t = setUp();
     t.connect("n1", { clusterAddress: "192.0.2.1:2377" });
     const entries = t.proposer.entries.length;
@@ -83,7 +83,7 @@ describe("a session", () => {
     ["another version", "n1", { version: 99 }, "version"],
     ["a node nobody knows", "n9", {}, "unknown-node"],
     ["another node's name", "n1", { nodeId: "n2" }, "unknown-node"],
-  ])("refuses %s", (_what, nodeId, hello, reason) => {
+  ])("rejects %s", (_what, nodeId, hello, reason) => {
     const t = setUp();
     const pair = t.connect(nodeId, hello);
     expect(goodbyes(pair)).toEqual([{ kind: "goodbye", reason, leader: null }]);
@@ -91,7 +91,7 @@ describe("a session", () => {
     expect(t.dispatcher.sessions()).toEqual([]);
   });
 
-  test("tells a removed node that it was removed, before and after", () => {
+  test("notifies a node that is removed before or during the session", () => {
     const t = setUp();
     const pair = t.connect("n1");
     const [cluster] = t.store.view().table("clusters").all();
@@ -107,7 +107,7 @@ describe("a session", () => {
     expect(goodbyes(t.connect("n1"))[0]?.reason).toBe("removed");
   });
 
-  test("takes the place of an older one", async () => {
+  test("replaces an older session", async () => {
     const t = setUp();
     const first = t.connect("n1");
     const second = t.connect("n1");
@@ -116,7 +116,7 @@ describe("a session", () => {
     expect(t.node("n1").state).toBe("ready");
   });
 
-  test("of a copied machine is refused while the original says something", async () => {
+  test("of a cloned host is rejected while the original is sending messages", async () => {
     const t = setUp();
     const original = t.connect("n1", { instance: "a" });
     const copy = t.connect("n1", { instance: "b" });
@@ -125,7 +125,7 @@ describe("a session", () => {
     expect(original.closed()).toBeNull();
   });
 
-  test("of a daemon that started again takes the place of one that says nothing more", async () => {
+  test("of a restarted daemon replaces a silent session", async () => {
     const t = setUp();
     const killed = t.connect("n1", { instance: "a" });
     const next = t.connect("n1", { instance: "b" });
@@ -161,7 +161,7 @@ describe("a session", () => {
     expect(t.dispatcher.sessions()).toEqual([]);
   });
 
-  test("that never says hello is closed", async () => {
+  test("that never sends a hello is closed", async () => {
     const t = setUp();
     const pair = createTestChannel<ToAgent, ToManager>();
     t.dispatcher.accept(pair.near, { nodeId: "n1", role: "worker", address: "" });
@@ -169,7 +169,7 @@ describe("a session", () => {
     expect(pair.closed()).toMatch(/no hello/);
   });
 
-  test("ends with the leader's address when another leads", () => {
+  test("ends with the new leader's address when leadership is lost", () => {
     const t = setUp();
     const pair = t.connect("n1");
     t.dispatcher.stop("192.0.2.2:2377");
@@ -181,7 +181,7 @@ describe("a session", () => {
 });
 
 describe("liveness", () => {
-  test("a node that falls silent is down after three heartbeats, one that beats is not", async () => {
+  test("a node is down after three missed heartbeats, but not while it sends them", async () => {
     const t = setUp();
     const silent = t.connect("n1");
     const beating = t.connect("n2");
@@ -203,7 +203,7 @@ describe("liveness", () => {
     ["silent for three periods of docker's default, which somebody set,", 5, false],
     ["without session for as long", 5, true],
   ])(
-    "a node of a patient cluster is down when it is %s, also when that was set later",
+    "with a longer heartbeat period, a node is down when it is %s, even if the period was set later",
     async (_name, seconds, hangsUp) => {
       const t = setUp();
       const pair = t.connect("n1");
@@ -221,7 +221,7 @@ describe("liveness", () => {
     },
   );
 
-  test("a node whose session closed is down when it does not come back soon", async () => {
+  test("a node whose session closed is down unless it reconnects soon", async () => {
     const t = setUp();
     const other = t.connect("n2");
     t.connect("n1").hangUp();
@@ -252,7 +252,7 @@ describe("liveness", () => {
 });
 
 describe("assignments", () => {
-  test("go out as differences, those of one moment together", async () => {
+  test("are sent as diffs, with concurrent changes in one message", async () => {
     const t = setUp();
     const pair = t.connect("n1");
     await t.clock.advance(10);
@@ -279,7 +279,7 @@ describe("assignments", () => {
     expect(last.remove.tasks).toEqual(["b"]);
   });
 
-  test("a manager that comes is told to every node, once", async () => {
+  test("a new manager is announced once to every node", async () => {
     const t = setUp();
     const pair = t.connect("n1", { clusterAddress: "192.0.2.1:2377" });
     await t.clock.advance(10);
@@ -295,7 +295,7 @@ describe("assignments", () => {
     });
   });
 
-  test("a manager with another address is told of itself under that one from the start", () => {
+  test("a manager whose address changed sees its new address in the first membership message", () => {
     const t = setUp();
     const manager = { raftId: "r1", address: "192.0.2.1:2377" };
     t.proposer.commit([updateRow("nodes", t.node("n1"), { manager })]);
@@ -334,7 +334,7 @@ describe("statuses", () => {
     ["says the same", "a", status("running")],
     ["is another node's", "other", status("failed")],
     ["is of a task that is gone", "gone", status("failed")],
-  ])("one that %s changes nothing and is done with", async (_what, taskId, one) => {
+  ])("a status that %s changes nothing and is acknowledged", async (_what, taskId, one) => {
     const t = setUp();
     t.addTask("a", "n1");
     t.addTask("other", "n2", "running");
@@ -367,7 +367,7 @@ describe("statuses", () => {
     expect(t.store.digest()).toBe(before);
   });
 
-  test("survive a time without leader and a conflict with another writer", async () => {
+  test("survive a period without a leader and a conflict with another writer", async () => {
     const t = setUp();
     t.addTask("a", "n1");
     const pair = t.connect("n1");
@@ -391,7 +391,7 @@ describe("statuses", () => {
     expect(kinds(pair).filter((kind) => kind === "status-stored")).toHaveLength(1);
   });
 
-  test("of the hello are taken like any other", async () => {
+  test("in the hello are handled like any others", async () => {
     const t = setUp();
     t.addTask("a", "n1");
     t.connect("n1", { statuses: [{ taskId: "a", status: status("failed", { exitCode: 3 }) }] });
@@ -400,7 +400,7 @@ describe("statuses", () => {
   });
 });
 
-test("a paused leader first reads the messages that came meanwhile", async () => {
+test("a leader that was paused first reads its queued messages", async () => {
   const t = setUp();
   let heldUpMs = 0;
   const clock = {
@@ -420,13 +420,13 @@ test("a paused leader first reads the messages that came meanwhile", async () =>
   const pair = t.connect("n1", {}, dispatcher);
   await t.clock.advance(2_500);
   heldUpMs = 10_000;
-  // The deadline rings late; a heartbeat lies unread.
+  // The deadline timer fires late, while a heartbeat is still unread.
   await t.clock.advance(1_000);
   pair.say({ kind: "heartbeat", sequence: 1 });
   await t.clock.advance(1_000);
   expect(t.node("n1").state).toBe("ready");
   expect(pair.closed()).toBeNull();
-  // Silent from then on, it is down as usual.
+  // If the node stays silent after that, it is marked down as usual.
   await t.clock.advance(17_000);
   expect(t.node("n1").state).toBe("down");
   dispatcher.stop(null);

@@ -1,4 +1,7 @@
-/** The dispatcher: the leader's sessions with all agents, their liveness, assignments and reports. */
+/**
+ * The dispatcher manages the leader's sessions with all agents. It tracks their liveness, sends
+ * assignments and stores status reports.
+ */
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
@@ -13,20 +16,20 @@ import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {
+  activeIngressNetwork,
+  applyDiff,
   assignmentsFor,
   diffAssignments,
-  networkOfAll,
-  nothingStale,
-  patch,
-  setOf,
+  emptyStale,
+  toAssignmentSet,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
-import { isToldToStop, LeavingTasks, nodesOn } from "./leaving-tasks.ts";
+import { isStopRequest, LeavingTasks, nodesOnNetworks } from "./leaving-tasks.ts";
 import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
-import { clusterOf, managersOf } from "./node-rows.ts";
+import { findCluster, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
-import { checkedReport, isDescription, storeStatus } from "./reports.ts";
+import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
 import {
   type AgentChannel,
@@ -41,38 +44,44 @@ import {
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
 
-export interface DispatcherParts {
+export interface DispatcherOptions {
   readonly store: Store;
   readonly proposer: Proposer;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly probeHost?: ProbeHost | undefined;
-  /** The daemon's timeouts. Absent: this component has its own. */
+  /** The daemon's timeouts. If absent, the dispatcher creates its own. */
   readonly timeouts?: Timeouts | undefined;
 }
 
 export interface Dispatcher {
-  /** Begins to lead. Nodes that are not heard of for a while are down. */
+  /** Starts the dispatcher. Nodes that do not connect within a grace period are marked down. */
   start(): void;
-  /** Stops leading: says goodbye to every node, with the new leader's `host:port` where it is known. */
+  /**
+   * Stops the dispatcher and sends every node a goodbye, with the new leader's `host:port` if it is
+   * known.
+   */
   stop(leader: string | null): void;
-  /** Takes a node's connection over; refuses with a goodbye what it cannot serve. */
+  /** Takes over a node's connection. If it cannot be served, it is closed with a goodbye. */
   accept(channel: AgentChannel, peer: SessionPeer): void;
-  /** Every session, in no order. */
+  /** Returns all sessions, in no particular order. */
   sessions(): readonly SessionInfo[];
 }
 
 type Goodbye = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
-/** A dispatcher that does nothing until it is started. */
-export function createDispatcher(parts: DispatcherParts): Dispatcher {
-  return new LeaderDispatcher(parts);
+/** Creates a dispatcher, which does nothing until it is started. */
+export function createDispatcher(options: DispatcherOptions): Dispatcher {
+  return new LeaderDispatcher(options);
 }
 
 class LeaderDispatcher implements Dispatcher {
-  /** Their clock is the monotonic one: a leader whose time is set must not think its nodes silent. */
-  readonly #parts: DispatcherParts;
+  /**
+   * The clock in these options is monotonic, so that setting the wall clock does not make nodes
+   * appear silent.
+   */
+  readonly #options: DispatcherOptions;
   readonly #wallClock: Clock;
   readonly #writer: RowWriter;
   readonly #notices = new StoredNotices(
@@ -80,7 +89,7 @@ class LeaderDispatcher implements Dispatcher {
   );
   readonly #sessions = new Map<string, Session>();
   readonly #arrivals: Arrivals;
-  /** Sessions that know a network. */
+  /** The sessions that have each network, by network ID. */
   readonly #byNetwork = new Map<string, Set<Session>>();
   readonly #absent: AbsentNodes;
   readonly #timeouts: Timeouts;
@@ -89,37 +98,37 @@ class LeaderDispatcher implements Dispatcher {
   readonly #stale = new Set<Session>();
   readonly #leaving = new LeavingTasks();
   readonly #isHeld = (taskId: string): boolean => this.#leaving.isHeld(taskId);
-  /** Id of the network that every node has now. */
-  #networkOfAll: string | null = null;
+  /** The ID of the ingress network, while every node needs it. */
+  #ingressNetworkId: string | null = null;
   #membershipStale = false;
   #cancelFlush: (() => void) | null = null;
   #unwatch: (() => void) | null = null;
   #stopped = false;
   #leader: string | null = null;
 
-  constructor(given: DispatcherParts) {
-    const parts = { ...given, clock: monotonic(given.clock) };
-    this.#parts = parts;
-    this.#wallClock = given.clock;
-    this.#writer = createRowWriter(parts);
+  constructor(input: DispatcherOptions) {
+    const options = { ...input, clock: monotonic(input.clock) };
+    this.#options = options;
+    this.#wallClock = input.clock;
+    this.#writer = createRowWriter(options);
     this.#states = new NodeStates({
-      ...parts,
+      ...options,
       writer: this.#writer,
-      sessionOf: (nodeId) => this.#sessions.get(nodeId),
+      getSession: (nodeId) => this.#sessions.get(nodeId),
     });
-    const timeouts = given.timeouts ?? new Timeouts(given.clock);
+    const timeouts = input.timeouts ?? new Timeouts(input.clock);
     const heartbeats = new HeartbeatMonitor(
-      { ...parts, timeouts, sessions: () => this.#sessions.values() },
-      (one) => this.#expire(one),
+      { ...options, timeouts, sessions: () => this.#sessions.values() },
+      (session) => this.#expire(session),
     );
     this.#timeouts = timeouts;
     this.#heartbeats = heartbeats;
-    this.#absent = new AbsentNodes({ ...parts, timeouts, heartbeats }, (nodeId) =>
+    this.#absent = new AbsentNodes({ ...options, timeouts, heartbeats }, (nodeId) =>
       this.#states.declareDown(nodeId),
     );
     this.#arrivals = new Arrivals({
-      clock: parts.clock,
-      log: parts.log,
+      clock: options.clock,
+      log: options.log,
       getSession: (nodeId) => this.#sessions.get(nodeId),
       refuseDuplicate: (channel) => this.#closeChannel(channel, "duplicate"),
     });
@@ -127,12 +136,13 @@ class LeaderDispatcher implements Dispatcher {
 
   start(): void {
     assert(this.#unwatch === null && !this.#stopped, "a dispatcher is started once");
-    this.#unwatch = this.#parts.store.watch((committed) => this.#observe(committed));
-    const view = this.#parts.store.view();
-    this.#networkOfAll = networkOfAll(view)?.id ?? null;
+    this.#unwatch = this.#options.store.watch((committed) => this.#observe(committed));
+    const view = this.#options.store.view();
+    this.#ingressNetworkId = activeIngressNetwork(view)?.id ?? null;
     this.#absent.expectAll();
     this.#states.start();
-    // An earlier leader may have been waiting for the nodes, or not even have told them.
+    // The previous leader may have been delaying these stops, or may not have sent the changes at
+    // all.
     const running = [...view.table("tasks").by("state", "running")];
     this.#hold(running.filter(({ desired }) => isTerminal(desired)));
   }
@@ -174,7 +184,7 @@ class LeaderDispatcher implements Dispatcher {
     channel.onMessage((message) => {
       if (this.#stopped) return;
       if (!isMessage(message)) {
-        channel.close("a message is an object with a kind");
+        channel.close("a message must be an object with a kind");
         return;
       }
       if (session !== null) {
@@ -190,18 +200,18 @@ class LeaderDispatcher implements Dispatcher {
     channel.onClose((reason) => {
       this.#arrivals.remove(channel);
       if (session === null || this.#sessions.get(session.nodeId) !== session) return;
-      this.#parts.log.info({ nodeId: peer.nodeId, reason }, "session closed");
+      this.#options.log.info({ nodeId: peer.nodeId, reason }, "session closed");
       this.#drop(session);
       this.#absent.expect(session.nodeId, peer.relay);
     });
   }
 
-  /** Opens the session of a node that said hello, or refuses it. */
+  /** Opens a session for a node that sent a hello, or rejects it. */
   #openSession(channel: AgentChannel, peer: SessionPeer, hello: Hello): Session | null {
-    const { store, clock, random, log } = this.#parts;
+    const { store, clock, random, log } = this.#options;
     const view = store.view();
     if (hello.version !== sessionVersion) return this.#closeChannel(channel, "version");
-    const cluster = clusterOf(view);
+    const cluster = findCluster(view);
     const node = view.table("nodes").get(peer.nodeId);
     if (node === undefined || hello.nodeId !== peer.nodeId) {
       const removed = cluster?.removedNodes.includes(peer.nodeId) === true;
@@ -212,11 +222,11 @@ class LeaderDispatcher implements Dispatcher {
       channel.close("hello: the description or the address is malformed");
       return null;
     }
-    const before = this.#sessions.get(node.id);
-    if (before !== undefined) this.#closeSession(before, "superseded");
+    const previous = this.#sessions.get(node.id);
+    if (previous !== undefined) this.#closeSession(previous, "superseded");
     this.#absent.arrived(node.id);
 
-    this.#holdOwn(node.id, view);
+    this.#holdNodeTasks(node.id, view);
     const session: Session = {
       id: random.id(),
       nodeId: node.id,
@@ -233,7 +243,7 @@ class LeaderDispatcher implements Dispatcher {
       appliedRevision: 0,
       lastHeardAt: clock.now(),
       cancelDeadline: () => {},
-      stale: nothingStale(),
+      stale: emptyStale(),
       membership: "",
       load: null,
       registered: false,
@@ -244,10 +254,14 @@ class LeaderDispatcher implements Dispatcher {
     this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     adjustPace(session, view, this.#timeouts.floor);
-    this.#tellMembership(session, view, managersOf(view), cluster);
-    channel.send({ kind: "assign-all", revision: session.revision, set: setOf(session.have) });
-    this.#heartbeats.tellSuspects(session);
-    this.#takeStatuses(session, hello.statuses);
+    this.#sendMembership(session, view, managerAddresses(view), cluster);
+    channel.send({
+      kind: "assign-all",
+      revision: session.revision,
+      set: toAssignmentSet(session.have),
+    });
+    this.#heartbeats.sendSuspects(session);
+    this.#storeStatuses(session, hello.statuses);
     if (hello.isShuttingDown === true) this.#states.declareShuttingDown(session);
     this.#states.register(session, hello.description);
     log.info({ nodeId: node.id, session: session.id }, "session opened");
@@ -255,24 +269,24 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #receive(session: Session, message: ToManager): void {
-    session.lastHeardAt = this.#parts.clock.now();
+    session.lastHeardAt = this.#options.clock.now();
     switch (message.kind) {
       case "heartbeat":
         session.load = message.load ?? session.load;
         this.#heartbeats.noteHeartbeat(session, message);
-        // A follower answers the heartbeats of the sessions that it carries.
+        // A follower answers the heartbeats of the sessions that it relays.
         if (session.peer.relay === undefined) {
           session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
         }
-        adjustPace(session, this.#parts.store.view(), this.#timeouts.floor);
+        adjustPace(session, this.#options.store.view(), this.#timeouts.floor);
         return;
       case "status":
-        this.#takeStatuses(session, message.updates);
+        this.#storeStatuses(session, message.updates);
         return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
-          this.#forgetLeft(session);
+          this.#pruneLeftNetworks(session);
           this.#release(this.#leaving.applied(session.nodeId, session.appliedRevision));
         }
         return;
@@ -286,13 +300,13 @@ class LeaderDispatcher implements Dispatcher {
         this.#states.declareShuttingDown(session);
         return;
       case "hello":
-        session.channel.close("hello is said once");
+        session.channel.close("received a second hello");
         return;
       case "find-image":
-        // The node's image store answers it, before the dispatcher sees it.
+        // The node's image store handles this message before it reaches the dispatcher.
         return;
       default:
-        // A newer agent may say more than this manager knows.
+        // Ignore unknown messages from a newer agent.
         message satisfies never;
     }
   }
@@ -300,7 +314,7 @@ class LeaderDispatcher implements Dispatcher {
   // Liveness.
 
   #expire(session: Session): void {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#options;
     const silentMs = clock.now() - session.lastHeardAt;
     log.warn({ nodeId: session.nodeId, silentMs }, "heartbeats missed");
     this.#drop(session);
@@ -310,12 +324,12 @@ class LeaderDispatcher implements Dispatcher {
 
   // Statuses.
 
-  #takeStatuses(session: Session, updates: readonly unknown[]): void {
+  #storeStatuses(session: Session, updates: readonly unknown[]): void {
     if (!Array.isArray(updates)) return;
     for (const update of updates.slice(0, statusesPerMessageMax)) {
-      const report = checkedReport(update);
+      const report = parseStatusReport(update);
       if (report === null) {
-        this.#parts.log.warn({ nodeId: session.nodeId }, "a status report is malformed; dropped");
+        this.#options.log.warn({ nodeId: session.nodeId }, "dropped a malformed status report");
         continue;
       }
       const { taskId, status } = report;
@@ -336,7 +350,7 @@ class LeaderDispatcher implements Dispatcher {
   // Assignments and membership.
 
   #observe({ changes }: Committed): void {
-    const view = this.#parts.store.view();
+    const view = this.#options.store.view();
     const leaving: Task[] = [];
     for (const change of changes) {
       const touched = touchedBy(change, view);
@@ -354,51 +368,54 @@ class LeaderDispatcher implements Dispatcher {
         }
       }
       if (change.table === "nodes") this.#observeNode(change);
-      if (change.table === "clusters") this.#changeMembership();
-      if (change.table === "tasks" && isToldToStop(change)) leaving.push(change.after);
+      if (change.table === "clusters") this.#markMembershipStale();
+      if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
     }
     this.#hold(leaving);
-    const ofAll = networkOfAll(view)?.id ?? null;
-    if (ofAll === this.#networkOfAll) return;
-    this.#networkOfAll = ofAll;
+    const ingressId = activeIngressNetwork(view)?.id ?? null;
+    if (ingressId === this.#ingressNetworkId) return;
+    this.#ingressNetworkId = ingressId;
     for (const session of this.#sessions.values()) this.#markStale(session);
   }
 
   /** Delays the stop of tasks until no node on their networks routes clients to them. */
   #hold(tasks: readonly Task[]): void {
     if (tasks.length === 0) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#options;
     const until = after(clock.now(), leavingMsMax);
     for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdFor(id, this.#nodesOf(attachments), until);
+      if (attachments.length > 0) this.#holdFor(id, this.#routingNodes(attachments), until);
     }
     this.#scheduleFlush();
   }
 
-  #nodesOf(attachments: Task["attachments"]): Set<string> {
-    return nodesOn(attachments, this.#byNetwork, this.#absent.ids());
+  #routingNodes(attachments: Task["attachments"]): Set<string> {
+    return nodesOnNetworks(attachments, this.#byNetwork, this.#absent.ids());
   }
 
   #holdFor(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
     if (!this.#leaving.hold(taskId, nodeIds, until)) return;
-    this.#parts.clock.wakeAt(until, () => this.#release(this.#leaving.expired(until)));
+    this.#options.clock.wakeAt(until, () => this.#release(this.#leaving.expired(until)));
   }
 
-  /** Delays the stop of this node's tasks: after an absence it still routes clients to them, and so may nodes that a new leader has not heard yet. */
-  #holdOwn(nodeId: string, view: View): void {
-    const until = after(this.#parts.clock.now(), leavingMsMax);
+  /**
+   * Delays the stop of a reconnected node's tasks. That node may still route clients to them, and
+   * so may nodes that have not connected to a new leader yet.
+   */
+  #holdNodeTasks(nodeId: string, view: View): void {
+    const until = after(this.#options.clock.now(), leavingMsMax);
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
       if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
-      this.#holdFor(id, this.#nodesOf(attachments).add(nodeId), until);
+      this.#holdFor(id, this.#routingNodes(attachments).add(nodeId), until);
       this.#scheduleFlush();
     }
   }
 
-  /** Their nodes may hear now that these tasks are to stop. */
+  /** Lets the stop requests for these tasks be sent to their nodes. */
   #release(taskIds: readonly string[]): void {
     if (taskIds.length === 0 || this.#stopped) return;
-    const tasks = this.#parts.store.view().table("tasks");
+    const tasks = this.#options.store.view().table("tasks");
     for (const id of taskIds) {
       this.#markStale(this.#sessions.get(tasks.get(id)?.nodeId ?? ""));
     }
@@ -418,11 +435,11 @@ class LeaderDispatcher implements Dispatcher {
     }
     if (before !== null) this.#states.observe(before.id, now);
     if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(now?.manager ?? null)) {
-      this.#changeMembership();
+      this.#markMembershipStale();
     }
   }
 
-  #changeMembership(): void {
+  #markMembershipStale(): void {
     this.#membershipStale = true;
     this.#scheduleFlush();
   }
@@ -436,7 +453,7 @@ class LeaderDispatcher implements Dispatcher {
 
   #scheduleFlush(): void {
     if (this.#cancelFlush !== null || this.#stopped) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#options;
     this.#cancelFlush = clock.wakeAt(after(clock.now(), assignWindowMs), () => {
       this.#cancelFlush = null;
       this.#flush();
@@ -444,38 +461,38 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #flush(): void {
-    const view = this.#parts.store.view();
+    const view = this.#options.store.view();
     const stale = [...this.#stale];
     this.#stale.clear();
-    for (const session of stale) this.#assign(session, view);
+    for (const session of stale) this.#sendDiff(session, view);
     this.#release(this.#leaving.sent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;
     this.#membershipStale = false;
-    const managers = managersOf(view);
-    const cluster = clusterOf(view);
+    const managers = managerAddresses(view);
+    const cluster = findCluster(view);
     for (const session of this.#sessions.values()) {
-      this.#tellMembership(session, view, managers, cluster);
+      this.#sendMembership(session, view, managers, cluster);
     }
   }
 
-  #assign(session: Session, view: View): void {
+  #sendDiff(session: Session, view: View): void {
     const { have, stale, nodeId } = session;
-    session.stale = nothingStale();
+    session.stale = emptyStale();
     const diff = diffAssignments(have, view, nodeId, stale, this.#isHeld);
     if (diff === null) return;
     for (const { id } of diff.put.networks) this.#joinNetwork(session, id);
     for (const id of diff.remove.networks) session.left.set(id, session.revision + 1);
-    patch(have, diff);
-    // The secrets of an encrypted network come before it.
+    applyDiff(have, diff);
+    // Send the secrets of an encrypted network before the network itself.
     if (diff.put.networks.some(isEncrypted) || diff.remove.networks.length > 0) {
-      this.#tellMembership(session, view, managersOf(view), clusterOf(view));
+      this.#sendMembership(session, view, managerAddresses(view), findCluster(view));
     }
     const from = session.revision;
     session.revision += 1;
     session.channel.send({ kind: "assign-diff", from, revision: session.revision, ...diff });
   }
 
-  #tellMembership(
+  #sendMembership(
     session: Session,
     view: View,
     managers: readonly string[],
@@ -497,8 +514,8 @@ class LeaderDispatcher implements Dispatcher {
     else found.add(session);
   }
 
-  /** Ends what the session has to do with networks that its node has left. */
-  #forgetLeft(session: Session): void {
+  /** Unsubscribes the session from the networks that its node has confirmed leaving. */
+  #pruneLeftNetworks(session: Session): void {
     for (const [id, revision] of session.left) {
       if (revision > session.appliedRevision) continue;
       session.left.delete(id);
@@ -512,7 +529,7 @@ class LeaderDispatcher implements Dispatcher {
     if (found?.size === 0) this.#byNetwork.delete(networkId);
   }
 
-  // Ends.
+  // Session teardown.
 
   #closeSession(session: Session, reason: Goodbye): void {
     this.#drop(session);

@@ -1,4 +1,7 @@
-/** Decides when a node with a session has been silent for too long. Silence that is not the node's fault does not count. */
+/**
+ * Decides when a node with a session has been silent for too long. Silence that the leader or a
+ * relay caused is not counted.
+ */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
@@ -8,16 +11,16 @@ import {
   flappingDampingMs,
   flappingSilenceMs,
   flappingWindowMs,
-  patienceStepMs,
+  multiplierStepMs,
   suspectAfterMs,
 } from "./limits.ts";
-import { clusterOf } from "./node-rows.ts";
+import { findCluster } from "./node-rows.ts";
 import { type Session, silenceMs } from "./session.ts";
 import { Suspects } from "./suspects.ts";
 
-export interface HeartbeatMonitorParts {
+export interface HeartbeatMonitorOptions {
   readonly store: Store;
-  /** Monotonic. */
+  /** A monotonic clock. */
   readonly clock: Clock;
   readonly timeouts: Timeouts;
   readonly sessions: () => Iterable<Session>;
@@ -26,53 +29,53 @@ export interface HeartbeatMonitorParts {
 /** The delays observed on the link to one agent process. The record outlives the agent's sessions. */
 interface LinkHistory {
   readonly instance: string | undefined;
-  /** From the lateness of heartbeats as they arrive here. */
+  /** The multiplier derived from how late the agent's heartbeats arrive. */
   readonly observed: TimeoutMultiplier;
-  /** From the lateness of replies as they arrive at the agent. */
+  /** The multiplier that the agent reports, derived from how late the replies arrive. */
   reported: number;
   heartbeatAt: InstantMs;
-  /** `excusedMs` at the last heartbeat. */
+  /** The value of `#excusedMs` at the last heartbeat. */
   excusedMs: number;
-  /** When the agent last returned from a silence. */
+  /** When the agent last resumed after a silence. */
   returnedAt: InstantMs | null;
   /** Until this time the link counts as flapping. */
   flappingUntil: InstantMs;
 }
 
 export class HeartbeatMonitor {
-  readonly #parts: HeartbeatMonitorParts;
+  readonly #options: HeartbeatMonitorOptions;
   readonly #onSilent: (session: Session) => void;
   readonly #suspects: Suspects;
   readonly #histories = new Map<string, LinkHistory>();
 
-  constructor(parts: HeartbeatMonitorParts, onSilent: (session: Session) => void) {
-    this.#parts = parts;
+  constructor(options: HeartbeatMonitorOptions, onSilent: (session: Session) => void) {
+    this.#options = options;
     this.#onSilent = onSilent;
-    this.#suspects = new Suspects(parts);
+    this.#suspects = new Suspects(options);
   }
 
   /** Watches a new session until `unwatch` is called. */
-  watch(session: Session, reportedPatience: unknown): void {
-    const now = this.#parts.clock.now();
+  watch(session: Session, reportedMultiplier: unknown): void {
+    const now = this.#options.clock.now();
     const before = this.#histories.get(session.nodeId);
-    const known = before?.instance === session.instance ? before : undefined;
+    const sameInstance = before?.instance === session.instance ? before : undefined;
     const history: LinkHistory = {
       instance: session.instance,
-      observed: known?.observed ?? new TimeoutMultiplier(),
-      reported: clampTimeoutMultiplier(reportedPatience),
+      observed: sameInstance?.observed ?? new TimeoutMultiplier(),
+      reported: clampTimeoutMultiplier(reportedMultiplier),
       heartbeatAt: now,
       excusedMs: this.#excusedMs(session),
-      returnedAt: known?.returnedAt ?? null,
-      flappingUntil: known?.flappingUntil ?? (0 as InstantMs),
+      returnedAt: sameInstance?.returnedAt ?? null,
+      flappingUntil: sameInstance?.flappingUntil ?? (0 as InstantMs),
     };
-    if (known !== undefined) this.#noteGap(session, history, now - known.heartbeatAt);
+    if (sameInstance !== undefined) this.#noteGap(session, history, now - sameInstance.heartbeatAt);
     this.#histories.set(session.nodeId, history);
     this.#suspects.remove(session.nodeId);
     this.#check(session, history, now);
   }
 
-  /** Call this after the welcome. */
-  tellSuspects(session: Session): void {
+  /** Sends the current list of suspects. Call it after the welcome. */
+  sendSuspects(session: Session): void {
     this.#suspects.tell(session);
   }
 
@@ -88,7 +91,7 @@ export class HeartbeatMonitor {
   noteHeartbeat(session: Session, heartbeat: Extract<ToManager, { kind: "heartbeat" }>): void {
     const history = this.#histories.get(session.nodeId);
     if (history === undefined) return;
-    const now = this.#parts.clock.now();
+    const now = this.#options.clock.now();
     const excusedMs = this.#excusedMs(session);
     const gapMs = now - history.heartbeatAt - (excusedMs - history.excusedMs);
     history.observed.noteInterval(gapMs, session.heartbeatMs * session.scale);
@@ -99,14 +102,15 @@ export class HeartbeatMonitor {
     this.#suspects.remove(session.nodeId);
   }
 
-  /** The time that a node gets now where a healthy node under a healthy leader gets `usualMs`. */
-  allowedMs(nodeId: string, usualMs: number, leastPatience = 1): number {
-    const { clock, timeouts } = this.#parts;
+  /** Returns a node's current timeout, given the timeout `baseMs` for a healthy node and leader. */
+  allowedMs(nodeId: string, baseMs: number, minMultiplier = 1): number {
+    const { clock, timeouts } = this.#options;
     const history = this.#histories.get(nodeId);
-    const ofLink = history === undefined ? 1 : Math.max(history.observed.factor, history.reported);
-    const patience = Math.max(leastPatience, timeouts.patience, ofLink);
+    const linkMultiplier =
+      history === undefined ? 1 : Math.max(history.observed.factor, history.reported);
+    const multiplier = Math.max(minMultiplier, timeouts.patience, linkMultiplier);
     const isFlapping = history !== undefined && clock.now() < history.flappingUntil;
-    const allowedMs = Math.round(usualMs + (patience - 1) * patienceStepMs);
+    const allowedMs = Math.round(baseMs + (multiplier - 1) * multiplierStepMs);
     return isFlapping ? Math.max(allowedMs, flappingSilenceMs) : allowedMs;
   }
 
@@ -115,58 +119,66 @@ export class HeartbeatMonitor {
     this.#histories.delete(nodeId);
   }
 
-  /** Detects a flapping link: one that keeps returning from silences that make a healthy node Down. */
+  /**
+   * Detects a flapping link, which repeatedly recovers from silences long enough to mark a healthy
+   * node down.
+   */
   #noteGap(session: Session, history: LinkHistory, gapMs: number): void {
-    if (gapMs < this.#usualSilenceMs(session)) return;
-    const now = this.#parts.clock.now();
+    if (gapMs < this.#baseSilenceMs(session)) return;
+    const now = this.#options.clock.now();
     if (history.returnedAt !== null && now - history.returnedAt <= flappingWindowMs) {
       history.flappingUntil = after(now, flappingDampingMs);
     }
     history.returnedAt = now;
   }
 
-  #usualSilenceMs(session: Session): number {
-    return silenceMs(clusterOf(this.#parts.store.view()), session);
+  #baseSilenceMs(session: Session): number {
+    return silenceMs(findCluster(this.#options.store.view()), session);
   }
 
   /**
-   * A counter of the time in which the node's messages could not arrive for other reasons than its own. The stalls of a
-   * relay connection include those of this process.
+   * Returns the total time during which the node's messages were blocked by a stall of this process
+   * or of a relay. A relay connection's stall time includes that of this process.
    */
   #excusedMs({ nodeId, peer: { relay } }: Session): number {
-    const isCarried = relay !== undefined && relay.nodeId !== nodeId;
-    return isCarried ? relay.connection.stalledMs : this.#parts.timeouts.stalledMs;
+    const isRelayed = relay !== undefined && relay.nodeId !== nodeId;
+    return isRelayed ? relay.connection.stalledMs : this.#options.timeouts.stalledMs;
   }
 
-  /** Makes the node a suspect if its heartbeat is late. Returns the time until the next check, which is short because patience can decay. */
+  /**
+   * Marks the node as a suspect if its heartbeat is late. Returns the time until the next check,
+   * which is short because the multiplier can decay.
+   */
   #checkSuspect(
     { nodeId, peer: { relay }, heartbeatMs, scale }: Session,
     silentMs: number,
   ): number {
     // In a large swarm some heartbeat is always late, and each change would be sent to all nodes.
     if (scale > 1) return heartbeatMs * scale * 2;
-    const leftMs = this.allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
-    if (leftMs > 0) return Math.min(leftMs, heartbeatMs + suspectAfterMs);
-    const isCarried = relay !== undefined && relay.nodeId !== nodeId;
-    if (!isCarried || relay.connection.silentMs < suspectAfterMs) this.#suspects.add(nodeId);
+    const remainingMs = this.allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
+    if (remainingMs > 0) return Math.min(remainingMs, heartbeatMs + suspectAfterMs);
+    const isRelayed = relay !== undefined && relay.nodeId !== nodeId;
+    if (!isRelayed || relay.connection.silentMs < suspectAfterMs) this.#suspects.add(nodeId);
     return suspectAfterMs;
   }
 
   #check(session: Session, history: LinkHistory, dueAt: InstantMs): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#options;
     const { nodeId, peer, heartbeatMs } = session;
     const now = clock.now();
-    const usualMs = this.#usualSilenceMs(session);
-    const ofRelay = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
+    const baseMs = this.#baseSilenceMs(session);
+    const relayMultiplier = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
     const silentMs = now - session.lastHeardAt - (this.#excusedMs(session) - history.excusedMs);
-    const leftMs = this.allowedMs(nodeId, usualMs, ofRelay) - silentMs;
-    // If this timer fired late, the node's messages may still wait in the socket.
+    const remainingMs = this.allowedMs(nodeId, baseMs, relayMultiplier) - silentMs;
+    // If this timer fired late, the node's messages may still be waiting in the socket.
     const isLate = now - dueAt >= heartbeatMs;
-    if (leftMs <= 0 && !isLate) {
+    if (remainingMs <= 0 && !isLate) {
       this.#onSilent(session);
       return;
     }
-    const waitMs = isLate ? heartbeatMs : Math.min(leftMs, this.#checkSuspect(session, silentMs));
+    const waitMs = isLate
+      ? heartbeatMs
+      : Math.min(remainingMs, this.#checkSuspect(session, silentMs));
     const next = after(now, waitMs);
     session.cancelDeadline = clock.wakeAt(next, () => this.#check(session, history, next));
   }

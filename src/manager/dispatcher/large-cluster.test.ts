@@ -3,8 +3,8 @@ import { insertRow, updateRow } from "../../store/actions.ts";
 import { beat, type DispatcherWorld, type Pair, setUp } from "../testing/dispatcher-world.ts";
 import { testNode } from "../testing/rows.ts";
 
-/** Adds nodes that nobody waits for, up to `size`. */
-function grown(size: number, t: DispatcherWorld = setUp()): DispatcherWorld {
+/** Adds nodes that the dispatcher does not wait for, until the cluster has `size` nodes. */
+function growCluster(size: number, t: DispatcherWorld = setUp()): DispatcherWorld {
   const from = t.store.view().table("nodes").size;
   const rows = Array.from({ length: size - from }, (_, at) =>
     testNode(`more${from + at}`, { state: "down" }),
@@ -21,15 +21,15 @@ test.each([
   [100, []],
   [101, [2]],
   [1_000, [5]],
-])("an agent among %i nodes is told the slowdowns %j", async (size, told) => {
-  const t = grown(size);
+])("an agent in a cluster of %i nodes receives the slowdowns %j", async (size, told) => {
+  const t = growCluster(size);
   const pair = t.connect("n1");
   expect(slowdowns(pair)).toEqual(told);
   await beat(t, [pair], 1_000);
   expect(slowdowns(pair)).toEqual(told);
 });
 
-test("a leader with a slowdown of its own tells it in a small cluster, and waits that much longer", async () => {
+test("a leader with --slowdown sends it even in a small cluster, and extends its timeouts to match", async () => {
   const t = setUp(10);
   expect(slowdowns(t.connect("n1"))).toEqual([10]);
   await t.clock.advance(29_000);
@@ -38,10 +38,10 @@ test("a leader with a slowdown of its own tells it in a small cluster, and waits
   expect([t.node("n1").state, t.node("n2").state]).toEqual(["down", "ready"]);
 });
 
-test("an open session follows the cluster's size, but not beyond a period that was set", async () => {
+test("an open session adapts to the cluster size, but does not exceed a configured period", async () => {
   const t = setUp();
   const pair = t.connect("n1");
-  await beat(grown(401, t), [pair], 500);
+  await beat(growCluster(401, t), [pair], 500);
   for (const row of [...t.store.view().table("clusters").all()]) {
     t.proposer.commit([
       updateRow("clusters", row, { spec: { ...row.spec, heartbeatPeriodNs: 2.5e9 } }),
@@ -55,7 +55,7 @@ test.each([
   ["falls silent", 15_000],
   ["hangs up", 30_000],
 ])("a node that %s has %i ms", async (how, ms) => {
-  const t = grown(401);
+  const t = growCluster(401);
   const pair = t.connect("n1");
   if (how === "hangs up") pair.hangUp();
   await t.clock.advance(ms - 100);
@@ -69,16 +69,16 @@ test.each([
   [401, 1_000, 31_000],
   [401, 29_000, 59_000],
 ])(
-  "a new leader of %i nodes that hears one after %i ms waits %i ms for the others",
+  "a new leader of %i nodes that gets a session after %i ms waits %i ms for the others",
   async (size, cameMs, waitsMs) => {
-    const t = grown(size);
+    const t = growCluster(size);
     t.dispatcher.stop(null);
     const next = t.make();
     next.start();
     await t.clock.advance(cameMs);
     const pair = t.connect("n1", {}, next);
     await t.clock.advance(waitsMs - cameMs - 100);
-    // A node that comes a second time gains the others nothing.
+    // A node that connects a second time does not extend the grace period of the others.
     pair.hangUp();
     t.connect("n1", {}, next);
     expect(t.node("n2").state).toBe("ready");
@@ -87,15 +87,15 @@ test.each([
   },
 );
 
-test("a slow session is asked for a heartbeat when a copy of its machine comes", () => {
-  const t = grown(401);
+test("a slow session is asked for a heartbeat when a clone of its host connects", () => {
+  const t = growCluster(401);
   const original = t.connect("n1", { instance: "a" });
   t.connect("n1", { instance: "b" });
   expect(slowdowns(original)).toEqual([5, 5]);
 });
 
 test.each([3_600_000, -3_600_000])(
-  "a leader whose clock is set by %i ms finds a silent node down neither sooner nor later",
+  "shifting the leader's clock by %i ms does not change when a silent node is marked down",
   async (byMs) => {
     const t = setUp(10);
     const pair = t.connect("n1");

@@ -1,4 +1,7 @@
-/** Goal: a task is told to stop when no node leads clients to it any more. How: two nodes of one network, and what each is told. */
+/**
+ * Checks that a task's stop is sent only after no node routes clients to it. The tests use two
+ * nodes on one network.
+ */
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -6,7 +9,7 @@ import { beat, type Pair, service, setUp, status } from "../testing/dispatcher-w
 import { testTask } from "../testing/rows.ts";
 import { leavingMsMax } from "./limits.ts";
 
-describe("a task that is to stop", () => {
+describe("a task that must stop", () => {
   const attachment = (host: number) => ({
     networkId: "net",
     address: `10.0.1.${host}`,
@@ -14,7 +17,7 @@ describe("a task that is to stop", () => {
     mac: `02:42:0a:00:01:0${host}`,
     aliases: [],
   });
-  /** Two tasks of one network, on a node each. */
+  /** Creates two tasks on one network, each on its own node. */
   function setUpNetwork() {
     const t = setUp();
     t.proposer.commit([insertRow("networks", aNetwork("net"))]);
@@ -29,7 +32,7 @@ describe("a task that is to stop", () => {
       t.proposer.commit([updateRow("tasks", t.task("a"), { desired: "shutdown" })]);
     return { ...t, stop };
   }
-  /** The task as the node was told last, and whether the node routes clients to it. */
+  /** Returns the task as last sent to the node, and whether the node routes clients to it. */
   function told(pair: Pair, taskId: string) {
     const sets = pair.sent.flatMap((message) =>
       message.kind === "assign-all"
@@ -47,7 +50,7 @@ describe("a task that is to stop", () => {
     pair.say({ kind: "applied", revision: Math.max(...revisions) });
   };
 
-  test("is told when no node routes clients to it any more", async () => {
+  test("is stopped once no node routes clients to it", async () => {
     const t = setUpNetwork();
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     for (const pair of [n1, n2]) apply(pair);
@@ -66,7 +69,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("is told after a while whatever other nodes do", async () => {
+  test("is stopped after a timeout, regardless of the other nodes", async () => {
     const t = setUpNetwork();
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     await t.clock.advance(10);
@@ -77,7 +80,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("goes on under a new leader until the other nodes are connected and route no clients to it", async () => {
+  test("keeps running under a new leader until the other nodes have connected and stopped routing to it", async () => {
     const t = setUpNetwork();
     t.stop();
     const next = t.make();
@@ -91,7 +94,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("waits for a node that is late until its row says that it is down", async () => {
+  test("waits for a late node until that node is marked down", async () => {
     const t = setUpNetwork();
     const n1 = t.connect("n1");
     apply(n1);
@@ -107,7 +110,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("waits for a node that fell silent until its row says that it is down", async () => {
+  test("waits for a silent node until that node is marked down", async () => {
     const t = setUpNetwork();
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     for (const pair of [n1, n2]) apply(pair);
@@ -124,7 +127,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("waits for a node that has still to leave the network", async () => {
+  test("waits for a node that has not left the network yet", async () => {
     const t = setUpNetwork();
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     for (const pair of [n1, n2]) apply(pair);
@@ -140,7 +143,7 @@ describe("a task that is to stop", () => {
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
-  test("that no node routes to is told at once", async () => {
+  test("is stopped immediately if no node routes to it", async () => {
     const t = setUpNetwork();
     t.addTask("c", "n1", "running");
     const n1 = t.connect("n1");

@@ -1,4 +1,5 @@
-// Goal: a task is told to stop when the last node that routed to it has applied another revision, and never later than agreed.
+// Checks that a task is released once all nodes that routed to it have applied a newer revision, or
+// at its deadline.
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { LeavingTasks } from "./leaving-tasks.ts";
@@ -23,14 +24,14 @@ test("waits until every node has applied the revision without the task", () => {
   expect(leaving.isHeld("t")).toBe(false);
 });
 
-test("is told to stop at once when no node routes to it", () => {
+test("is released immediately if no node routes to it", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a"], until);
   leaving.hold("u", [], until);
   expect(leaving.sent(sessions(["a", 7, 7]))).toEqual(["t", "u"]);
 });
 
-test("waits for a node without session until it is back, and no longer than agreed", () => {
+test("waits for a node without a session until it reconnects or the deadline passes", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a", "b"], until);
   expect(leaving.sent(sessions(["a", 1, 1]))).toEqual([]);

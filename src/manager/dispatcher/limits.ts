@@ -1,57 +1,83 @@
-/** Limits of the dispatcher, each with its unit. */
+/** Limits and timeouts of the dispatcher. */
 
-/** Longest time between two heartbeats of a node in a small cluster. Where a longer period was set its silence may be longer. */
+/**
+ * The maximum heartbeat interval in a small cluster. A longer configured period only extends the
+ * time until a node is down.
+ */
 export const heartbeatMsMax = 1_000;
-/** Nodes for each step by which heartbeats and graces get longer, since one leader answers them all. */
+/**
+ * The heartbeat scale grows by one step for each of this many nodes, because one leader answers all
+ * heartbeats.
+ */
 export const nodesPerScaleStep = 100;
-/** The last such step, as a factor: it gives docker's period of 5 s. */
+/** The maximum heartbeat scale, which results in Docker's period of 5 s. */
 export const heartbeatScaleMax = 5;
-/** Shortest time between two heartbeats; a spec below it would be all heartbeats. */
+/** The minimum heartbeat interval. A shorter one would flood the leader with heartbeats. */
 export const heartbeatMsMin = 100;
-/** Heartbeats are spread by so much either way, so that nodes do not beat together. */
+/**
+ * The jitter of the heartbeat interval in each direction, so that nodes do not send heartbeats at
+ * the same time.
+ */
 export const heartbeatSpread = 0.1;
-/** A node that is silent for so many heartbeat periods of the cluster's spec is down. */
+/** A node is down after it has been silent for this many of the cluster's heartbeat periods. */
 export const missedHeartbeatsMax = 3;
-/** How long a node whose session closed may take to come back (a daemon restarts) before it is down. */
+/**
+ * How long a node whose session closed has to reconnect before it is marked down, for example
+ * during a daemon restart.
+ */
 export const reconnectGraceMs = 3_000;
-/** In a small swarm, a node whose heartbeat is this late is a suspect: longer than one TCP retransmission. */
+/**
+ * In a small swarm, a node whose heartbeat is this late becomes a suspect. The delay exceeds one
+ * TCP retransmission.
+ */
 export const suspectAfterMs = 300;
-/** A suspect that lost its session stays one for this long, so that its tasks get no clients while "down" is being committed. */
+/**
+ * A suspect that lost its session remains a suspect for this long, so that its tasks get no clients
+ * until "down" is committed.
+ */
 export const suspectLingerMs = 1_000;
-/** Each step of patience above 1 adds this much to the time that a node may be silent or absent. */
-export const patienceStepMs = 3_000;
-/** A node that returns from a second silence within this time is flapping. */
+/**
+ * Each step of the timeout multiplier above 1 adds this much to the time that a node may be silent
+ * or absent.
+ */
+export const multiplierStepMs = 3_000;
+/** A node that recovers from a second silence within this time is considered flapping. */
 export const flappingWindowMs = 60_000;
-/** For `flappingDampingMs` after that it may be silent for `flappingSilenceMs`. */
+/** For `flappingDampingMs`, a flapping node may be silent for up to `flappingSilenceMs`. */
 export const flappingDampingMs = 30_000;
 export const flappingSilenceMs = 15_000;
-/** How long a new leader waits for nodes that it has not heard of before they are down: they must find it first. */
+/** How long a new leader waits for nodes to find it before it marks them down. */
 export const leaderGraceMs = 6_000;
-/** How long a new connection may take to say hello. */
+/** How long a new connection may take to send its hello. */
 export const helloTimeoutMs = 5_000;
-/** How long a node that has a session is listened to when another process says that it is that node: longer than its heartbeats are apart. */
+/**
+ * How long to wait for a message on an existing session when another process claims the same node.
+ * It exceeds the heartbeat interval.
+ */
 export const duplicateCheckMs = 1_500;
-/** Changes of assignments that come within this time of the first go out together. */
+/** Assignment changes within this time of the first one are sent together. */
 export const assignWindowMs = 2;
-/** How long a task that is to stop goes on at most, while nodes that do not answer may still lead clients to it. */
+/** The maximum delay of a task's stop while unresponsive nodes may still route clients to it. */
 export const leavingMsMax = 2_000;
-/** Statuses and node states that come within this time of the first are proposed together. */
+/** Task statuses and node states within this time of the first one are proposed together. */
 export const writeWindowMs = 4;
-/** Time without a proposal after which the next write does not wait for that window. */
+/** After this long without a proposal, the next write skips the batching window. */
 export const writeQuietMs = 50;
-/** Rows of one proposal. */
+/** Maximum number of rows in one proposal. */
 export const writesPerProposalMax = 1_000;
-/** Proposals of the dispatcher that may be under way; more would only conflict. */
+/**
+ * Maximum number of the dispatcher's proposals in flight. More would only conflict with each other.
+ */
 export const writesInFlightMax = 2;
-/** How long to wait before a write that could not be proposed is tried again. */
+/** The delay before a failed proposal is retried. */
 export const writeRetryMs = 200;
-/** Longest message and error text of a task's status that is stored, in characters. */
+/** Maximum stored length of a task status's message and error. */
 export const statusTextLengthMax = 4_096;
-/** Statuses of one message that are looked at; an agent sends far fewer. */
+/** Maximum number of statuses that are processed from one message. Agents send far fewer. */
 export const statusesPerMessageMax = 10_000;
-/** Longest id of a container, in characters. */
+/** Maximum length of a container ID. */
 export const idLengthMax = 256;
-/** Ports in host mode that a task's status may tell of. */
+/** Maximum number of host-mode ports in a task status. */
 export const portsMax = 1_024;
-/** Longest description of a node as JSON, in characters: it is a row that every manager keeps. */
+/** Maximum length of a node description as JSON. It is limited because every manager stores it. */
 export const descriptionLengthMax = 65_536;

@@ -1,4 +1,5 @@
-// Goal: only nodes with an encrypted network know its secrets, and they know them before the network. Method: two nodes, and what each is told in which order.
+// Checks that only nodes with an encrypted network receive the secrets, and that they receive them
+// before the network.
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
@@ -8,7 +9,10 @@ import { testTask } from "../testing/rows.ts";
 
 const secret = { number: 1, secret: "5f".repeat(32) };
 
-/** Each message that concerns networks, in order: whether it has secrets, or the networks that it brings. */
+/**
+ * Summarizes the network-related messages in order, as whether each has secrets or which networks
+ * it adds.
+ */
 function told(pair: Pair): readonly (string | boolean)[] {
   return pair.sent.flatMap((message): readonly (string | boolean)[] => {
     if (message.kind === "membership") return [message.networkSecrets !== undefined];
@@ -17,7 +21,7 @@ function told(pair: Pair): readonly (string | boolean)[] {
   });
 }
 
-test("secrets are told to the nodes of an encrypted network, before it, and as long as they have it", async () => {
+test("nodes receive the secrets before an encrypted network, and only while they have one", async () => {
   const t = setUp();
   const plain = aNetwork("enc");
   const spec = { ...plain.spec, driverOptions: { encrypted: "" } };

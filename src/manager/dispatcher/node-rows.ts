@@ -1,4 +1,4 @@
-/** The dispatcher's reads and writes of node rows and of the cluster's row. */
+/** Helpers with which the dispatcher reads and writes node rows and the cluster row. */
 
 import type { Cluster } from "../../model/cluster.ts";
 import type { Node } from "../../model/node.ts";
@@ -6,14 +6,17 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { TrustedRoot } from "../../wire/session.ts";
 
-/** The cluster's row, once there is one. */
-export function clusterOf(view: View): Cluster | null {
+/** Returns the cluster row, or null if it does not exist yet. */
+export function findCluster(view: View): Cluster | null {
   const [cluster] = view.table("clusters").by("name", "default");
   return cluster ?? null;
 }
 
-/** The root that nodes are to trust and who signs for them, as a part of their membership; empty while no root says its key. */
-export function rootOf(cluster: Cluster | null): { readonly root?: TrustedRoot } {
+/**
+ * Returns the trusted root and current issuer for a membership message. It is empty if the root has
+ * no key digest.
+ */
+export function trustedRootField(cluster: Cluster | null): { readonly root?: TrustedRoot } {
   if (cluster === null) return {};
   const { rootCa, nextRoot } = cluster;
   const issuerKey = (nextRoot ?? rootCa).keyDigest;
@@ -22,8 +25,8 @@ export function rootOf(cluster: Cluster | null): { readonly root?: TrustedRoot }
     : { root: { certificatePem: rootCa.certificatePem, issuerKey } };
 }
 
-/** `host:port` of every manager. */
-export function managersOf(view: View): readonly string[] {
+/** Returns the `host:port` of every manager. */
+export function managerAddresses(view: View): readonly string[] {
   const found: string[] = [];
   for (const node of view.table("nodes").by("manager", "yes")) {
     if (node.manager !== null) found.push(node.manager.address);
@@ -31,35 +34,38 @@ export function managersOf(view: View): readonly string[] {
   return found;
 }
 
-/** The node's address: as it reports it, or the one it connects from if it listens on every address. */
-export function addressOf(
+/**
+ * Returns the address that the node reports, or its source address if it listens on all addresses.
+ */
+export function resolveNodeAddress(
   listening: string,
-  seen: string,
+  sourceAddress: string,
   node: Node,
 ): Pick<Node, "address" | "clusterAddress"> {
   const colon = listening.lastIndexOf(":");
   if (colon < 0) return { address: node.address, clusterAddress: node.clusterAddress };
   const host = listening.slice(0, colon);
   if (!["", "0.0.0.0", "[::]"].includes(host)) return { address: host, clusterAddress: listening };
-  // An agent beside its own manager is seen under an address that leads nobody else there.
-  const known = seen === "" || seen.startsWith("127.") ? node.address : seen;
-  return { address: known, clusterAddress: known + listening.slice(colon) };
+  // An agent on a manager's host connects from a loopback address, which other nodes cannot use.
+  const address =
+    sourceAddress === "" || sourceAddress.startsWith("127.") ? node.address : sourceAddress;
+  return { address: address, clusterAddress: address + listening.slice(colon) };
 }
 
-/** Writes a node with some fields changed; null when they are so already. */
-export function updateNodeIfOther(
+/** Returns the action that updates a node, or null if no field would change. */
+export function updateNodeIfChanged(
   node: Node,
   changed: Partial<Omit<Node, "id" | "meta">>,
 ): Action | null {
   const next = { ...node, ...changed };
-  if (JSON.stringify(sorted(next)) === JSON.stringify(sorted(node))) return null;
+  if (JSON.stringify(sortKeys(next)) === JSON.stringify(sortKeys(node))) return null;
   return updateRow("nodes", node, changed);
 }
 
-/** Plain data with its keys in order: a row that was decoded has them in another one. */
-function sorted(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(sorted);
+/** Sorts object keys recursively, because a decoded row may have them in a different order. */
+function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
   if (typeof value !== "object" || value === null) return value;
   const entries = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1));
-  return Object.fromEntries(entries.map(([key, member]) => [key, sorted(member)]));
+  return Object.fromEntries(entries.map(([key, member]) => [key, sortKeys(member)]));
 }

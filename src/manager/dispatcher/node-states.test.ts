@@ -1,4 +1,4 @@
-/** The dispatcher's handling of stopped daemons and of nodes that return from a silence. */
+/** Tests how the dispatcher handles stopped daemons and nodes that return after a silence. */
 import { describe, expect, test } from "vitest";
 import { isShuttingDown } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -37,7 +37,7 @@ describe("a daemon that announces its stop", () => {
     expect(t.node("n1")).toMatchObject({ state: "ready", stateMessage: "" });
   });
 
-  test("is down at once if it leaves the swarm", async () => {
+  test("is down immediately if it leaves the swarm", async () => {
     const t = setUp();
     await stopDaemon(t, true);
     expect(t.node("n1")).toMatchObject({ state: "down", silence: { hasLeft: true } });
@@ -107,19 +107,22 @@ describe("a node that returns with a suspended task", () => {
   test.each([
     ["running", "running"],
     ["preparing", "ready"],
-  ] as const)("that is %s is told %s, until the suspension ends", async (state, desired) => {
-    const t = await suspended(state);
-    const pair = t.connect("n1");
-    await t.clock.advance(100);
-    expect(pair.sent.find(({ kind }) => kind === "assign-all")).toMatchObject({
-      set: { tasks: [{ desired }] },
-    });
-    t.proposer.commit([updateRow("tasks", t.task("a"), { suspension: null })]);
-    await t.clock.advance(100);
-    expect(pair.sent.at(-1)).toMatchObject({ put: { tasks: [{ desired: "shutdown" }] } });
-  });
+  ] as const)(
+    "that is %s gets the desired state %s until the suspension ends",
+    async (state, desired) => {
+      const t = await suspended(state);
+      const pair = t.connect("n1");
+      await t.clock.advance(100);
+      expect(pair.sent.find(({ kind }) => kind === "assign-all")).toMatchObject({
+        set: { tasks: [{ desired }] },
+      });
+      t.proposer.commit([updateRow("tasks", t.task("a"), { suspension: null })]);
+      await t.clock.advance(100);
+      expect(pair.sent.at(-1)).toMatchObject({ put: { tasks: [{ desired: "shutdown" }] } });
+    },
+  );
 
-  test("is marked ready only after the end of that task is stored", async () => {
+  test("is marked ready only after that task's terminal state is stored", async () => {
     const t = await suspended("running");
     const order: string[] = [];
     t.store.watch(({ changes }) => order.push(changes.map(({ table }) => table).join()));

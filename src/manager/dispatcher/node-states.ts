@@ -3,7 +3,7 @@ import { after } from "../../lib/clock.ts";
 import { isShuttingDown, type Node, type NodeDescription } from "../../model/node.ts";
 import { isSuspended } from "../../model/task.ts";
 import type { Action, Store, View } from "../../store/types.ts";
-import { addressOf, updateNodeIfOther } from "./node-rows.ts";
+import { resolveNodeAddress, updateNodeIfChanged } from "./node-rows.ts";
 import type { RowWriter } from "./row-writer.ts";
 import type { Session } from "./session.ts";
 import { StoppedDaemons, type StoppedDaemonsParts } from "./stopped-daemons.ts";
@@ -11,30 +11,30 @@ import { StoppedDaemons, type StoppedDaemonsParts } from "./stopped-daemons.ts";
 /** The interval at which a returning node checks whether its task statuses are stored. */
 const statusesStoredPollMs = 10;
 
-export interface NodeStatesParts extends StoppedDaemonsParts {
+export interface NodeStatesOptions extends StoppedDaemonsParts {
   readonly store: Store;
   readonly writer: RowWriter;
-  readonly sessionOf: (nodeId: string) => Session | undefined;
+  readonly getSession: (nodeId: string) => Session | undefined;
 }
 
 export class NodeStates {
-  readonly #parts: NodeStatesParts;
+  readonly #options: NodeStatesOptions;
   readonly #stoppedDaemons: StoppedDaemons;
   readonly #descriptions = new WeakMap<Session, NodeDescription>();
-  /** Sessions whose daemon has announced that it stops. */
+  /** The sessions whose daemon has announced that it is stopping. */
   readonly #stopping = new WeakSet<Session>();
 
-  constructor(parts: NodeStatesParts) {
-    this.#parts = parts;
-    this.#stoppedDaemons = new StoppedDaemons(parts, (nodeId, reason) =>
+  constructor(options: NodeStatesOptions) {
+    this.#options = options;
+    this.#stoppedDaemons = new StoppedDaemons(options, (nodeId, reason) =>
       this.#write(nodeId, (node) =>
-        node.state === "disconnected" && !this.#isPresent(nodeId) ? down(node, reason) : null,
+        node.state === "disconnected" && !this.#isPresent(nodeId) ? markDown(node, reason) : null,
       ),
     );
   }
 
   start(): void {
-    for (const node of this.#parts.store.view().table("nodes").all()) {
+    for (const node of this.#options.store.view().table("nodes").all()) {
       this.#stoppedDaemons.observe(node.id, node);
     }
   }
@@ -43,10 +43,10 @@ export class NodeStates {
     this.#stoppedDaemons.stop();
   }
 
-  /** Follows a change of a node's row. `node` is null if the row was removed. */
+  /** Handles a change to a node's row. `node` is null if the row was removed. */
   observe(nodeId: string, node: Node | null): void {
     this.#stoppedDaemons.observe(nodeId, node);
-    const { sessionOf, writer } = this.#parts;
+    const { getSession: sessionOf, writer } = this.#options;
     const session = sessionOf(nodeId);
     if (node === null || node.state === "ready" || session === undefined) return;
     // A previous leader's "down" was committed after the node reconnected.
@@ -56,10 +56,10 @@ export class NodeStates {
   /** Marks a silent node as down. A node whose daemon was stopped has its own, longer deadline. */
   declareDown(nodeId: string): void {
     this.#write(nodeId, (node) => {
-      if (this.#parts.sessionOf(nodeId) !== undefined) return null;
-      if (isShuttingDown(node)) return down(node, "the host was shut down");
+      if (this.#options.getSession(nodeId) !== undefined) return null;
+      if (isShuttingDown(node)) return markDown(node, "the host was shut down");
       if (node.state === "down" || node.state === "disconnected") return null;
-      return down(node, `heartbeat failure for node in "${node.state}" state`);
+      return markDown(node, `heartbeat failure for node in "${node.state}" state`);
     });
   }
 
@@ -71,14 +71,14 @@ export class NodeStates {
     this.#declareReady(session);
   }
 
-  /** Records that the node's daemon stops, or that the node leaves the swarm. */
+  /** Records that the node's daemon is stopping, or that the node is leaving the swarm. */
   declareStopping(session: Session, leavesSwarm: boolean): void {
     this.#stopping.add(session);
     const write = (node: Node): Action | null => {
       if (this.#isPresent(node.id)) return null;
-      if (leavesSwarm) return down(node, "the node has left the swarm", { hasLeft: true });
+      if (leavesSwarm) return markDown(node, "the node has left the swarm", { hasLeft: true });
       if (node.state !== "ready") return null;
-      return updateNodeIfOther(node, {
+      return updateNodeIfChanged(node, {
         state: "disconnected",
         stateMessage: "the daemon was stopped; its tasks stay in service for two minutes",
         ...(node.hostShutdown === true && { hostShutdown: false }),
@@ -92,7 +92,7 @@ export class NodeStates {
     this.#stopping.add(session);
     this.#writeNotice(session, (node) => {
       if (this.#isPresent(node.id)) return null;
-      return updateNodeIfOther(node, {
+      return updateNodeIfChanged(node, {
         state: "disconnected",
         stateMessage: "the host is shutting down",
         hostShutdown: true,
@@ -108,7 +108,7 @@ export class NodeStates {
   }
 
   #declareReady(session: Session): void {
-    const { clock, store } = this.#parts;
+    const { clock, store } = this.#options;
     const description = this.#descriptions.get(session);
     if (description === undefined || !this.#isCurrent(session)) return;
     if (this.#stopping.has(session)) return;
@@ -119,10 +119,10 @@ export class NodeStates {
     }
     const write = (node: Node): Action | null => {
       if (!this.#isCurrent(session)) return null;
-      const seen = addressOf(session.listening, session.peer.address, node);
-      return updateNodeIfOther(node, {
-        ...seen,
-        manager: node.manager && { ...node.manager, address: seen.clusterAddress },
+      const addresses = resolveNodeAddress(session.listening, session.peer.address, node);
+      return updateNodeIfChanged(node, {
+        ...addresses,
+        manager: node.manager && { ...node.manager, address: addresses.clusterAddress },
         state: "ready",
         stateMessage: "",
         ...(node.hostShutdown === true && { hostShutdown: false }),
@@ -139,18 +139,18 @@ export class NodeStates {
 
   #hasUnstoredStatuses(nodeId: string, view: View): boolean {
     for (const task of view.table("tasks").by("node", nodeId)) {
-      if (isSuspended(task) && this.#parts.writer.isPending(`task/${task.id}`)) return true;
+      if (isSuspended(task) && this.#options.writer.isPending(`task/${task.id}`)) return true;
     }
     return false;
   }
 
   #isCurrent(session: Session): boolean {
-    return this.#parts.sessionOf(session.nodeId) === session;
+    return this.#options.getSession(session.nodeId) === session;
   }
 
-  /** Returns true if the node has a session and has not announced that it stops. */
+  /** Returns true if the node has a session and has not announced that it is stopping. */
   #isPresent(nodeId: string): boolean {
-    const session = this.#parts.sessionOf(nodeId);
+    const session = this.#options.getSession(nodeId);
     return session !== undefined && !this.#stopping.has(session);
   }
 
@@ -159,11 +159,11 @@ export class NodeStates {
       const node = view.table("nodes").get(nodeId);
       return node === undefined ? null : write(node);
     };
-    this.#parts.writer.write(`node/${nodeId}`, writeRow, done);
+    this.#options.writer.write(`node/${nodeId}`, writeRow, done);
   }
 }
 
-function down(node: Node, stateMessage: string, more: { hasLeft?: true } = {}): Action | null {
-  const silence = { elapsedMs: 0, isMassOutage: false, ...more };
-  return updateNodeIfOther(node, { state: "down", stateMessage, silence });
+function markDown(node: Node, stateMessage: string, extra: { hasLeft?: true } = {}): Action | null {
+  const silence = { elapsedMs: 0, isMassOutage: false, ...extra };
+  return updateNodeIfChanged(node, { state: "down", stateMessage, silence });
 }

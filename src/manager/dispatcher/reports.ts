@@ -1,4 +1,4 @@
-/** Agents' reports, checked and turned into row changes. */
+/** Validates the agents' reports and converts them to row changes. */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { NodeDescription } from "../../model/node.ts";
@@ -10,7 +10,7 @@ import type { Action } from "../../store/types.ts";
 import type { StatusReport } from "../../wire/session.ts";
 import { descriptionLengthMax, idLengthMax, portsMax, statusTextLengthMax } from "./limits.ts";
 
-/** States that an agent says; the others are the managers' own. */
+/** The states that an agent may report. Only managers set the other states. */
 const reportable: ReadonlySet<TaskState> = new Set<TaskState>([
   "accepted",
   "preparing",
@@ -24,8 +24,8 @@ const reportable: ReadonlySet<TaskState> = new Set<TaskState>([
 ]);
 
 /**
- * The write that stores `status` for `task`, reported by node `nodeId`; null when there is nothing to store: the task is
- * gone or another node's, it is further already, or it says the same.
+ * Returns the action that stores a status reported by node `nodeId`. Returns null if the task does
+ * not exist, belongs to another node, is already in a later state, or has the same status.
  */
 export function storeStatus(
   task: Task | undefined,
@@ -34,18 +34,19 @@ export function storeStatus(
   now: InstantMs,
 ): Action | null {
   if (task === undefined || task.nodeId !== nodeId) return null;
-  // Not placed as far as this manager knows, or ended for good: an observed state never goes back.
+  // Ignore reports for a task that is not assigned yet or has already ended. The observed state
+  // never moves backward.
   if (isBefore(task.status.state, "assigned") || isTerminal(task.status.state)) return null;
   if (isBefore(status.state, task.status.state) || isSameStatus(task.status, status)) return null;
-  const runs = status.state === "running" && (task.runningAt ?? null) === null;
+  const startsRunning = status.state === "running" && (task.runningAt ?? null) === null;
   return updateRow("tasks", task, {
     status: { ...status, appliedAt: now },
-    ...(runs ? { runningAt: now } : {}),
+    ...(startsRunning ? { runningAt: now } : {}),
   });
 }
 
-/** A report in the shape it must have, with its texts cut to size; null for anything else. */
-export function checkedReport(report: unknown): StatusReport | null {
+/** Validates a status report and truncates its strings. Returns null if it is malformed. */
+export function parseStatusReport(report: unknown): StatusReport | null {
   if (!isRecord(report) || typeof report["taskId"] !== "string") return null;
   const status = report["status"];
   if (!isRecord(status) || !reportable.has(status["state"] as TaskState)) return null;
@@ -72,23 +73,23 @@ export function checkedReport(report: unknown): StatusReport | null {
   };
 }
 
-/** Whether a node described itself in the shape the rows need. */
+/** Returns whether the value is a valid node description. */
 export function isDescription(value: unknown): value is NodeDescription {
   if (!isRecord(value) || !isRecord(value["resources"]) || !isRecord(value["engineLabels"])) {
     return false;
   }
-  const texts = ["hostname", "os", "architecture", "engineVersion", "dataPathAddress"];
+  const stringFields = ["hostname", "os", "architecture", "engineVersion", "dataPathAddress"];
   return (
-    texts.every((name) => typeof value[name] === "string") &&
+    stringFields.every((name) => typeof value[name] === "string") &&
     isNumber(value["resources"]["nanoCpus"]) &&
     isNumber(value["resources"]["memoryBytes"]) &&
     isNumber(value["underlayMtu"]) &&
     (value["externalDataPath"] ?? true) === true &&
     [value["routes"], value["nameServers"] ?? []].every(
-      (list) => Array.isArray(list) && list.every((one) => typeof one === "string"),
+      (list) => Array.isArray(list) && list.every((item) => typeof item === "string"),
     ) &&
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&
-    (value["certificate"] === undefined || isHeldCertificate(value["certificate"])) &&
+    (value["certificate"] === undefined || isCertificateDigests(value["certificate"])) &&
     ["undefined", "string"].includes(typeof (value["encryptionProblem"] ?? "")) &&
     Number.isSafeInteger(value["featureLevel"] ?? 0) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
@@ -96,7 +97,7 @@ export function isDescription(value: unknown): value is NodeDescription {
   );
 }
 
-function isHeldCertificate(value: unknown): boolean {
+function isCertificateDigests(value: unknown): boolean {
   return (
     isRecord(value) &&
     ["trustRoot", "issuerKey", "key"].every((name) => typeof value[name] === "string")
@@ -107,10 +108,10 @@ function isResources(value: unknown): boolean {
   return (
     Array.isArray(value) &&
     value.every(
-      (one) =>
-        isRecord(one) &&
-        typeof one["kind"] === "string" &&
-        (one["name"] === null ? isNumber(one["value"]) : typeof one["name"] === "string"),
+      (item) =>
+        isRecord(item) &&
+        typeof item["kind"] === "string" &&
+        (item["name"] === null ? isNumber(item["value"]) : typeof item["name"] === "string"),
     )
   );
 }
@@ -138,7 +139,7 @@ function isPort(value: unknown): value is PublishedPort {
   );
 }
 
-/** An id, or something as short. */
+/** Returns whether the value is a string that is no longer than an ID. */
 function isShortText(value: unknown): value is string {
   return typeof value === "string" && value.length <= idLengthMax;
 }

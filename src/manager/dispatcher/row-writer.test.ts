@@ -1,4 +1,5 @@
-// Goal: a lone write does not wait, and writes under load share a proposal. Method: a clock moved by hand.
+// Checks that an isolated write is not delayed, and that writes under load share a proposal. The
+// test advances the clock manually.
 import { expect, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -8,7 +9,7 @@ import { testNode } from "../testing/rows.ts";
 import { writeQuietMs, writeWindowMs } from "./limits.ts";
 import { createRowWriter } from "./row-writer.ts";
 
-test("a write waits for others only where one was proposed lately", async () => {
+test("a write is batched only if another was proposed recently", async () => {
   const [clock, store] = [createTestClock(), createStore()];
   const began = clock.now();
   const proposals: (readonly [atMs: number, rows: number])[] = [];

@@ -1,4 +1,7 @@
-/** Writes rows for sessions: batches writes that come close together, and retries a conflict on the fresh row. */
+/**
+ * Writes rows on behalf of sessions. It batches writes that arrive close together, and retries
+ * conflicts with the latest row.
+ */
 import { AssertionError } from "../../lib/assert.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
@@ -12,65 +15,76 @@ import {
   writeWindowMs,
 } from "./limits.ts";
 
-/** A write of one row, decided when it is proposed; null: nothing is left to write. */
+/**
+ * Computes the write for one row when it is proposed. Returns null if there is nothing to write.
+ */
 export type Write = (view: View) => Action | null;
 
 export interface RowWriter {
-  /** Writes `key` with `write`, instead of what was waiting for that key. `done` is called once it is stored, or needs not be. */
+  /**
+   * Queues a write for `key`, replacing any queued one. `done` is called once it is stored or turns
+   * out to be unnecessary.
+   */
   write(key: string, write: Write, done: () => void): void;
-  /** Whether a write of `key` waits or is under way. */
+  /** Returns whether a write for `key` is queued or in flight. */
   isPending(key: string): boolean;
-  /** Forgets everything; nothing is called any more. */
+  /** Drops all writes. No callback is called afterward. */
   stop(): void;
 }
 
-export interface RowWriterParts {
+export interface RowWriterOptions {
   readonly store: Store;
   readonly proposer: Proposer;
   readonly clock: Clock;
   readonly log: Log;
 }
 
-interface Waiting {
+interface QueuedWrite {
   readonly key: string;
   readonly write: Write;
   readonly done: () => void;
 }
 
-export function createRowWriter({ store, proposer, clock, log }: RowWriterParts): RowWriter {
-  const waiting = new Map<string, Waiting>();
-  const underWay = new Map<string, Waiting>();
+export function createRowWriter({ store, proposer, clock, log }: RowWriterOptions): RowWriter {
+  const waiting = new Map<string, QueuedWrite>();
+  const inFlightWrites = new Map<string, QueuedWrite>();
   let inFlight = 0;
-  /** Rows of one proposal: halved when they do not fit an entry, until nothing waits any more. */
+  /**
+   * The current limit of rows per proposal. It is halved when a proposal is too large, and reset
+   * when the queue is empty.
+   */
   let rowsMax = writesPerProposalMax;
-  let cancelAlarm: (() => void) | null = null;
-  /** From then on a write is probably alone, and does not wait for others. */
+  let cancelTimer: (() => void) | null = null;
+  /** After this time, a write is probably isolated and is not delayed for batching. */
   let quietFrom = clock.now();
   let stopped = false;
 
   function flushIn(delayMs: number): void {
-    if (stopped || cancelAlarm !== null) return;
-    cancelAlarm = clock.wakeAt(after(clock.now(), delayMs), () => {
-      cancelAlarm = null;
+    if (stopped || cancelTimer !== null) return;
+    cancelTimer = clock.wakeAt(after(clock.now(), delayMs), () => {
+      cancelTimer = null;
       flush();
     });
   }
 
-  /** Takes what waits, but for keys that are under way: their versions are about to change. */
+  /**
+   * Proposes the queued writes. It skips keys that are in flight, because their versions are about
+   * to change.
+   */
   function flush(): void {
     while (!stopped && inFlight < writesInFlightMax) {
-      const batch: Waiting[] = [];
+      const batch: QueuedWrite[] = [];
       const actions: Action[] = [];
       const view = store.view();
-      for (const one of waiting.values()) {
+      for (const queued of waiting.values()) {
         if (batch.length === rowsMax) break;
-        if (underWay.has(one.key)) continue;
-        waiting.delete(one.key);
-        const action = one.write(view);
+        if (inFlightWrites.has(queued.key)) continue;
+        waiting.delete(queued.key);
+        const action = queued.write(view);
         if (action === null) {
-          one.done();
+          queued.done();
         } else {
-          batch.push(one);
+          batch.push(queued);
           actions.push(action);
         }
       }
@@ -80,21 +94,21 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
     }
   }
 
-  function send(batch: readonly Waiting[], actions: readonly Action[]): void {
+  function send(batch: readonly QueuedWrite[], actions: readonly Action[]): void {
     inFlight += 1;
     quietFrom = after(clock.now(), writeQuietMs);
-    for (const one of batch) underWay.set(one.key, one);
+    for (const queued of batch) inFlightWrites.set(queued.key, queued);
     proposer.propose(actions.map((action) => [action])).then(
       ({ results }) => {
         settle(batch, (index) => results[index]?.ok === true);
         flush();
       },
       (error: unknown) => {
-        if (!(error instanceof ShoalError)) throw asBug(error);
+        if (!(error instanceof ShoalError)) throw toAssertionError(error);
         if (error.code === "invalid") rowsMax = Math.ceil(batch.length / 2);
         log.warn(
           { error: errorMessage(error), rows: batch.length },
-          "statuses not stored; again soon",
+          "failed to store statuses; retrying",
         );
         settle(batch, () => false);
         flushIn(writeRetryMs);
@@ -102,16 +116,16 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
     );
   }
 
-  function settle(batch: readonly Waiting[], isStored: (index: number) => boolean): void {
+  function settle(batch: readonly QueuedWrite[], isStored: (index: number) => boolean): void {
     inFlight -= 1;
-    for (const [index, one] of batch.entries()) {
-      underWay.delete(one.key);
+    for (const [index, queued] of batch.entries()) {
+      inFlightWrites.delete(queued.key);
       if (stopped) continue;
       if (isStored(index)) {
-        // A newer write of this key waits: its `done` is called once it is stored.
-        if (!waiting.has(one.key)) one.done();
-      } else if (!waiting.has(one.key)) {
-        waiting.set(one.key, one);
+        // If a newer write for this key is queued, its `done` is called instead.
+        if (!waiting.has(queued.key)) queued.done();
+      } else if (!waiting.has(queued.key)) {
+        waiting.set(queued.key, queued);
       }
     }
   }
@@ -123,18 +137,18 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterParts)
       const isQuiet = clock.now() >= quietFrom;
       if (inFlight < writesInFlightMax) flushIn(isQuiet ? 0 : writeWindowMs);
     },
-    isPending: (key) => waiting.has(key) || underWay.has(key),
+    isPending: (key) => waiting.has(key) || inFlightWrites.has(key),
     stop() {
       stopped = true;
-      cancelAlarm?.();
-      cancelAlarm = null;
+      cancelTimer?.();
+      cancelTimer = null;
       waiting.clear();
-      underWay.clear();
+      inFlightWrites.clear();
     },
   };
 }
 
-function asBug(error: unknown): AssertionError {
+function toAssertionError(error: unknown): AssertionError {
   const bug = new AssertionError(
     `proposing statuses fails with a ShoalError: ${errorMessage(error)}`,
   );

@@ -18,7 +18,7 @@ import {
   missedHeartbeatsMax,
   nodesPerScaleStep,
 } from "./limits.ts";
-import { addressOf, clusterOf, rootOf } from "./node-rows.ts";
+import { findCluster, resolveNodeAddress, trustedRootField } from "./node-rows.ts";
 
 export type AgentChannel = Channel<ToAgent, ToManager>;
 
@@ -94,13 +94,13 @@ export function silenceMs(
 /** How long a node may be without session: `usual`, and longer where the cluster's size or spec allows a longer silence. */
 export function absenceMs(view: View, usual: number, least = 1): number {
   const scale = heartbeatScale(view, least);
-  return Math.max(usual * scale, missedHeartbeatsMax * periodMs(clusterOf(view), scale));
+  return Math.max(usual * scale, missedHeartbeatsMax * periodMs(findCluster(view), scale));
 }
 
 /** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. `least` is the daemon's own. */
 export function heartbeatScale(view: View, least = 1): number {
   const bySize = Math.ceil(view.table("nodes").size / nodesPerScaleStep);
-  const { heartbeatPeriodNs } = clusterOf(view)?.spec ?? defaultClusterSpec;
+  const { heartbeatPeriodNs } = findCluster(view)?.spec ?? defaultClusterSpec;
   const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
   return Math.max(least, Math.min(bySize, bySpec, heartbeatScaleMax));
 }
@@ -137,7 +137,7 @@ export function membershipOf(
   cluster: Cluster | null,
   view: View,
 ): Extract<ToAgent, { readonly kind: "membership" }> {
-  const own = addressOf(listening, peer.address, node).clusterAddress;
+  const own = resolveNodeAddress(listening, peer.address, node).clusterAddress;
   // A node is a manager from the time it has its Raft id until Raft has let it go; its certificate follows that.
   return {
     kind: "membership",
@@ -147,7 +147,7 @@ export function membershipOf(
     raftId: node.manager?.raftId ?? null,
     dataPathPort: cluster?.dataPathPort ?? 0,
     rights: rightsSummaryOf(view),
-    ...rootOf(cluster),
+    ...trustedRootField(cluster),
     ...([...have.networks.values()].some(isEncrypted) && secretsOf(cluster)),
   };
 }

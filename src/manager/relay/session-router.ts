@@ -107,7 +107,7 @@ export class SessionRouter {
     } else if (message.kind === "hello" && connection.cancelHelloTimeout !== null) {
       this.#takeHello(connection, message);
     } else if (connection.cancelHelloTimeout !== null && !connection.isRelayable) {
-      this.#close(connection, `the first message is hello, not ${String(message.kind)}`);
+      this.#close(connection, `the first message must be hello, not ${String(message.kind)}`);
     } else {
       if (message.kind === "heartbeat" && this.#isResponsive()) {
         connection.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
