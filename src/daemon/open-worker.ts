@@ -1,7 +1,7 @@
 /** The worker of this node: an agent over the engine's containers and the kernel's networks, opened anew for each swarm. */
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
-import { untilQuiet } from "../io/containers/clients.ts";
+import { waitForNoClients } from "../io/containers/clients.ts";
 import { createLoadMeter } from "../io/host/load.ts";
 import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -49,7 +49,7 @@ export function createWorkerOpener(parts: {
           engine,
           images: parts.images,
           clock,
-          untilQuiet: (pid, mostMs) => untilQuiet(clock, pid, mostMs),
+          untilQuiet: (pid, mostMs) => waitForNoClients(clock, pid, mostMs),
         }),
         networks: parts.networks.createTaskNetworks(),
         db,

@@ -2,7 +2,7 @@
 
 import type { ImageNameServer } from "../image/store/content/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
-import { channelOf } from "../io/cluster/ws-channel.ts";
+import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
 import type { Manager } from "../manager/manager.ts";
 import { rightsOf } from "../manager/node-rights.ts";
@@ -41,11 +41,11 @@ export function clusterHandlers(parts: {
     attachments: async (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
       await managerHere().attachment(body, peer),
     session(
-      socket: Parameters<typeof channelOf>[0],
+      socket: Parameters<typeof createWebSocketChannel>[0],
       peer: Parameters<Manager["renew"]>[1],
       address: string,
     ) {
-      const channel = channelOf<ToAgent, ToManager>(socket);
+      const channel = createWebSocketChannel<ToAgent, ToManager>(socket);
       const manager = parts.parts()?.manager;
       if (manager === undefined) {
         channel.send({ kind: "goodbye", reason: "not-leader", leader: parts.anyManager() });
@@ -55,16 +55,16 @@ export function clusterHandlers(parts: {
     relay(socket, peer) {
       const manager = parts.parts()?.manager;
       if (manager === undefined) socket.close(1013, "not a manager");
-      else manager.acceptRelay(channelOf(socket), peer);
+      else manager.acceptRelay(createWebSocketChannel(socket), peer);
     },
-    raft(socket: Parameters<typeof channelOf>[0]) {
+    raft(socket: Parameters<typeof createWebSocketChannel>[0]) {
       const transport = parts.parts()?.transport;
       if (transport === undefined) socket.close(1013, "not a manager");
       else transport.accept(socket);
     },
     logs: parts.taskLogs,
     blobs: parts.blobs,
-    isKeyOf(nodeId: string, key: string) {
+    isLastKnownKey(nodeId: string, key: string) {
       const node = parts.parts()?.manager.store.view().table("nodes").get(nodeId);
       return node?.description?.certificate?.key === key;
     },

@@ -12,7 +12,7 @@ import {
   listenForCluster,
   type TlsIdentity,
 } from "../io/cluster/listener.ts";
-import { channelOf } from "../io/cluster/ws-channel.ts";
+import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { assert, present } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
@@ -258,7 +258,9 @@ export class SwarmMembership {
       identity: () => this.identity,
       dial: (address) => openSocket(address, clusterPaths.raft, this.identity, timeouts.factor),
       dialRelay: async (address) =>
-        channelOf(await openSocket(address, clusterPaths.relay, this.identity, timeouts.factor)),
+        createWebSocketChannel(
+          await openSocket(address, clusterPaths.relay, this.identity, timeouts.factor),
+        ),
       timeouts,
       clock,
       random,

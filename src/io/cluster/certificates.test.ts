@@ -31,7 +31,7 @@ test("sign rejects a malformed request", async () => {
   const root = await certificateAuthority.createRoot(now);
   const identity = { nodeId: "n", clusterId: "c", role: "manager" } as const;
   await expect(certificateAuthority.sign(root, "rubbish", identity, 1, now)).rejects.toThrow(
-    "the request is broken",
+    "the request is malformed",
   );
 });
 

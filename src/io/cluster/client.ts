@@ -33,7 +33,7 @@ import {
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
 import { engineProtocol, type TlsIdentity } from "./listener.ts";
-import { channelOf } from "./ws-channel.ts";
+import { createWebSocketChannel } from "./ws-channel.ts";
 
 /** The idle time after which TCP keepalive probes start on a connection to a node's API. */
 const keepAliveMs = 5_000;
@@ -179,7 +179,9 @@ export async function openSession(
   identity: TlsIdentity,
   timeoutFactor = 1,
 ): Promise<Channel<ToManager, ToAgent>> {
-  return channelOf(await openSocket(address, clusterPaths.session, identity, timeoutFactor));
+  return createWebSocketChannel(
+    await openSocket(address, clusterPaths.session, identity, timeoutFactor),
+  );
 }
 
 /** Opens a WebSocket to a manager. Rejects with the manager's error message if it refuses. */

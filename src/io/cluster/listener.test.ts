@@ -20,7 +20,7 @@ import {
   requestRenewal,
 } from "./client.ts";
 import { type ClusterListener, listenForCluster, type TlsIdentity } from "./listener.ts";
-import { channelOf } from "./ws-channel.ts";
+import { createWebSocketChannel } from "./ws-channel.ts";
 
 const now = Date.now() as InstantMs;
 const clusterId = "c".repeat(25);
@@ -74,7 +74,7 @@ beforeAll(async () => {
       renew: async (_body, peer) => ({ nodeId: peer.nodeId }),
       attachments: async () => ({}),
       session: (socket, peer) => {
-        const channel = channelOf<ToAgent, ToManager>(socket);
+        const channel = createWebSocketChannel<ToAgent, ToManager>(socket);
         channel.onMessage(() =>
           channel.send({ kind: "welcome", session: peer.nodeId, heartbeatMs: 1 }),
         );
@@ -89,7 +89,7 @@ beforeAll(async () => {
       blobs: async (digest, query, asker, response) => {
         response.end(`${digest} ${query} ${asker}`);
       },
-      isKeyOf: () => false,
+      isLastKnownKey: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
       relay: (socket) => socket.close(),
@@ -160,7 +160,9 @@ test("certificates from another root, another cluster and a removed node are rej
     "a certificate of this cluster is needed",
   );
   const other = await identity("manager", "m3", root, "d".repeat(25));
-  await expect(openSocket(address, clusterPaths.raft, other)).rejects.toThrow("of another cluster");
+  await expect(openSocket(address, clusterPaths.raft, other)).rejects.toThrow(
+    "belongs to another cluster",
+  );
   await expect(openSession(address, await identity("worker", "removed"))).rejects.toThrow(
     "was removed from the cluster",
   );

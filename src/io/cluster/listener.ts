@@ -67,7 +67,7 @@ export interface ClusterHandlers {
   nodeRights(nodeId: string): Promise<unknown>;
   readonly access: PeerAccess;
   /** Returns true if this is the node's last known key. `key` is the SHA-256 of the public key. */
-  isKeyOf(nodeId: string, key: string): boolean;
+  isLastKnownKey(nodeId: string, key: string): boolean;
 }
 export interface ClusterListener {
   /** The bound address as `host:port`. */
@@ -251,7 +251,7 @@ class MutualTlsListener implements ClusterListener {
     if (certificate === undefined || peer === null) return false;
     return (
       Date.parse(certificate.validTo) > Date.now() &&
-      this.#handlers.isKeyOf(peer.nodeId, keyDigest(certificate))
+      this.#handlers.isLastKnownKey(peer.nodeId, keyDigest(certificate))
     );
   }
 

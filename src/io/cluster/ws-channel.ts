@@ -1,20 +1,26 @@
-/** A Channel over a websocket: one msgpack message a frame, bounded by what waits to be sent. Its user detects a silent peer. */
+/**
+ * Implements a Channel over a WebSocket, with one msgpack message per frame and a bounded send
+ * buffer. The caller is responsible for detecting an unresponsive peer.
+ */
 import type { WebSocket } from "ws";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { decode, encode } from "../../wire/codec.ts";
 import { channelBufferedBytesMax } from "../../wire/limits.ts";
 
-/** Wraps an open websocket. Messages are trusted to be of type In: the peer's certificate was checked before. */
-export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
+/**
+ * Wraps an open WebSocket. Incoming messages are assumed to be of type In, because the peer's
+ * certificate has already been verified.
+ */
+export function createWebSocketChannel<Out, In>(socket: WebSocket): Channel<Out, In> {
   let receive: ((message: In) => void) | null = null;
-  let waiting: In[] = [];
-  let closedFor: string | null = null;
+  let pending: In[] = [];
+  let closeReason: string | null = null;
   let onClosed: ((reason: string) => void) | null = null;
 
   function finish(reason: string): void {
-    if (closedFor !== null) return;
-    closedFor = reason;
+    if (closeReason !== null) return;
+    closeReason = reason;
     socket.terminate();
     onClosed?.(reason);
   }
@@ -26,7 +32,7 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
     } catch (error) {
       return finish(errorMessage(error));
     }
-    if (receive === null) waiting.push(message);
+    if (receive === null) pending.push(message);
     else receive(message);
   });
   socket.on("close", (code, reason) => finish(reason.toString() || `connection closed (${code})`));
@@ -34,25 +40,25 @@ export function channelOf<Out, In>(socket: WebSocket): Channel<Out, In> {
 
   return {
     send(message) {
-      if (closedFor !== null) return;
+      if (closeReason !== null) return;
       if (socket.bufferedAmount > channelBufferedBytesMax) {
-        return finish(`the peer does not read: ${socket.bufferedAmount} bytes wait`);
+        return finish(`the peer is not reading: ${socket.bufferedAmount} bytes are buffered`);
       }
       socket.send(encode(message));
     },
     onMessage(callback) {
       receive = callback;
-      const queued = waiting;
-      waiting = [];
+      const queued = pending;
+      pending = [];
       for (const message of queued) callback(message);
     },
     onClose(callback) {
       onClosed = callback;
-      if (closedFor !== null) callback(closedFor);
+      if (closeReason !== null) callback(closeReason);
     },
     close(reason) {
-      if (closedFor !== null) return;
-      closedFor = reason;
+      if (closeReason !== null) return;
+      closeReason = reason;
       socket.close(1000, reason.slice(0, 120));
       onClosed?.(reason);
     },

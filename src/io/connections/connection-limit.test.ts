@@ -1,4 +1,7 @@
-/** Goal: a listener stays below its cap, and idle connections cannot lock clients out. How: a real HTTP server on loopback with a cap of 20. */
+/**
+ * Tests that a listener stays below its cap and that idle connections cannot lock clients out,
+ * using a real HTTP server on loopback with a cap of 20.
+ */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
@@ -38,7 +41,7 @@ async function serve(idleMs = 60_000) {
   return { open, warnings };
 }
 
-test("a flood of idle connections displaces its own oldest ones, and is logged once", async () => {
+test("a flood of idle connections evicts its own oldest ones, and is logged once", async () => {
   const { open, warnings } = await serve();
   const slow = await open("127.0.0.2");
   const oldest = await open();
@@ -49,7 +52,7 @@ test("a flood of idle connections displaces its own oldest ones, and is logged o
   expect(warnings).toEqual([expect.stringContaining("the test has reached its connection limit")]);
 });
 
-test("connections in use are kept, and a new one is refused with the limit", async () => {
+test("connections in use are kept, and a new one is refused with an error that states the limit", async () => {
   const { open } = await serve();
   const streams = [];
   for (let count = 0; count < cap; count++) {
@@ -72,7 +75,7 @@ test("a connection is closed when it stays idle, but not during a request", asyn
   expect(stream.socket.destroyed).toBe(false);
 });
 
-test("the caps leave a quarter of the files free, and 5,000 nodes fit into 16,384 files", () => {
+test("the caps leave a quarter of the file descriptors free, and 5,000 nodes fit into a limit of 16,384", () => {
   const shares = Object.values(listenerCaps).map(({ share }) => share);
   expect(shares.reduce((sum, share) => sum + share)).toBeCloseTo(0.75);
   const { share, max } = listenerCaps.cluster;

@@ -13,9 +13,9 @@ export type ListenerKind = "cluster" | "unixApi" | "tcpApi" | "registry" | "dash
 
 export interface ListenerCap {
   readonly name: string;
-  /** Fraction of the open-file limit. */
+  /** The listener's fraction of the open-file limit. */
   readonly share: number;
-  /** Upper bound, whatever the open-file limit is. */
+  /** An upper bound that applies regardless of the open-file limit. */
   readonly max: number;
 }
 
@@ -36,11 +36,14 @@ export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
   metrics: { name: "the metrics endpoint", share: 0.02, max: metricsConnectionsMax },
 };
 
-/** A connection without a request in progress is closed after this time, in milliseconds. */
+/** A connection without a request in progress is closed after this time. */
 const idleMsDefault = 120_000;
-/** An address with more idle connections than this loses one of them before any other address does. */
-const crowdedAbove = 8;
-/** Refused connections that stay open at once so that their clients can read the refusal, and for how long. */
+/** An address with more idle connections than this is the first to have one evicted. */
+const idlePerAddressThreshold = 8;
+/**
+ * How many refused connections stay open so that their clients can read the error response, and for
+ * how long.
+ */
 const lingeringMax = 8;
 const lingerMs = 1_000;
 const logEveryMs = 60_000;
@@ -53,7 +56,7 @@ interface Connection {
   readonly socket: Socket;
   readonly address: string;
   readonly isPlainHttp: boolean;
-  /** Requests and streams in progress. */
+  /** The number of requests and streams in progress. */
   uses: number;
   idleTimer?: NodeJS.Timeout;
 }
@@ -69,13 +72,13 @@ export class ConnectionLimit {
   readonly #idleMs: number;
   readonly #openFilesMax: () => number;
   readonly #connections = new Map<string | Duplex, Connection>();
-  /** Idle connections, oldest first: all of them, and those of each address. */
+  /** The idle connections, oldest first, both in total and by address. */
   readonly #idle = new Set<Connection>();
   readonly #idleByAddress = new Map<string, Set<Connection>>();
-  readonly #crowded = new Set<string>();
+  readonly #floodingAddresses = new Set<string>();
   #lingering = 0;
   #loggedAt = Number.NEGATIVE_INFINITY;
-  #unlogged = 0;
+  #closedSinceLog = 0;
 
   constructor(cap: ListenerCap, log: Log, options: ConnectionLimitOptions = {}) {
     this.#cap = cap;
@@ -90,7 +93,10 @@ export class ConnectionLimit {
     this.countRequests(server);
   }
 
-  /** Counts the server's connections. Each is idle, and so can be closed, except during use(). */
+  /**
+   * Tracks the server's connections. A connection counts as idle, and can be evicted, unless it is
+   * marked with `use`.
+   */
   guard(server: Server, isPlainHttp: boolean): void {
     const handlers = server.listeners("connection");
     server.removeAllListeners("connection");
@@ -109,9 +115,12 @@ export class ConnectionLimit {
     server.prependListener("upgrade", (request: IncomingMessage) => this.use(request.socket));
   }
 
-  /** Keeps the connection open until the returned function is called. `socket` may be the TLS socket on top of it. */
+  /**
+   * Marks the connection as in use until the returned function is called. `socket` may be the TLS
+   * socket that wraps it.
+   */
   use(socket: Socket): () => void {
-    const key = keyOf(socket);
+    const key = connectionKey(socket);
     const connection = this.#connections.get(key);
     if (connection === undefined) return () => {};
     connection.uses += 1;
@@ -142,34 +151,40 @@ export class ConnectionLimit {
       }
       this.#evict(evicted, limit);
     }
-    const key = keyOf(socket);
+    const key = connectionKey(socket);
     const connection: Connection = { key, socket, address, isPlainHttp, uses: 0 };
-    // The client can reuse its port before the previous connection has reported its end.
+    // The client can reuse its port before the previous connection has emitted its close event.
     const previous = this.#connections.get(key);
-    if (previous !== undefined) this.#forget(previous);
+    if (previous !== undefined) this.#untrack(previous);
     this.#connections.set(key, connection);
     this.#setIdle(connection);
-    socket.once("close", () => this.#forget(connection));
+    socket.once("close", () => this.#untrack(connection));
     return true;
   }
 
-  /** A flood from a few addresses displaces its own connections, not the handshakes of other clients. */
-  #nextToEvict(newcomer: string): Connection | undefined {
-    const address = this.#crowded.has(newcomer) ? newcomer : first(this.#crowded);
+  /**
+   * Picks an idle connection to evict. A flood from a few addresses evicts its own connections
+   * rather than other clients' handshakes.
+   */
+  #nextToEvict(newAddress: string): Connection | undefined {
+    const address = this.#floodingAddresses.has(newAddress)
+      ? newAddress
+      : first(this.#floodingAddresses);
     return first(address === undefined ? this.#idle : (this.#idleByAddress.get(address) ?? []));
   }
 
   #evict(connection: Connection, limit: number): void {
     const { socket, isPlainHttp } = connection;
-    this.#forget(connection);
-    // A client that was answered before would take the refusal for the response to its next request.
-    if (isPlainHttp && socket.bytesWritten === 0) socket.write(this.#refusal(limit));
+    this.#untrack(connection);
+    // A client that has already received a response would mistake the error for the response to its
+    // next request.
+    if (isPlainHttp && socket.bytesWritten === 0) socket.write(this.#limitResponse(limit));
     socket.destroy();
   }
 
   #refuse(socket: Socket, isPlainHttp: boolean, limit: number): void {
     socket.on("error", () => socket.destroy());
-    if (isPlainHttp) socket.end(this.#refusal(limit));
+    if (isPlainHttp) socket.end(this.#limitResponse(limit));
     if (!isPlainHttp || this.#lingering >= lingeringMax) {
       socket.destroy();
       return;
@@ -182,30 +197,30 @@ export class ConnectionLimit {
     });
   }
 
-  #refusal(limit: number): string {
+  #limitResponse(limit: number): string {
     const message = `too many connections: ${this.#cap.name} has reached its limit of ${limit} connections; close unused connections and try again`;
     const body = `${JSON.stringify({ message })}\n`;
     return `HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\nRetry-After: 1\r\nConnection: close\r\n\r\n${body}`;
   }
 
   #logLimit(limit: number, address: string): void {
-    this.#unlogged += 1;
+    this.#closedSinceLog += 1;
     const now = performance.now();
     if (now - this.#loggedAt < logEveryMs) return;
     const { name } = this.#cap;
     this.#log.warn(
-      { limit, openFilesMax: this.#openFilesMax(), address, closed: this.#unlogged },
+      { limit, openFilesMax: this.#openFilesMax(), address, closed: this.#closedSinceLog },
       `${name} has reached its connection limit; idle connections are closed first, then new ones are refused`,
     );
     this.#loggedAt = now;
-    this.#unlogged = 0;
+    this.#closedSinceLog = 0;
   }
 
   #setIdle(connection: Connection): void {
     const { address, socket } = connection;
-    const ofAddress = this.#idleByAddress.get(address) ?? new Set();
-    this.#idleByAddress.set(address, ofAddress.add(connection));
-    if (ofAddress.size > crowdedAbove) this.#crowded.add(address);
+    const idleForAddress = this.#idleByAddress.get(address) ?? new Set();
+    this.#idleByAddress.set(address, idleForAddress.add(connection));
+    if (idleForAddress.size > idlePerAddressThreshold) this.#floodingAddresses.add(address);
     this.#idle.add(connection);
     connection.idleTimer = setTimeout(() => socket.destroy(), this.#idleMs).unref();
   }
@@ -214,14 +229,14 @@ export class ConnectionLimit {
     if (!this.#idle.delete(connection)) return;
     clearTimeout(connection.idleTimer);
     const { address } = connection;
-    const ofAddress = this.#idleByAddress.get(address);
-    ofAddress?.delete(connection);
-    const left = ofAddress?.size ?? 0;
-    if (left <= crowdedAbove) this.#crowded.delete(address);
-    if (left === 0) this.#idleByAddress.delete(address);
+    const idleForAddress = this.#idleByAddress.get(address);
+    idleForAddress?.delete(connection);
+    const remaining = idleForAddress?.size ?? 0;
+    if (remaining <= idlePerAddressThreshold) this.#floodingAddresses.delete(address);
+    if (remaining === 0) this.#idleByAddress.delete(address);
   }
 
-  #forget(connection: Connection): void {
+  #untrack(connection: Connection): void {
     this.#clearIdle(connection);
     if (this.#connections.get(connection.key) === connection) {
       this.#connections.delete(connection.key);
@@ -229,8 +244,11 @@ export class ConnectionLimit {
   }
 }
 
-/** A TLS socket has no public reference to the TCP socket below it, but both have the same addresses. */
-function keyOf(socket: Socket): string | Duplex {
+/**
+ * Returns a key that is the same for a TLS socket and its underlying TCP socket. Node.js has no
+ * public reference between the two, but they have the same addresses.
+ */
+function connectionKey(socket: Socket): string | Duplex {
   const { remoteAddress, remotePort, localAddress, localPort } = socket;
   if (remotePort === undefined) return socket;
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
@@ -243,7 +261,7 @@ function first<T>(values: Iterable<T>): T | undefined {
 
 let fileLimit = { value: 1_024, readAt: Number.NEGATIVE_INFINITY, uses: 0 };
 
-/** The soft limit of open files of this process. */
+/** Returns this process's soft limit on open files. */
 function openFilesMax(): number {
   const now = performance.now();
   fileLimit.uses += 1;
@@ -254,7 +272,7 @@ function openFilesMax(): number {
       /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
     fileLimit = { value: Number(soft ?? Number.POSITIVE_INFINITY), readAt: now, uses: 0 };
   } catch {
-    // No file descriptor is free to read the file. The last known limit applies.
+    // No file descriptor is available to read the file, so use the last known limit.
   }
   return fileLimit.value;
 }

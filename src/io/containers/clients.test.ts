@@ -14,7 +14,7 @@ test.each([
 ])("%s", (_, rows, want) => {
   expect(countClients([[head, ...rows, ""].join("\n"), ""])).toBe(want);
 });
-test("a server on IPv6 that takes IPv4 clients", () => {
+test("counts the IPv4 clients of a dual-stack IPv6 server", () => {
   const six = [head, row(`${"0".repeat(32)}:0050`, `${"0".repeat(32)}:0000`, "0A")].join("\n");
   const four = [head, row("0200000A:0050", "0900000A:9C40", "01")].join("\n");
   expect(countClients([four, six])).toBe(1);

@@ -1,4 +1,7 @@
-/** `docker commit`: the files that a container changed become a layer over its image. */
+/**
+ * Implements `docker commit`, which turns a container's changed files into a new layer on top of
+ * its image.
+ */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
@@ -19,7 +22,7 @@ export interface CommitContext {
   readonly images: Pick<ImageStore, "find" | "commit">;
   readonly files: Pick<ContainerFiles, "changes">;
   readonly engine: Pick<Engine, "get" | "control" | "events">;
-  /** Where a container's own files lie. */
+  /** Returns the directory that holds a container's files. */
   readonly containerDirectory: (containerId: string) => string;
 }
 
@@ -43,7 +46,7 @@ export function createCommit(context: CommitContext): ContainerBackend["commit"]
       createdBy: container.args.join(" "),
       reference: request.reference,
     };
-    const id = await whileHeld(context, container, request.pause, async () =>
+    const id = await whilePaused(context, container, request.pause, async () =>
       images.commit(await changedFiles(context, container), options),
     );
     const imageRef =
@@ -55,24 +58,25 @@ export function createCommit(context: CommitContext): ContainerBackend["commit"]
   };
 }
 
-/** Holds a running container for as long as `work` takes, if that is asked for. */
-async function whileHeld<T>(
+/** Runs `work`, and pauses a running container for the duration if `shouldPause` is set. */
+async function whilePaused<T>(
   { engine }: CommitContext,
   { id, state, paused }: Container,
-  holds: boolean,
+  shouldPause: boolean,
   work: () => Promise<T>,
 ): Promise<T> {
-  if (!holds || state !== "running" || paused) return await work();
+  if (!shouldPause || state !== "running" || paused) return await work();
   const { control } = engine;
-  // One that ends meanwhile needs no holding: its files change no more.
-  const isHeld = await control.pause(id).then(
+  // A container that has exited in the meantime does not need pausing, because its files no longer
+  // change.
+  const didPause = await control.pause(id).then(
     () => true,
     (error: unknown) => ignoreConflict(error),
   );
   try {
     return await work();
   } finally {
-    if (isHeld && (await engine.get(id)).paused) await control.unpause(id);
+    if (didPause && (await engine.get(id)).paused) await control.unpause(id);
   }
 }
 
@@ -81,14 +85,18 @@ function ignoreConflict(error: unknown): false {
   throw error;
 }
 
-/** The container's layer without the mount points of the engine; null: it has changed nothing. */
+/**
+ * Returns the container's layer as a tar stream without the engine's mount points, or null if
+ * nothing has changed.
+ */
 async function changedFiles(
   { native, files, containerDirectory }: CommitContext,
   container: Container,
 ): Promise<AsyncIterable<Uint8Array> | null> {
   const upper = `${containerDirectory(container.id)}/rootfs/upper`;
 
-  // Listing the changes reads every file, so it is done only if mount points may be all there is.
+  // Listing the changes reads every file, so do it only if the layer is small enough to consist
+  // solely of mount points.
   const mountEntries = [...engineMountPoints].reduce(
     (sum, path) => sum + path.split("/").length,
     0,
@@ -100,7 +108,10 @@ async function changedFiles(
   return tarWith(archive, (path) => !engineMountPoints.has(path));
 }
 
-/** True if there are more than `count` entries below `root`; it reads no further. */
+/**
+ * Returns true if there are more than `count` entries below `root`. Stops reading as soon as that
+ * is known.
+ */
 async function hasMoreEntries(root: string, count: number): Promise<boolean> {
   const directories = [root];
   let found = 0;

@@ -1,4 +1,7 @@
-/** The root of a container for somebody outside: of one that does not run it is mounted, with its volumes, for as long as that takes. */
+/**
+ * Gives the daemon access to a container's root file system. For a stopped container, the root and
+ * its volumes are mounted temporarily.
+ */
 import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Container, MountPoint } from "../../model/container.ts";
@@ -12,19 +15,25 @@ export interface ContainerRoot {
   close(): Promise<void>;
 }
 export interface ContainerRootsOptions {
-  /** Holds the mounts. Nothing else is there, and no container's files: what is removed there is never what was mounted. */
+  /**
+   * The directory for the temporary mount points. It holds nothing else, so cleaning it up cannot
+   * delete a container's files.
+   */
   readonly directory: string;
-  /** Layers of the container's image, lowest first. */
-  readonly layersOf: (container: Container) => readonly string[];
-  /** Where the container's own files lie. */
-  readonly rootfsOf: (container: Container) => string;
-  /** Mounts the volumes whose options want that, until the result is called. */
+  /** Returns the layers of the container's image, lowest first. */
+  readonly getLayers: (container: Container) => readonly string[];
+  /** Returns the directory that holds the container's writable layer. */
+  readonly getRootfs: (container: Container) => string;
+  /**
+   * Mounts the container's volumes that have mount options, and returns a function that releases
+   * them.
+   */
   readonly holdVolumes: (container: Container) => Promise<() => Promise<void>>;
 }
 
 export class ContainerRoots {
   readonly #options: ContainerRootsOptions;
-  #cleaned: Promise<void> | null = null;
+  #cleanup: Promise<void> | null = null;
 
   constructor(options: ContainerRootsOptions) {
     this.#options = options;
@@ -32,11 +41,12 @@ export class ContainerRoots {
 
   async open(container: Container): Promise<ContainerRoot> {
     if (container.pid > 0) {
-      // The dot, because the core follows no link to a directory that it is given.
+      // The trailing dot is needed because the core does not follow a symlink at the end of a
+      // directory path.
       return { path: `/proc/${container.pid}/root/.`, close: () => Promise.resolve() };
     }
-    this.#cleaned ??= this.#clean();
-    await this.#cleaned;
+    this.#cleanup ??= this.#removeStaleMounts();
+    await this.#cleanup;
     const release = await this.#options.holdVolumes(container);
     let target: string | null = null;
     let work: string | null = null;
@@ -50,7 +60,7 @@ export class ContainerRoots {
     };
     try {
       target = await mkdtemp(join(this.#options.directory, "root-"));
-      work = await this.#workOf(container);
+      work = await this.#createWorkDirectory(container);
       await this.#mount(container, target, work);
       return { path: target, close };
     } catch (error) {
@@ -60,8 +70,8 @@ export class ContainerRoots {
   }
 
   async #mount(container: Container, target: string, work: string): Promise<void> {
-    const { layersOf, rootfsOf } = this.#options;
-    // The names are short because all options must fit in one page.
+    const { getLayers: layersOf, getRootfs: rootfsOf } = this.#options;
+    // Use short symlink names, because all mount options must fit in one memory page.
     const layers = layersOf(container).toReversed();
     for (const [index, layer] of layers.entries()) await symlink(layer, join(work, String(index)));
     await symlink(`${rootfsOf(container)}/upper`, join(work, "upper"));
@@ -72,25 +82,28 @@ export class ContainerRoots {
     if (container.startedAt === null) await createWorkingDirectory(target, container.workingDir);
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
-      const source = await sourceOf(mount);
+      const source = await resolveMountSource(mount);
       const found = source === null ? null : await stat(source).catch(() => null);
-      // A source that the first start creates does not exist yet.
+      // Skip a source that does not exist yet because the first start creates it.
       if (source === null || found === null) continue;
-      const place = await placeOf(target, mount.target, found.isDirectory());
+      const mountTarget = await ensureMountTarget(target, mount.target, found.isDirectory());
       const bind = [mount.nonRecursive ? "bind" : "rbind", "rprivate"];
-      await mountFileSystem({ type: "none", source, target: place, options: bind });
+      await mountFileSystem({ type: "none", source, target: mountTarget, options: bind });
     }
   }
 
-  /** An empty directory on the file system of the container's files, which are made where it never ran. */
-  async #workOf(container: Container): Promise<string> {
-    const rootfs = this.#options.rootfsOf(container);
+  /**
+   * Creates an empty work directory on the same file system as the container's writable layer. The
+   * layer is created too if the container has never run.
+   */
+  async #createWorkDirectory(container: Container): Promise<string> {
+    const rootfs = this.#options.getRootfs(container);
     await mkdir(`${rootfs}/upper`, { recursive: true, mode: 0o755 });
     return await mkdtemp(join(dirname(rootfs), "work-"));
   }
 
   /** Removes the mounts that a killed daemon left. */
-  async #clean(): Promise<void> {
+  async #removeStaleMounts(): Promise<void> {
     const { directory } = this.#options;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     for (const name of await readdir(directory)) {
@@ -100,7 +113,7 @@ export class ContainerRoots {
 }
 
 async function removeMountPoint(path: string): Promise<void> {
-  // After a client disconnects in the middle of an archive, the core may still be unpacking.
+  // If a client disconnects in the middle of an archive, the core may still be unpacking it.
   await detachAllBelow(path);
   await removeIfEmpty(path);
 }
@@ -110,24 +123,33 @@ async function createWorkingDirectory(root: string, path: string): Promise<void>
   const { resolved, exists } = await followWithin(root, path);
   if (exists) return;
   await mkdir(resolved, { recursive: true, mode: 0o755 }).catch((error: NodeJS.ErrnoException) => {
-    // If a file is in the way, the start reports it.
+    // If a file is in the way, starting the container reports the error.
     if (!["ENOTDIR", "EEXIST", "ELOOP"].includes(error.code ?? "")) throw error;
   });
 }
 
-/** The path on the host that a mount shows; null for a tmpfs. */
-async function sourceOf({ kind, source, hostPath, volume }: MountPoint): Promise<string | null> {
+/** Returns the host path of a mount's source, or null for a tmpfs. */
+async function resolveMountSource({
+  kind,
+  source,
+  hostPath,
+  volume,
+}: MountPoint): Promise<string | null> {
   if (kind === "tmpfs") return null;
   if (hostPath === null || !volume?.subpath) return hostPath ?? source;
   return await volumeSubpath(hostPath, volume.subpath);
 }
 
-/** The place below `root` that `path` means; it is made where it is missing. */
-async function placeOf(root: string, path: string, isDirectory: boolean): Promise<string> {
+/** Resolves `path` below `root`, and creates it if it is missing. */
+async function ensureMountTarget(
+  root: string,
+  path: string,
+  isDirectory: boolean,
+): Promise<string> {
   const found = await resolveWithin(root, path);
   if (found !== null) return found;
-  const place = join(await placeOf(root, dirname(path), true), basename(path));
-  if (isDirectory) await mkdir(place);
-  else await writeFile(place, "");
-  return place;
+  const mountTarget = join(await ensureMountTarget(root, dirname(path), true), basename(path));
+  if (isDirectory) await mkdir(mountTarget);
+  else await writeFile(mountTarget, "");
+  return mountTarget;
 }

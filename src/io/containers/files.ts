@@ -1,4 +1,7 @@
-/** Files of containers from outside: copied out and in, exported whole, and compared with the image. */
+/**
+ * Accesses a container's files from the host: copies files in and out, exports the file system, and
+ * lists its changes from the image.
+ */
 import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import type { ContainerFiles, CopiedFile } from "../../backend/containers.ts";
@@ -17,18 +20,21 @@ import { firstEntry } from "../tar/tar-header.ts";
 import { readTar } from "../tar/tar-reader.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
 import { readSmallFile } from "./small-file.ts";
-import { writeRefusal } from "./write-refusal.ts";
+import { findWriteError } from "./write-refusal.ts";
 
-/** The kernel fills these while a container runs. A copy of the root has them empty. */
+/**
+ * The kernel populates these directories while a container runs. They are empty in a copy of the
+ * root.
+ */
 const kernelDirectories = ["proc", "sys", "dev"];
 
 export interface ContainerFilesOptions {
   readonly native: NativeCore;
   readonly images: Pick<ImageStore, "find" | "layerDirectories">;
   readonly get: (reference: string) => Promise<Container>;
-  /** Where a container's own files lie, and the layer below every image's. */
+  /** Provides each container's directory and the base layer. */
   readonly records: Pick<ContainerRecords, "containerDirectory" | "baseLayer">;
-  /** Where roots are mounted for as long as they are looked at; on no disk. */
+  /** The directory in which container roots are mounted temporarily. It is not on a disk. */
   readonly mountDirectory: string;
   readonly holdVolumes: ContainerRootsOptions["holdVolumes"];
 }
@@ -36,7 +42,7 @@ export interface ContainerFilesOptions {
 export function createContainerFiles(options: ContainerFilesOptions): ContainerFiles {
   const { native, get, records } = options;
 
-  function placesOf(container: Container): {
+  function getLayout(container: Container): {
     readonly layers: readonly string[];
     readonly root: string;
   } {
@@ -48,8 +54,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
 
   const roots = new ContainerRoots({
     directory: options.mountDirectory,
-    layersOf: (container) => placesOf(container).layers,
-    rootfsOf: (container) => placesOf(container).root,
+    getLayers: (container) => getLayout(container).layers,
+    getRootfs: (container) => getLayout(container).root,
     holdVolumes: options.holdVolumes,
   });
 
@@ -61,7 +67,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     try {
       const parent = await pathInRoot(root.path, absolute.slice(0, absolute.lastIndexOf("/") + 1));
       // The kernel reports no sizes in these file systems, so an archive would hold empty files.
-      if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw notThere(path, reference);
+      if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw fileNotFoundError(path, reference);
       const target = await pathInRoot(root.path, absolute);
       const { archive } = await packed(native, "export", {
         layers: [root.path],
@@ -80,18 +86,18 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       };
     } catch (error) {
       await root.close();
-      throw translated(error, path, reference, `lstat ${path}: not a directory`);
+      throw toDockerError(error, path, reference, `lstat ${path}: not a directory`);
     }
   }
 
   /** Returns the directory with the files that the container has written, or null if it has none. */
-  async function upperOf(container: Container): Promise<string | null> {
-    // Opening the root creates the working directory of a container that has never started.
-    // Its mounts are left out, because their mount points do not exist before the first start.
+  async function findUpperDirectory(container: Container): Promise<string | null> {
+    // Opening the root creates the working directory of a container that has never started. Its
+    // mounts are omitted, because their mount points do not exist before the first start.
     if (container.startedAt === null && !["", "/"].includes(container.workingDir)) {
       await (await roots.open({ ...container, mounts: [] })).close();
     }
-    const upper = `${placesOf(container).root}/upper`;
+    const upper = `${getLayout(container).root}/upper`;
     return (await stat(upper).catch(() => null)) === null ? null : upper;
   }
 
@@ -108,50 +114,51 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         ownedByUser && container.user !== "" ? await findOwner({ read }, container) : null;
       const root = await roots.open(container);
       try {
-        if ((await resolveWithin(root.path, path)) === null) throw notThere(path, reference);
-        const refusal = writeRefusal(container, await pathInRoot(root.path, path));
+        if ((await resolveWithin(root.path, path)) === null)
+          throw fileNotFoundError(path, reference);
+        const refusal = findWriteError(container, await pathInRoot(root.path, path));
         if (refusal !== null) throw failure("forbidden", refusal);
         const merge = { owner, replacesOtherTypes };
-        const place = { destination: root.path, into: absolutePath(path), merge };
+        const destination = { destination: root.path, into: absolutePath(path), merge };
         await unpackStream(
           native,
-          { digest: null, diffId: null, devices: "make", ...place },
+          { digest: null, diffId: null, devices: "make", ...destination },
           archive,
         );
       } catch (error) {
-        throw translated(error, path, reference, "extraction point is not a directory");
+        throw toDockerError(error, path, reference, "extraction point is not a directory");
       } finally {
         await root.close();
       }
     },
     async export(reference) {
       const container = await get(reference);
-      const { layers } = placesOf(container);
-      const upper = await upperOf(container);
+      const { layers } = getLayout(container);
+      const upper = await findUpperDirectory(container);
       const request = { layers, upper, compression: "none", omitsRoot: true } as const;
       return (await packed(native, "export", request)).archive;
     },
     async sizes(reference) {
       const container = await get(reference);
-      const written = await bytesBelow(`${placesOf(container).root}/upper`);
+      const written = await bytesBelow(`${getLayout(container).root}/upper`);
       return { written, root: written + (options.images.find(container.imageId)?.sizeBytes ?? 0) };
     },
     async changes(reference) {
       const container = await get(reference);
-      const { layers } = placesOf(container);
-      const upper = await upperOf(container);
+      const { layers } = getLayout(container);
+      const upper = await findUpperDirectory(container);
       if (upper === null) return [];
       const { archive } = await packed(native, "diff", { upper, compression: "none" });
-      const names: LayerEntry[] = [];
+      const entries: LayerEntry[] = [];
       for await (const { path, kind, mode, uid, gid } of readTar(archive)) {
-        names.push({ path: rootedPath(path), isDirectory: kind === "5", mode, uid, gid });
+        entries.push({ path: rootedPath(path), isDirectory: kind === "5", mode, uid, gid });
       }
-      return await computeChanges(names, layers, engineMountPoints);
+      return await computeChanges(entries, layers, engineMountPoints);
     },
   };
 }
 
-/** Looks the container's user up in the files that the container has now. */
+/** Looks up the container's user in its current /etc/passwd and /etc/group. */
 async function findOwner(
   files: Pick<ContainerFiles, "read">,
   { id, user }: Container,
@@ -162,7 +169,7 @@ async function findOwner(
   return { uid, gid };
 }
 
-/** Mount points that every container has. As in Docker, `diff` and `commit` leave out these and keep all others. */
+/** The mount points that every container has. As in Docker, `diff` and `commit` omit only these. */
 export const engineMountPoints: ReadonlySet<string> = new Set([
   ...["resolv.conf", "hostname", "hosts"].map((name) => `/etc/${name}`),
   ...kernelDirectories.map((name) => `/${name}`),
@@ -180,35 +187,38 @@ export function mountTargets({ mounts, spec }: Container): ReadonlySet<string> {
   ]);
 }
 
-/** Cleans a path but keeps a final `/` or `/.`, which select the contents of a directory. Clients rename entries by that last part. */
+/**
+ * Normalizes a path but keeps a final `/` or `/.`, which selects the contents of a directory.
+ * Clients rename entries based on that suffix.
+ */
 function absolutePath(path: string): string {
   const clean = posix.resolve("/", path);
   const suffix = `${/(?:^|\/)\.\/*$/.test(path) ? "/." : ""}${path.endsWith("/") ? "/" : ""}`;
   return `${clean}${suffix}`.replace("//", "/");
 }
 
-/** Returns where `path` leads, as the container sees it. */
+/** Resolves the symlinks in `path` as the container would. */
 async function pathInRoot(root: string, path: string): Promise<string> {
   return `/${relative(root, (await followWithin(root, path)).resolved)}`;
 }
 
-/** In docker's words where it has some. */
-function translated(
+/** Converts an error to Docker's equivalent, if there is one. */
+function toDockerError(
   error: unknown,
   path: string,
   reference: string,
-  notDirectory: string,
+  notDirectoryMessage: string,
 ): unknown {
   if (!(error instanceof ShoalError)) return error;
   if (error.code === "not-found" || /No such file/.test(error.message)) {
-    return notThere(path, reference);
+    return fileNotFoundError(path, reference);
   }
   if (/Not a directory/.test(error.message)) {
-    return failure("invalid", notDirectory);
+    return failure("invalid", notDirectoryMessage);
   }
   return error;
 }
 
-function notThere(path: string, reference: string): ShoalError {
+function fileNotFoundError(path: string, reference: string): ShoalError {
   return failure("not-found", `Could not find the file ${path} in container ${reference}`);
 }

@@ -1,4 +1,7 @@
-/** Files in memory, for containers' secrets and configs: on a file system of their own below EXEC_ROOT, which no disk holds. */
+/**
+ * Stores containers' secrets and configs on a dedicated tmpfs below the exec root, so that they
+ * never reach a disk.
+ */
 import { chmod, chown, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerFile } from "../../engine/containers/records.ts";
@@ -7,19 +10,22 @@ import { ownEntries } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
 export interface MemoryFiles {
-  /** Writes the files of a container anew; answers the path of each, in order. */
+  /** Replaces a container's files, and returns their paths in the same order. */
   write(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
   remove(containerId: string): Promise<void>;
-  /** Removes what containers left that are not among `containerIds`. */
+  /** Removes the files of all containers that are not in `containerIds`. */
   keepOnly(containerIds: ReadonlySet<string>): Promise<void>;
 }
 
-/** Files in `directory`, on which a tmpfs is mounted when the first one is written. It stays when this process ends: containers go on. */
+/**
+ * Stores files in `directory`, on which a tmpfs is mounted before the first write. It stays mounted
+ * when the daemon exits, because containers keep running.
+ */
 export function createMemoryFiles(directory: string): MemoryFiles {
   let mounted: Promise<void> | null = null;
 
   async function mountOnce(): Promise<void> {
-    mounted ??= mountUnlessThere(directory);
+    mounted ??= ensureTmpfs(directory);
     try {
       await mounted;
     } catch (error) {
@@ -32,15 +38,16 @@ export function createMemoryFiles(directory: string): MemoryFiles {
     async write(containerId, files) {
       if (files.length === 0) return [];
       await mountOnce();
-      const own = join(directory, containerId);
-      await rm(own, { recursive: true, force: true });
-      await mkdir(own, { mode: 0o700 });
+      const containerPath = join(directory, containerId);
+      await rm(containerPath, { recursive: true, force: true });
+      await mkdir(containerPath, { mode: 0o700 });
       const paths: string[] = [];
       for (const [index, { content, uid, gid, mode }] of files.entries()) {
-        const path = join(own, String(index));
+        const path = join(containerPath, String(index));
         await writeFile(path, content, { mode: 0o600 });
         await chown(path, uid, gid);
-        // After chown, which takes set-user-id bits away; and whatever the umask is.
+        // Set the mode last, because chown clears the setuid bits and the umask restricts the
+        // initial mode.
         await chmod(path, mode);
         paths.push(path);
       }
@@ -57,7 +64,7 @@ export function createMemoryFiles(directory: string): MemoryFiles {
   };
 }
 
-async function mountUnlessThere(directory: string): Promise<void> {
+async function ensureTmpfs(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if ((await mountAt(directory)) !== null) return;
   await mountFileSystem({

@@ -1,4 +1,7 @@
-/** Container records under DATA_ROOT/containers/ID/config.json, with the container's own files beside. */
+/**
+ * Stores container records in DATA_ROOT/containers/ID/config.json, next to each container's other
+ * files.
+ */
 
 import { lstat, mkdir, open, rename, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -16,32 +19,37 @@ import {
 } from "../files/checked-json.ts";
 import { entriesOf, ownEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
-import { makeBaseLayer } from "./base-layer.ts";
+import { createBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { SharedMemory } from "./shared-memory.ts";
 
-/** A creation that a crash interrupted leaves only these files. A directory with any other file may hold data, and stays. */
+/**
+ * The only files that an interrupted creation can leave. A directory with any other file may hold
+ * data, so it is kept.
+ */
 const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|mount-id|resolv\.conf)$/;
 
-/** Records in `dataRoot`; what may be on no disk is kept below `execRoot`. */
+/**
+ * Creates the record store in `dataRoot`. Files that must stay in memory are kept below `execRoot`.
+ */
 export function createContainerRecords(dataRoot: string, execRoot: string): ContainerRecords {
   const root = join(dataRoot, "containers");
   const baseLayer = join(dataRoot, "base-layer");
   const containerDirectory = (id: string) => join(root, id);
-  const configOf = (id: string) => join(root, id, "config.json");
+  const configPath = (id: string) => join(root, id, "config.json");
   const memory = createMemoryFiles(join(execRoot, "secrets"));
   const shared = new SharedMemory(join(execRoot, "shm"));
   const queues = new Map<string, Promise<unknown>>();
 
-  /** Changes of one container's files run in the order in which they were requested. */
-  function inTurn<T>(id: string, work: () => Promise<T>): Promise<T> {
-    const turn = (queues.get(id) ?? Promise.resolve()).then(work);
-    const settled = turn.catch(() => {});
+  /** Runs the changes to one container's files in the order in which they were requested. */
+  function serialize<T>(id: string, work: () => Promise<T>): Promise<T> {
+    const result = (queues.get(id) ?? Promise.resolve()).then(work);
+    const settled = result.catch(() => {});
     queues.set(id, settled);
     settled.finally(() => {
       if (queues.get(id) === settled) queues.delete(id);
     });
-    return turn;
+    return result;
   }
 
   const records: ContainerRecords = {
@@ -49,17 +57,17 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     baseLayer,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o700 });
-      await makeBaseLayer(baseLayer);
+      await createBaseLayer(baseLayer);
       await linkMountIds(dataRoot);
       const found: Container[] = [];
       for (const name of await ownEntries(root, "containers")) {
         const entries = await entriesOf(containerDirectory(name));
         const isRemoved = name.endsWith(".removing");
         if (!isRemoved && entries.includes("config.json")) {
-          found.push(checkContainer(await readChecked(configOf(name)), configOf(name)));
+          found.push(checkContainer(await readChecked(configPath(name)), configPath(name)));
           if (!entries.includes(mountIdFile)) await writeMountId(containerDirectory(name), name);
         } else if (isRemoved || entries.every((entry) => generatedFile.test(entry))) {
-          // A leftover that cannot be removed is reported by `docker info`; it must not stop the daemon.
+          // A leftover that cannot be removed must not stop the daemon. `docker info` reports it.
           await removeLeftover(containerDirectory(name)).catch(() => {});
         }
       }
@@ -67,7 +75,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return found;
     },
     async save(container, durable) {
-      const path = configOf(container.id);
+      const path = configPath(container.id);
       if (durable) return await writeChecked(path, container);
       await withDirectory(containerDirectory(container.id), () =>
         writeCheckedQuickly(path, container),
@@ -96,7 +104,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     writeInMemory: (containerId, files) => memory.write(containerId, files),
     async sharedMemory(containerId, bytes) {
       if (bytes !== null) await shared.open(containerId, bytes);
-      return shared.pathOf(containerId);
+      return shared.getPath(containerId);
     },
     closeSharedMemory: (containerId) => shared.close(containerId),
     containerDirectory,
@@ -109,26 +117,27 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await refuseIfMounted(directory);
       await memory.remove(containerId);
       await shared.close(containerId);
-      // Out of the way first, so that a crash in the middle leaves nothing that looks like a container.
-      const gone = join(root, `${containerId}.removing`);
-      await removeRecursively(gone);
+      // Rename the directory first, so that a crash during removal leaves nothing that looks like a
+      // container.
+      const removingPath = join(root, `${containerId}.removing`);
+      await removeRecursively(removingPath);
       try {
-        await rename(directory, gone);
+        await rename(directory, removingPath);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
         throw failure("internal", `removing ${directory}: ${String(error)}`, error);
       }
-      await removeRecursively(gone);
+      await removeRecursively(removingPath);
     },
   };
   return {
     ...records,
-    save: (container, durable) => inTurn(container.id, () => records.save(container, durable)),
+    save: (container, durable) => serialize(container.id, () => records.save(container, durable)),
     writeFiles: (containerId, files) =>
-      inTurn(containerId, () => records.writeFiles(containerId, files)),
+      serialize(containerId, () => records.writeFiles(containerId, files)),
     writeInMemory: (containerId, files) =>
-      inTurn(containerId, () => records.writeInMemory(containerId, files)),
-    remove: (containerId) => inTurn(containerId, () => records.remove(containerId)),
+      serialize(containerId, () => records.writeInMemory(containerId, files)),
+    remove: (containerId) => serialize(containerId, () => records.remove(containerId)),
   };
 }
 
@@ -139,12 +148,17 @@ async function removeLeftover(path: string): Promise<void> {
 function checkContainer(value: unknown, path: string): Container {
   const record = value as Partial<Container>;
   if (typeof record.id !== "string" || typeof record.name !== "string" || !record.labels) {
-    throw failure("internal", `reading ${path}: it is no container record; remove its directory`);
+    throw failure(
+      "internal",
+      `reading ${path}: it is not a container record; remove its directory`,
+    );
   }
   return completeContainer(record as Container);
 }
 
-/** A container can make its /etc/hosts as large as it likes. */
+/**
+ * Limits the size of an edited file, because a container can make its /etc/hosts arbitrarily large.
+ */
 const editedBytesMax = 16 * 1024 * 1024;
 
 async function editInPlace(path: string, edit: (text: string) => string): Promise<void> {

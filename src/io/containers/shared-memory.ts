@@ -1,4 +1,7 @@
-/** Memory that containers share as /dev/shm (`--ipc shareable`): a file system of the host for each, as long as its owner runs. */
+/**
+ * Manages the /dev/shm that containers share (`--ipc shareable`). Each one is a tmpfs on the host
+ * that is mounted while its owner runs.
+ */
 import { mkdir, readdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { mountFileSystem, unmountAllBelow } from "../files/mount.ts";
@@ -10,24 +13,24 @@ export class SharedMemory {
     this.#directory = directory;
   }
 
-  pathOf(containerId: string): string {
+  getPath(containerId: string): string {
     return join(this.#directory, containerId);
   }
 
-  /** Mounts an empty one. */
+  /** Mounts an empty tmpfs for the container. */
   async open(containerId: string, bytes: number): Promise<void> {
     await this.close(containerId);
-    const target = this.pathOf(containerId);
+    const target = this.getPath(containerId);
     await mkdir(target, { recursive: true, mode: 0o700 });
     const options = ["mode=1777", `size=${bytes}`, "nosuid", "noexec", "nodev"];
     await mountFileSystem({ type: "tmpfs", source: "shm", target, options });
   }
 
-  /** Containers that still have it keep it. */
+  /** Unmounts the tmpfs from the host. Containers that have it mounted can continue to use it. */
   async close(containerId: string): Promise<void> {
-    const target = this.pathOf(containerId);
-    const there = await readdir(this.#directory).catch((): string[] => []);
-    if (!there.includes(containerId)) return;
+    const target = this.getPath(containerId);
+    const entries = await readdir(this.#directory).catch((): string[] => []);
+    if (!entries.includes(containerId)) return;
     await unmountAllBelow(target);
     await rmdir(target);
   }

@@ -1,13 +1,13 @@
-/** A small file of a container, as its programs see it now. */
+/** Reads the current contents of a small file in a container. */
 import { text } from "node:stream/consumers";
 import type { ContainerFiles } from "../../backend/containers.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { isRegularFile, readTar } from "../tar/tar-reader.ts";
 
-/** Longest file that is read; what is longer is no list of users. */
+/** The maximum file size. A larger file is not a plausible /etc/passwd or /etc/group. */
 const bytesMax: number = 1024 * 1024;
 
-/** The file's text; null where there is none, or no plain file. */
+/** Returns the file's text, or null if it is missing, too large or not a regular file. */
 export async function readSmallFile(
   files: Pick<ContainerFiles, "read">,
   containerId: string,

@@ -7,17 +7,21 @@ import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts"
 import { isPresent } from "../files/own-files.ts";
 import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 
-/** How long the copy may take, in milliseconds. */
+/** The timeout for the copy. */
 const copyTimeoutMs = 600_000;
-/** The name of a directory in which an image is mounted for the copy. Volume names never begin with a dot. */
+/**
+ * Matches the temporary directories in which images are mounted for the copy. Volume names never
+ * begin with a dot.
+ */
 export const imageMountName: RegExp = /^\.image-[A-Za-z0-9]{6}$/;
 
-/** `root` is the directory of all volumes. */
+/** Populates a volume from an image. `root` is the directory that contains all volumes. */
 export async function fillVolume(root: string, name: string, request: FillRequest): Promise<void> {
   const { directory, layers, path, when } = request;
   const destination = await stat(directory);
   if (!destination.isDirectory()) return;
-  // The marker names the directory, so that an interrupted copy is never resumed onto a disk that was mounted there since.
+  // The marker's name includes the directory's inode, so that an interrupted copy is never resumed
+  // onto a disk that was mounted there later.
   const marker = join(root, name, `filling-${destination.ino}`);
   // A container is about to write here, and a resumed copy would overwrite its files.
   if (when === "never") return await removeIfEmpty(marker);
@@ -41,7 +45,8 @@ export async function fillVolume(root: string, name: string, request: FillReques
 async function mountImage(layers: readonly string[], work: string): Promise<string> {
   const merged = join(work, "merged");
   await mkdir(merged);
-  // The names are short because all options must fit in one page. An overlay needs two layers, so the lowest is an empty one.
+  // Use short names, because all mount options must fit in one memory page. An overlay needs two
+  // layers, so the empty mount point serves as the lowest.
   const names = ["merged"];
   for (const [index, layer] of layers.entries()) {
     await symlink(layer, join(work, String(index)));

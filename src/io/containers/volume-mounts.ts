@@ -1,4 +1,7 @@
-/** The file systems that the options of volumes describe: `type`, `device` and `o`. Any other mount belongs to the operator. */
+/**
+ * Mounts the file systems that the volume options `type`, `device` and `o` describe. Any other
+ * mount belongs to the operator.
+ */
 import { lookup } from "node:dns/promises";
 import { realpath, stat } from "node:fs/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -7,8 +10,8 @@ import { type MountEntry, mountAt, mountFileSystem, unmountTree } from "../files
 import { isPresent } from "../files/own-files.ts";
 
 export class VolumeMounts {
-  /** The ids of the mounts that this process made, by volume. */
-  readonly #made = new Map<string, string>();
+  /** The IDs of the mounts that this process created, keyed by volume name. */
+  readonly #mountIds = new Map<string, string>();
 
   async mount({ name, options, mountpoint }: Volume): Promise<void> {
     const { type, device } = options;
@@ -27,22 +30,28 @@ export class VolumeMounts {
         error,
       );
     }
-    this.#made.set(name, (await mountAt(mountpoint))?.id ?? "");
+    this.#mountIds.set(name, (await mountAt(mountpoint))?.id ?? "");
   }
 
-  /** Unmounts only what this process mounted, or what `mount` would mount again. */
+  /**
+   * Unmounts the volume, but only if this process mounted it or the mount matches the volume's
+   * options.
+   */
   async unmount(volume: Volume): Promise<void> {
     const { name, options, mountpoint } = volume;
     if (!options["type"] || !options["device"] || !(await isPresent(mountpoint))) return;
     const mount = await mountAt(mountpoint);
     if (mount === null) return;
-    if (mount.id !== this.#made.get(name) && !(await matchesOptions(mount, volume))) return;
+    if (mount.id !== this.#mountIds.get(name) && !(await matchesOptions(mount, volume))) return;
     await unmountTree(mount.point, "--lazy");
-    this.#made.delete(name);
+    this.#mountIds.delete(name);
   }
 }
 
-/** Recognizes a mount that an earlier run of the daemon made. */
+/**
+ * Returns true if the mount matches the volume's options, as one created by an earlier run of the
+ * daemon would.
+ */
 async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<boolean> {
   const { type = "", device = "", o = "" } = options;
   if (o.split(",").some((option) => option === "bind" || option === "rbind")) {
@@ -51,7 +60,7 @@ async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<b
     );
     return source != null && source.dev === target?.dev && source.ino === target.ino;
   }
-  // The kernel lists `nfs` as `nfs4`, and a link in /dev/disk as its device.
+  // The kernel lists `nfs` as `nfs4`, and a symlink in /dev/disk as the device that it points to.
   if (type !== "auto" && !mount.type.startsWith(type)) return false;
   const trimmed = (path: string) => path.replace(/(?<!\/)\/+$/, "");
   if (trimmed(mount.source) === trimmed(device)) return true;

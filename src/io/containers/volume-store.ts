@@ -1,4 +1,7 @@
-/** Volumes under DATA_ROOT/volumes/NAME: the record `volume.json`, and the content in `_data`. */
+/**
+ * Stores volumes in DATA_ROOT/volumes/NAME, with the record in `volume.json` and the content in
+ * `_data`.
+ */
 import { chmod, lstat, mkdir, realpath, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
@@ -15,37 +18,43 @@ import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
 
 const recordName = "volume.json";
-/** The record is renamed to this while the volume is removed, so that a removal is finished after a crash. */
+/**
+ * The record is renamed to this during a removal, so that the removal can be completed after a
+ * crash.
+ */
 const removalName = "volume.removing";
-/** The files beside `_data` that belong to a volume; `opts.json` holds the options of a volume from dockerd. */
-const ownFile = /^(?:volume\.json(?:\.tmp-\d+)?|filling(?:-\d+)?|opts\.json)$/;
-/** Data roots of format 2 renamed the whole directory for a removal. */
+/**
+ * Matches the files next to `_data` that belong to a volume. `opts.json` holds the options of a
+ * volume from dockerd.
+ */
+const metadataFile = /^(?:volume\.json(?:\.tmp-\d+)?|filling(?:-\d+)?|opts\.json)$/;
+/** In data root format 2, a removal renamed the whole directory with this prefix. */
 const removedPrefix = ".removed-";
 
-/** Volumes in `dataRoot`. */
+/** Creates the volume store in `dataRoot`. */
 export function createVolumeStore(dataRoot: string): VolumeStore {
   const root = join(dataRoot, "volumes");
-  const mountpointOf = (name: string) => join(root, name, "_data");
+  const getMountpoint = (name: string) => join(root, name, "_data");
   const mounts = new VolumeMounts();
 
-  /** Returns null for an entry that is not a volume. */
+  /** Reads a volume. Returns null if the entry is not a volume. */
   async function read(name: string): Promise<Volume | null> {
     if (!isVolumeName(name)) return null;
     const directory = join(root, name);
     const entries = await entriesOf(directory);
-    const place = { name, mountpoint: mountpointOf(name) };
+    const location = { name, mountpoint: getMountpoint(name) };
     if (entries.includes(recordName)) {
       const record = (await readChecked(join(directory, recordName))) as Omit<
         Volume,
         "containerId"
       >;
-      return { containerId: null, ...record, ...place };
+      return { containerId: null, ...record, ...location };
     }
     if (!entries.includes("_data") || entries.includes(removalName)) return null;
-    return await adopt(directory, place);
+    return await adopt(directory, location);
   }
 
-  /** Finishes what a crash interrupted. */
+  /** Cleans up after an operation that a crash interrupted. */
   async function cleanUp(name: string): Promise<void> {
     const path = join(root, name);
     if (imageMountName.test(name)) {
@@ -53,7 +62,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       await removeTree(path);
     } else if (name.startsWith(removedPrefix)) {
       const entries = await entriesOf(path);
-      if (entries.every((entry) => entry === "_data" || ownFile.test(entry))) {
+      if (entries.every((entry) => entry === "_data" || metadataFile.test(entry))) {
         await removeTree(path);
       }
     } else if (await isPresent(join(path, removalName))) {
@@ -62,10 +71,11 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
   }
 
   return {
-    getMountpoint: mountpointOf,
+    getMountpoint: getMountpoint,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o701 });
-      // A leftover that cannot be removed is reported as foreign below; it must not stop the daemon.
+      // A leftover that cannot be removed must not stop the daemon. It is reported as foreign
+      // below.
       for (const name of await entriesOf(root)) await cleanUp(name).catch(() => {});
       const volumes: Volume[] = [];
       const foreign: string[] = [];
@@ -78,16 +88,17 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     },
     async save(volume) {
       const directory = join(root, volume.name);
-      const made = await mkdir(volume.mountpoint, { recursive: true });
-      // The modes do not depend on the umask.
-      if (made !== undefined) await chmod(volume.mountpoint, 0o755);
-      if (made !== undefined && made !== volume.mountpoint) await chmod(directory, 0o701);
+      const firstCreated = await mkdir(volume.mountpoint, { recursive: true });
+      // Set the modes explicitly, so that they do not depend on the umask.
+      if (firstCreated !== undefined) await chmod(volume.mountpoint, 0o755);
+      if (firstCreated !== undefined && firstCreated !== volume.mountpoint)
+        await chmod(directory, 0o701);
       try {
         await rm(join(directory, removalName), { force: true });
         await writeChecked(join(directory, recordName), volume);
       } catch (error) {
-        if (made !== undefined) await removeIfEmpty(volume.mountpoint);
-        if (made !== undefined) await removeIfEmpty(directory);
+        if (firstCreated !== undefined) await removeIfEmpty(volume.mountpoint);
+        if (firstCreated !== undefined) await removeIfEmpty(directory);
         throw error;
       }
     },
@@ -96,7 +107,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       await mounts.unmount(volume);
       await refuseIfMounted(directory);
       const found = await lstat(directory).catch(() => null);
-      // The target of a link belongs to the operator who made the link.
+      // Remove only the symlink. Its target belongs to the operator who created it.
       if (found === null || found.isSymbolicLink()) return await rm(directory, { force: true });
       const [record, removal] = [join(directory, recordName), join(directory, removalName)];
       if (!(await isPresent(record))) await writeChecked(record, volume);
@@ -104,7 +115,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       try {
         await removeContent(directory);
       } catch (error) {
-        // The volume stays listed and may be used again, so the next start must not remove it.
+        // The volume stays listed and may be used again, so the next daemon start must not remove
+        // it.
         await rename(removal, record);
         throw error;
       }
@@ -117,7 +129,10 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
   };
 }
 
-/** Resolves a subpath of a volume. Throws in dockerd's words: "not-found" when it is missing, "invalid" when a link leads out. */
+/**
+ * Resolves a subpath of a volume. Throws dockerd's errors: "not-found" if it is missing, and
+ * "invalid" if a symlink points outside the volume.
+ */
 export async function volumeSubpath(mountpoint: string, subpath: string): Promise<string> {
   const base = await realpath(mountpoint);
   const path = join(base, subpath);
@@ -135,29 +150,37 @@ export async function volumeSubpath(mountpoint: string, subpath: string): Promis
 /** Describes a volume that was copied in without a record, such as one from dockerd. Nothing is written. */
 async function adopt(
   directory: string,
-  place: Pick<Volume, "name" | "mountpoint">,
+  location: Pick<Volume, "name" | "mountpoint">,
 ): Promise<Volume | null> {
   try {
     const saved = ((await readJson(join(directory, "opts.json"))) ?? {}) as Record<string, unknown>;
-    const given = { type: saved["MountType"], device: saved["MountDevice"], o: saved["MountOpts"] };
-    const options = Object.entries(given).filter(
+    const savedOptions = {
+      type: saved["MountType"],
+      device: saved["MountDevice"],
+      o: saved["MountOpts"],
+    };
+    const options = Object.entries(savedOptions).filter(
       (option): option is [string, string] => typeof option[1] === "string" && option[1] !== "",
     );
-    if (!(await stat(place.mountpoint)).isDirectory()) return null;
+    if (!(await stat(location.mountpoint)).isDirectory()) return null;
     const createdAt = Math.floor((await stat(directory)).mtimeMs) as InstantMs;
     const spec = { labels: {}, options: Object.fromEntries(options) };
-    return { ...place, ...spec, createdAt, containerId: null };
+    return { ...location, ...spec, createdAt, containerId: null };
   } catch {
-    // Its options are unreadable or `_data` is a dangling link, so it would not have the content that its owner expects.
+    // Either its options are unreadable or `_data` is a dangling symlink, so the volume would not
+    // have the expected content.
     return null;
   }
 }
 
-/** Removes a volume's content and own files, the removal marker last. Any other file stays, and with it the directory. */
+/**
+ * Removes a volume's content and metadata files, with the removal marker last. If other files
+ * remain, the directory is kept.
+ */
 async function removeContent(directory: string): Promise<void> {
   await removeTree(join(directory, "_data"));
   for (const name of await entriesOf(directory)) {
-    if (ownFile.test(name)) await rm(join(directory, name), { recursive: true });
+    if (metadataFile.test(name)) await rm(join(directory, name), { recursive: true });
   }
   await rm(join(directory, removalName));
   await removeIfEmpty(directory);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { MountPoint } from "../../model/container.ts";
 import { aMount } from "../../model/testing/rows.ts";
-import { writeRefusal } from "./write-refusal.ts";
+import { findWriteError } from "./write-refusal.ts";
 
 const at = (target: string, over: Partial<MountPoint>): MountPoint => ({
   ...aMount({ target }),
@@ -24,6 +24,6 @@ test.each([
   ["/data/fixed/below", false, 0, "mounted volume is marked read-only"],
   ["/tmp", true, 7, null],
   ["/tmp", true, 0, "container rootfs is marked read-only"],
-])("%s of a container whose root is read-only: %s, with pid %i", (path, readOnly, pid, refusal) => {
-  expect(writeRefusal({ mounts, pid, readOnly }, path)).toBe(refusal);
+])("writing to %s with read-only root %s and PID %i", (path, readOnly, pid, refusal) => {
+  expect(findWriteError({ mounts, pid, readOnly }, path)).toBe(refusal);
 });

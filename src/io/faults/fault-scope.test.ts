@@ -1,4 +1,7 @@
-/** Goal: a stray fault fails only the work of its scope, and any other fault stops the process. How: a child process for each case. */
+/**
+ * Tests that an uncaught error fails only the work in its scope, and stops the process if it has no
+ * scope. Each case runs in a child process.
+ */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -16,7 +19,9 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true }));
 
-/** Runs `inside` in a scope that never ends by itself, with `outside` beside it. */
+/**
+ * Runs the code `inside` in a scope that stays open, and the code `outside` concurrently with it.
+ */
 function run(inside: string, outside = ""): Promise<{ code: unknown; out: string }> {
   const program = `
     const { containFault, inFaultScope, outsideFaultScopes } = require("./scope.cjs");

@@ -1,12 +1,13 @@
 /**
- * Confines the faults of one request to that request. An exception in a callback, an `error` event without a listener and
- * an unhandled rejection all reach the process, which normally stops. If they come from work in a scope, only that work fails.
+ * Confines the faults of one request to that request. An exception in a callback, an `error` event
+ * without a listener and an unhandled rejection normally stop the process. If they come from work
+ * in a scope, only that work fails.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 
-/** How long faults are still attributed to a scope after its work has ended, in milliseconds. */
+/** How long faults are still attributed to a scope after its work has finished. */
 const lingerMs = 2_000;
 
 interface Scope {
@@ -18,8 +19,9 @@ const scopes = new AsyncLocalStorage<Scope | null>();
 let openScopes = 0;
 
 /**
- * Runs `work` in a scope. After a stray fault, its signal is aborted and the result rejects with ShoalError("internal").
- * `component` names the part of the daemon in the log and in the error.
+ * Runs `work` in a scope. After an uncaught error, its signal is aborted and the result rejects
+ * with ShoalError("internal"). `component` names the part of the daemon in the log and in the
+ * error.
  */
 export function inFaultScope<T>(
   component: string,
@@ -38,7 +40,8 @@ export function inFaultScope<T>(
     };
     const close = () => {
       scope.isOpen = false;
-      // Tracking slows down every promise of the process, so it is on only while a scope is open.
+      // Async context tracking slows down every promise in the process, so it is enabled only while
+      // a scope is open.
       if (--openScopes === 0) scopes.disable();
     };
     openScopes += 1;
@@ -57,7 +60,10 @@ export function reportFault(component: string, log: Log, error: unknown): ShoalE
   return failure("internal", `the ${component} failed unexpectedly: ${errorMessage(error)}`, error);
 }
 
-/** For the process's handlers of uncaught errors. Returns false if the error belongs to no scope and must stop the daemon. */
+/**
+ * Passes an uncaught error to its scope. Called by the process's global error handlers. Returns
+ * false if the error belongs to no scope and must stop the daemon.
+ */
 export function containFault(error: unknown): boolean {
   const scope = scopes.getStore();
   if (!scope?.isOpen) return false;

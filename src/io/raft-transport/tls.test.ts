@@ -173,7 +173,7 @@ async function open(
       raft: (socket) => transport.accept(socket),
       logs: async function* () {},
       blobs: async () => {},
-      isKeyOf: () => false,
+      isLastKnownKey: () => false,
       networkCheck: async () => ({}),
       engine: () => {},
       relay: () => {},

@@ -99,7 +99,7 @@ async function listen(store: PeerStore): Promise<string> {
     raft: () => {},
     logs: async function* () {},
     blobs: blobsOf.handleRequest.bind(blobsOf),
-    isKeyOf: () => false,
+    isLastKnownKey: () => false,
     networkCheck: async () => ({}),
     engine: () => {},
     relay: () => {},

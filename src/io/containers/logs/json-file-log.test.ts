@@ -45,7 +45,7 @@ async function read(over: Partial<ContainerLogQuery> = {}): Promise<readonly num
   return found;
 }
 
-test("a log that is not there yet is empty", async () => {
+test("a log that does not exist yet is empty", async () => {
   expect(await read()).toEqual([]);
 });
 
@@ -63,13 +63,13 @@ test.each([
   expect(await read({ tail })).toEqual(want);
 });
 
-test("tail of a file of many chunks", async () => {
+test("tail of a file that spans many chunks", async () => {
   const text = Array.from({ length: 5_000 }, (_, at) => line(at % 60)).join("");
   await writeFile(path, text);
   expect(await read({ tail: 3_000 })).toHaveLength(3_000);
 });
 
-test("lines since a time, wherever they are", async () => {
+test("since finds the first line in any file", async () => {
   const second = (at: number) => BigInt(Date.UTC(2024, 0, 1, 0, 0, at)) * 1_000_000n;
   const many = (from: number, to: number) =>
     Array.from({ length: 1 + to - from }, (_, at) => line(from + at).repeat(2_000)).join("");
@@ -84,7 +84,7 @@ test("lines since a time, wherever they are", async () => {
   expect(await read({ sinceNs: second(9), tail: 5_000 })).toHaveLength(2_000);
 });
 
-test("without following it ends, though the log grows faster than it is read", async () => {
+test("without follow, reading ends even if the log grows faster than it is read", async () => {
   await writeFile(path, lines(1, 9));
   const found: number[] = [];
   for await (const _item of readJsonFileLog(path, query())) {
@@ -95,7 +95,7 @@ test("without following it ends, though the log grows faster than it is read", a
   expect(found).toHaveLength(9);
 });
 
-test("streams and times", async () => {
+test("filters by stream and time", async () => {
   await writeFile(path, line(1) + line(2, "stderr") + line(3));
   expect(await read({ stdout: false })).toEqual([2]);
   const at = (second: number) => BigInt(Date.UTC(2024, 0, 1, 0, 0, second)) * 1_000_000n;
@@ -104,7 +104,7 @@ test("streams and times", async () => {
   expect(await read({ untilNs: at(2) + 1n })).toEqual([1, 2]);
 });
 
-test("half a line and noise are left out", async () => {
+test("partial lines and garbage are skipped", async () => {
   await writeFile(path, `${line(1)}\0\0{"log":\n${line(2)}{"log":"half`);
   expect(await read()).toEqual([1, 2]);
 });
@@ -117,7 +117,7 @@ test("following in the middle of a rotation misses no file", async () => {
   for await (const item of readJsonFileLog(path, { ...query({ follow }), signal: ended.signal })) {
     found.push(Number(new TextDecoder().decode(item.line).slice(5)));
     if (found.length === 1) {
-      // The two older files have moved on already, and the newest has not yet.
+      // The two older files have already been renamed, but the newest has not.
       renameSync(path, `${path}.3`);
       writeFileSync(`${path}.2`, line(2));
       writeFileSync(path, line(3));
@@ -126,7 +126,7 @@ test("following in the middle of a rotation misses no file", async () => {
   }
   expect(found).toEqual([1, 2, 3]);
 });
-test("following sees new lines, every rotation, and the end", async () => {
+test("following delivers new lines across rotations until the container exits", async () => {
   let end: () => void = () => {};
   const follow = new Promise<void>((resolve) => {
     end = resolve;
@@ -148,12 +148,12 @@ test("following sees new lines, every rotation, and the end", async () => {
   })();
   await writeFile(path, line(1));
   await until(1);
-  // A line that comes in two parts is one line.
+  // A line that is written in two parts is read as one line.
   const second = line(2);
   await appendFile(path, second.slice(0, 10));
   await appendFile(path, second.slice(10));
   await until(2);
-  // Two rotations before the reader may look.
+  // Rotate twice before the reader can run.
   await appendFile(path, line(3));
   await rename(path, `${path}.1`);
   await writeFile(path, line(4));
@@ -167,7 +167,7 @@ test("following sees new lines, every rotation, and the end", async () => {
   expect(found).toEqual([1, 2, 3, 4, 5, 6]);
 });
 
-test("following ends with its reader", async () => {
+test("following stops when the reader aborts", async () => {
   await writeFile(path, line(1));
   const controller = new AbortController();
   const found: string[] = [];
@@ -187,7 +187,7 @@ test("compressed files are read like the others", async () => {
   expect(await read({ tail: 5 })).toEqual([2, 3, 4, 5, 6]);
 });
 
-test("a follower whose file was compressed meanwhile tells no line twice, and none is lost", async () => {
+test("following neither repeats nor loses lines when the current file is compressed", async () => {
   await writeFile(path, lines(1, 3));
   let end: () => void = () => {};
   const follow = new Promise<void>((resolve) => (end = resolve));
@@ -207,7 +207,7 @@ test("a follower whose file was compressed meanwhile tells no line twice, and no
 });
 
 /** Follows the log, applies `change` once the first lines were read, and returns the numbers of all lines. */
-async function followed(first: string, change: () => void): Promise<readonly number[]> {
+async function followDuring(first: string, change: () => void): Promise<readonly number[]> {
   await writeFile(path, first);
   let end = () => {};
   const follow = new Promise<void>((resolve) => {
@@ -258,5 +258,7 @@ test.each([
     4,
   ],
 ])("following reads each line once through %s", async (_name, first, change, last) => {
-  expect(await followed(first, change)).toEqual(Array.from({ length: last }, (_, at) => at + 1));
+  expect(await followDuring(first, change)).toEqual(
+    Array.from({ length: last }, (_, at) => at + 1),
+  );
 });

@@ -1,4 +1,7 @@
-/** Reading json-file logs as docker writes them, one {"log","stream","time"} a line: tail, since, until, follow, rotation. */
+/**
+ * Reads logs in Docker's json-file format, which has one `{"log","stream","time"}` record per line.
+ * Supports tail, since, until, follow and rotation.
+ */
 import { createWriteStream, watch } from "node:fs";
 import { type FileHandle, mkdtemp, open, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -12,24 +15,36 @@ import type {
 } from "../../../engine/containers/logs.ts";
 import { parseTimestampNs } from "../../../engine/rfc3339.ts";
 import { failure } from "../../../lib/errors.ts";
-import { startOfLog } from "./log-start.ts";
+import { findLogStart } from "./log-start.ts";
 
-/** Bytes read from a file at once. */
+/** The size of one read. */
 const chunkBytes: number = 64 * 1024;
-/** Bytes that are read again to detect a truncation; the end of a record with its time fits in them. */
+/**
+ * The number of bytes that are read again to detect truncation. It covers the end of a record,
+ * including its timestamp.
+ */
 const overlapBytes = 64;
-/** Longest line: a message of 16 KiB, every byte escaped, and the rest of the record. */
+/**
+ * The maximum line length, which allows for a fully escaped 16 KiB message and the rest of the
+ * record.
+ */
 const lineBytesMax: number = 256 * 1024;
-/** Most rotated files that are looked for. */
+/** The maximum number of rotated files to look for. */
 const rotatedFilesMax = 1_000;
-/** Looks at a log's files while they are rotated all the time; then the next change is waited for. */
+/**
+ * The maximum number of attempts to find the next file during rapid rotation. After that, the
+ * reader waits for the next change.
+ */
 const rotationTriesMax = 20;
 const newline = 0x0a;
 
-/** Logs read from disk. */
+/** The ContainerLogs implementation that reads from disk. */
 export const jsonFileLogs: ContainerLogs = { read: readJsonFileLog };
 
-/** The lines of the log at `path` (and `path.1`, `path.2`, … before it, the highest number oldest). A log that does not exist yet is empty. */
+/**
+ * Reads the log at `path`, preceded by its rotated files `path.1`, `path.2` and so on, where the
+ * highest number is the oldest. A log that does not exist yet is empty.
+ */
 export async function* readJsonFileLog(
   path: string,
   query: ContainerLogQuery,
@@ -38,7 +53,7 @@ export async function* readJsonFileLog(
   const seen = new SeenLines();
   const decode = (text: string) => {
     const line = decodeLine(text, path);
-    return line === null || seen.isRepeated(line.time) ? null : wanted(line, query);
+    return line === null || seen.isRepeated(line.time) ? null : applyFilters(line, query);
   };
   let position: Position | null = null;
   try {
@@ -47,34 +62,35 @@ export async function* readJsonFileLog(
     const timeOf = (line: Uint8Array) =>
       parseTimestampNs(decodeLine(Buffer.from(line).toString(), path)?.time ?? "");
     const search = { files, open, timeOf, lineBytesMax };
-    const start = await startOfLog(search, query.tail, query.sinceNs);
-    for (const [at, file] of files.entries()) {
-      if (at < start.file) continue;
+    const start = await findLogStart(search, query.tail, query.sinceNs);
+    for (const [fileIndex, file] of files.entries()) {
+      if (fileIndex < start.file) continue;
       await position?.handle.close();
-      position = await openAt(file, at === start.file ? start.offset : 0);
+      position = await openAt(file, fileIndex === start.file ? start.offset : 0);
       if (position === null) continue;
-      // Without following it ends where the log ends now, however fast that grows.
+      // Without follow, stop at the current end of the file, however fast it grows.
       if (query.follow === null) position.end = (await position.handle.stat()).size;
       for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
     }
     if (changes === null || query.follow === null) return;
-    let ended = false;
+    let hasExited = false;
     query.follow.then(() => {
-      ended = true;
-      changes.poke();
-    }, changes.poke);
+      hasExited = true;
+      changes.notify();
+    }, changes.notify);
     while (!query.signal.aborted) {
-      const over = ended;
+      const hadExited = hasExited;
       const mark = changes.mark();
       for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
       const next = await openNext(path, position);
       if (next !== null) {
-        // Rotated, or there at last. What was written to the old file before the rename is read first.
+        // The log was rotated or has just been created. First read what was written to the old file
+        // before the rename.
         for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
         await position?.handle.close();
         position = next;
         if (next.mayRepeat) seen.rewind();
-      } else if (over) {
+      } else if (hadExited) {
         return;
       } else {
         await changes.after(mark);
@@ -86,13 +102,16 @@ export async function* readJsonFileLog(
   }
 }
 
-/** Recognizes lines that are read a second time. Several lines can have the same time, so those of the last time are counted. */
+/**
+ * Detects lines that are read a second time. Several lines can share a timestamp, so the lines with
+ * the latest timestamp are counted.
+ */
 class SeenLines {
   #time = "";
   #count = 0;
   #skipped: { readonly untilNs: bigint; remaining: number } | null = null;
 
-  /** The following lines may begin before the last one. */
+  /** Prepares for the reader to go back, so that lines up to the last one seen are skipped. */
   rewind(): void {
     const untilNs = parseTimestampNs(this.#time);
     this.#skipped = untilNs === null ? null : { untilNs, remaining: this.#count };
@@ -101,8 +120,9 @@ class SeenLines {
   isRepeated(time: string): boolean {
     const skipped = this.#skipped;
     if (skipped !== null) {
-      const at = parseTimestampNs(time) ?? skipped.untilNs;
-      if (at < skipped.untilNs || (at === skipped.untilNs && skipped.remaining-- > 0)) return true;
+      const timeNs = parseTimestampNs(time) ?? skipped.untilNs;
+      if (timeNs < skipped.untilNs || (timeNs === skipped.untilNs && skipped.remaining-- > 0))
+        return true;
       this.#skipped = null;
     }
     this.#count = time === this.#time ? this.#count + 1 : 1;
@@ -115,13 +135,16 @@ interface Position {
   readonly handle: FileHandle;
   readonly inode: number | null;
   offset: number;
-  /** Nothing is read from here on. */
+  /** The offset at which reading stops. */
   end: number;
-  /** The beginning of a line whose end is not there yet. */
-  rest: Buffer;
-  /** The bytes before `offset`. When the file has others there, it was truncated and has been written again. */
-  before: Buffer;
-  /** True when the file may be older than the one that was read before it. */
+  /** The start of a line whose end has not been read yet. */
+  partialLine: Buffer;
+  /**
+   * The bytes just before `offset`. If the file has different bytes there, it was truncated and
+   * written again.
+   */
+  precedingBytes: Buffer;
+  /** True if this file may be older than the one that was read before it. */
   mayRepeat: boolean;
 }
 
@@ -130,19 +153,31 @@ async function openAt(path: string, offset: number): Promise<Position | null> {
   try {
     handle = path.endsWith(".gz") ? await openCompressed(path) : await open(path, "r");
   } catch (error) {
-    // Compressed since it was looked for.
+    // The file may have been compressed since it was listed.
     if (isMissing(error) && /\.\d+$/.test(path)) return await openAt(`${path}.gz`, offset);
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
     throw failure("internal", `reading the log ${path}: ${String(error)}`, error);
   }
-  // Of the file by its name: what was compressed is read from another one.
-  const inode = path.endsWith(".gz") ? await inodeOf(path) : (await handle.stat()).ino;
+  // For a compressed file, use the inode of the .gz file, because the handle refers to a temporary
+  // copy.
+  const inode = path.endsWith(".gz") ? await getInode(path) : (await handle.stat()).ino;
   const before = Buffer.alloc(Math.min(offset, overlapBytes));
   if (offset > 0) await handle.read(before, 0, before.byteLength, offset - before.byteLength);
-  return { handle, inode, offset, end: Infinity, rest: Buffer.alloc(0), before, mayRepeat: false };
+  return {
+    handle,
+    inode,
+    offset,
+    end: Infinity,
+    partialLine: Buffer.alloc(0),
+    precedingBytes: before,
+    mayRepeat: false,
+  };
 }
 
-/** The lines of a compressed file, in one that is gone when it is closed: they are read from any place, and backwards. */
+/**
+ * Decompresses a log into an unlinked temporary file, so that it can be read at any offset and
+ * backwards.
+ */
 async function openCompressed(path: string): Promise<FileHandle> {
   const directory = await mkdtemp(join(tmpdir(), "shoal-log-"));
   try {
@@ -159,35 +194,45 @@ function isMissing(error: unknown): boolean {
   return (error as NodeJS.ErrnoException).code === "ENOENT";
 }
 
-/** The file written after the one at `position`; null when that one is still written to. */
+/**
+ * Opens the file that was written after the one at `position`. Returns null if that one is still
+ * the current file.
+ */
 async function openNext(path: string, position: Position | null): Promise<Position | null> {
   if (position === null) return await openAt(path, 0);
-  if ((await inodeOf(path)) === position.inode) return null;
+  if ((await getInode(path)) === position.inode) return null;
   for (let tries = 1; ; tries++) {
-    const inodes = await Promise.all((await existingFiles(path)).map(inodeOf));
+    const inodes = await Promise.all((await existingFiles(path)).map(getInode));
     const files = await existingFiles(path);
-    const isSteady = (await Promise.all(files.map(inodeOf))).join() === inodes.join();
-    // Rotated out of existence, or compressed: the oldest that is left is next.
-    const at = inodes.indexOf(position.inode) + 1;
-    const [next, inode] = [files[at], inodes[at] ?? null];
-    if (isSteady && (next === undefined || inode === null)) return null;
-    const opened = isSteady && next !== undefined ? await openAt(next, 0) : null;
-    // Compression gives the file another inode, so the oldest compressed file may be one that was read already.
-    if (opened !== null) opened.mayRepeat = at === 0 && files.some((file) => file.endsWith(".gz"));
-    // Names move on while a rotation is under way: the file must be the one that was looked at.
+    const isStable = (await Promise.all(files.map(getInode))).join() === inodes.join();
+    // If the file was deleted by rotation or compressed, this is 0, so reading continues with the
+    // oldest remaining file.
+    const nextIndex = inodes.indexOf(position.inode) + 1;
+    const [next, inode] = [files[nextIndex], inodes[nextIndex] ?? null];
+    if (isStable && (next === undefined || inode === null)) return null;
+    const opened = isStable && next !== undefined ? await openAt(next, 0) : null;
+    // Compression changes a file's inode, so the oldest compressed file may be one that has already
+    // been read.
+    if (opened !== null)
+      opened.mayRepeat = nextIndex === 0 && files.some((file) => file.endsWith(".gz"));
+    // Files are renamed during a rotation, so verify that the opened file is the one that was
+    // selected.
     if (opened?.inode === inode || tries === rotationTriesMax) return opened;
     await opened?.handle.close();
   }
 }
 
-async function inodeOf(path: string): Promise<number | null> {
+async function getInode(path: string): Promise<number | null> {
   return await stat(path).then(
     (info) => info.ino,
     () => null,
   );
 }
 
-/** Yields the lines of each chunk. It starts at the beginning again when the file was truncated, as logrotate's copytruncate does. */
+/**
+ * Yields the lines of each chunk. Starts from the beginning again if the file was truncated, for
+ * example by logrotate's copytruncate.
+ */
 async function* readToEnd(
   position: Position | null,
   decode: (text: string) => ContainerLogLine | null,
@@ -197,22 +242,23 @@ async function* readToEnd(
   while (position !== null && !signal.aborted) {
     const length = Math.min(chunkBytes, position.end - position.offset);
     if (length <= 0) return;
-    const overlap = position.before.byteLength;
+    const overlap = position.precedingBytes.byteLength;
     const start = position.offset - overlap;
     const { bytesRead } = await position.handle.read(buffer, 0, overlap + length, start);
     const read = buffer.subarray(0, bytesRead);
-    if (!read.subarray(0, overlap).equals(position.before)) {
+    if (!read.subarray(0, overlap).equals(position.precedingBytes)) {
       position.offset = 0;
-      position.before = position.rest = Buffer.alloc(0);
+      position.precedingBytes = position.partialLine = Buffer.alloc(0);
       continue;
     }
     if (bytesRead === overlap) return;
     position.offset = start + bytesRead;
-    position.before = Buffer.from(read.subarray(-overlapBytes));
-    const data = Buffer.concat([position.rest, read.subarray(overlap)]);
+    position.precedingBytes = Buffer.from(read.subarray(-overlapBytes));
+    const data = Buffer.concat([position.partialLine, read.subarray(overlap)]);
     const end = data.lastIndexOf(newline) + 1;
-    // An unfinished line of this length is not a record; reading resumes after its end.
-    position.rest = data.byteLength - end > lineBytesMax ? Buffer.alloc(0) : data.subarray(end);
+    // An incomplete line of this length cannot be a valid record, so discard it.
+    position.partialLine =
+      data.byteLength - end > lineBytesMax ? Buffer.alloc(0) : data.subarray(end);
     const lines = data.toString("utf8", 0, end).split("\n").map(decode);
     yield lines.filter((line) => line !== null);
   }
@@ -229,7 +275,7 @@ function decodeLine(text: string, path: string): ContainerLogLine | null {
   try {
     record = JSON.parse(text);
   } catch (error) {
-    // A power loss leaves zeros or half a line; the lines after it are still good.
+    // A power loss can leave zeros or a partial line. The lines after it are still valid.
     if (error instanceof SyntaxError) return null;
     throw failure("internal", `reading the log ${path}: ${String(error)}`, error);
   }
@@ -242,37 +288,46 @@ function decodeLine(text: string, path: string): ContainerLogLine | null {
   };
 }
 
-function wanted(line: ContainerLogLine | null, query: ContainerLogQuery): ContainerLogLine | null {
+function applyFilters(
+  line: ContainerLogLine | null,
+  query: ContainerLogQuery,
+): ContainerLogLine | null {
   if (line === null) return null;
   if (!(line.stream === "stdout" ? query.stdout : query.stderr)) return null;
   if (query.sinceNs === null && query.untilNs === null) return line;
-  const at = parseTimestampNs(line.time);
-  if (at === null) return line;
-  if (query.sinceNs !== null && at < query.sinceNs) return null;
-  if (query.untilNs !== null && at > query.untilNs) return null;
+  const timeNs = parseTimestampNs(line.time);
+  if (timeNs === null) return line;
+  if (query.sinceNs !== null && timeNs < query.sinceNs) return null;
+  if (query.untilNs !== null && timeNs > query.untilNs) return null;
   return line;
 }
 
-/** The log's files that exist, oldest first. One number may be free: a rotation renames the oldest file first. */
+/**
+ * Returns the log's existing files, oldest first. One number may be missing, because a rotation
+ * renames the oldest file first.
+ */
 async function existingFiles(path: string): Promise<readonly string[]> {
   const files = [path];
   let missing = 0;
   for (let number = 1; number <= rotatedFilesMax && missing < 2; number++) {
     const rotated = `${path}.${number}`;
     const names = [rotated, `${rotated}.gz`];
-    const inodes = await Promise.all(names.map(inodeOf));
-    const there = names.find((_, index) => inodes[index] !== null);
-    missing = there === undefined ? missing + 1 : 0;
-    if (there !== undefined) files.unshift(there);
+    const inodes = await Promise.all(names.map(getInode));
+    const existing = names.find((_, index) => inodes[index] !== null);
+    missing = existing === undefined ? missing + 1 : 0;
+    if (existing !== undefined) files.unshift(existing);
   }
   return files;
 }
 
-/** Notices changes of `path` by its directory (a rotated file is another one); a change between a mark and the wait is not lost. */
+/**
+ * Watches `path` for changes through its directory, because rotation replaces the file. A change
+ * between `mark` and `after` is not missed.
+ */
 function watchChanges(
   path: string,
   signal: AbortSignal,
-): { mark(): number; poke(): void; after(mark: number): Promise<void>; close(): void } {
+): { mark(): number; notify(): void; after(mark: number): Promise<void>; close(): void } {
   let count = 0;
   let wake: (() => void) | null = null;
   const changed = () => {
@@ -288,7 +343,7 @@ function watchChanges(
   signal.addEventListener("abort", changed);
   return {
     mark: () => count,
-    poke: changed,
+    notify: changed,
     after: (mark) =>
       new Promise((resolve) => {
         if (count !== mark || signal.aborted) resolve();

@@ -1,49 +1,59 @@
-/** The place where reading a log begins, found without reading all of it: its last lines, or those since a time. */
+/**
+ * Finds the position at which to start reading a log for `tail` or `since`, without reading the
+ * whole log.
+ */
 import type { FileHandle } from "node:fs/promises";
 
-/** Bytes read at once while lines are counted. */
+/** The size of one read while counting lines. */
 const chunkBytes: number = 64 * 1024;
 const newline = 0x0a;
 
-/** A file of the log, by its number, and an offset in it. */
-export interface LogPlace {
+/** A position in a log: an index into `files`, and an offset in that file. */
+export interface LogPosition {
   readonly file: number;
   readonly offset: number;
 }
 export interface LogSearch {
-  /** Oldest first. */
+  /** The log's files, oldest first. */
   readonly files: readonly string[];
-  /** Null for a file that has gone. */
+  /** Opens a file, or returns null if it no longer exists. */
   readonly open: (path: string) => Promise<FileHandle | null>;
-  /** Unix nanoseconds of a line; null when it is none. */
+  /**
+   * Returns a line's timestamp in nanoseconds since the Unix epoch, or null if it is not a valid
+   * record.
+   */
   readonly timeOf: (line: Uint8Array) => bigint | null;
-  /** Longest line. */
+  /** The maximum length of a line. */
   readonly lineBytesMax: number;
 }
 
-/** The start of the last `tail` lines (-1: all), or of a line shortly before `sinceNs` where that is later. */
-export async function startOfLog(
+/**
+ * Returns the later of two positions: the start of the last `tail` lines (-1 for all), and the
+ * start of a line shortly before `sinceNs`.
+ */
+export async function findLogStart(
   search: LogSearch,
   tail: number,
   sinceNs: bigint | null,
-): Promise<LogPlace> {
-  const last = tail < 0 ? { file: 0, offset: 0 } : await startOfTail(search, tail);
-  if (sinceNs === null) return last;
+): Promise<LogPosition> {
+  const tailStart = tail < 0 ? { file: 0, offset: 0 } : await startOfTail(search, tail);
+  if (sinceNs === null) return tailStart;
   const since = await startOfTime(search, sinceNs);
   const isLater =
-    since.file > last.file || (since.file === last.file && since.offset > last.offset);
-  return isLater ? since : last;
+    since.file > tailStart.file ||
+    (since.file === tailStart.file && since.offset > tailStart.offset);
+  return isLater ? since : tailStart;
 }
 
-async function startOfTail({ files, open }: LogSearch, tail: number): Promise<LogPlace> {
-  let left = tail;
-  for (let at = files.length - 1; at >= 0; at--) {
-    const handle = await open(files[at] ?? "");
+async function startOfTail({ files, open }: LogSearch, tail: number): Promise<LogPosition> {
+  let remaining = tail;
+  for (let index = files.length - 1; index >= 0; index--) {
+    const handle = await open(files[index] ?? "");
     if (handle === null) continue;
     try {
-      const found = await backwards(handle, left);
-      if (found.offset !== null) return { file: at, offset: found.offset };
-      left -= found.lines;
+      const found = await scanBackwards(handle, remaining);
+      if (found.offset !== null) return { file: index, offset: found.offset };
+      remaining -= found.lines;
     } finally {
       await handle.close();
     }
@@ -51,8 +61,11 @@ async function startOfTail({ files, open }: LogSearch, tail: number): Promise<Lo
   return { file: 0, offset: 0 };
 }
 
-/** Looks for the start of the `count`th line from the end; when there are fewer, how many there are. */
-async function backwards(
+/**
+ * Finds the start of the `count`th line from the end. If the file has fewer lines, returns a null
+ * offset and the number of lines.
+ */
+async function scanBackwards(
   handle: FileHandle,
   count: number,
 ): Promise<{ readonly offset: number | null; readonly lines: number }> {
@@ -63,26 +76,30 @@ async function backwards(
   for (let end = size; end > 0; ) {
     const start = Math.max(0, end - chunkBytes);
     const { bytesRead } = await handle.read(buffer, 0, end - start, start);
-    for (let at = bytesRead - 1; at >= 0; at--) {
-      // The newline at the very end closes the last line; each other one closes the line before.
-      if (buffer[at] !== newline || start + at === size - 1) continue;
+    for (let index = bytesRead - 1; index >= 0; index--) {
+      // A newline at the end of the file terminates the last line. Every other newline marks the
+      // start of a line.
+      if (buffer[index] !== newline || start + index === size - 1) continue;
       lines++;
-      if (lines === count) return { offset: start + at + 1, lines };
+      if (lines === count) return { offset: start + index + 1, lines };
     }
     end = start;
   }
   return { offset: null, lines: size > 0 ? lines + 1 : 0 };
 }
 
-/** Times grow in a log, as docker's reader takes it, too: the place is found by halving. */
-async function startOfTime(search: LogSearch, sinceNs: bigint): Promise<LogPlace> {
+/**
+ * Finds the position by binary search. Like Docker's reader, it assumes that timestamps increase
+ * through the log.
+ */
+async function startOfTime(search: LogSearch, sinceNs: bigint): Promise<LogPosition> {
   const { files, open } = search;
-  for (let at = files.length - 1; at >= 0; at--) {
-    const handle = await open(files[at] ?? "");
+  for (let index = files.length - 1; index >= 0; index--) {
+    const handle = await open(files[index] ?? "");
     if (handle === null) continue;
     try {
       const offset = await lineBefore(search, handle, sinceNs);
-      if (offset !== null) return { file: at, offset };
+      if (offset !== null) return { file: index, offset };
     } finally {
       await handle.close();
     }
@@ -90,41 +107,47 @@ async function startOfTime(search: LogSearch, sinceNs: bigint): Promise<LogPlace
   return { file: 0, offset: 0 };
 }
 
-/** The start of a line that is older than `ns`, with few such lines behind it; null when the file begins later. */
+/**
+ * Returns the offset of a line that is older than `ns` and close to the last such line. Returns
+ * null if the file has no older line at its start.
+ */
 async function lineBefore(
   search: LogSearch,
   handle: FileHandle,
   ns: bigint,
 ): Promise<number | null> {
   const buffer = Buffer.allocUnsafe(2 * search.lineBytesMax);
-  const firstFrom = async (offset: number) => {
+  const readFirstLineAt = async (offset: number) => {
     const { bytesRead } = await handle.read(buffer, 0, buffer.byteLength, offset);
     return firstLine(search, buffer.subarray(0, bytesRead), offset);
   };
-  const first = await firstFrom(0);
-  if (first === null || first.at >= ns) return null;
+  const first = await readFirstLineAt(0);
+  if (first === null || first.timeNs >= ns) return null;
   let from = 0;
   let to = (await handle.stat()).size;
   while (to - from > chunkBytes) {
     const middle = from + Math.floor((to - from) / 2);
-    const found = await firstFrom(middle);
-    if (found !== null && found.offset < to && found.at < ns) from = found.offset;
+    const found = await readFirstLineAt(middle);
+    if (found !== null && found.offset < to && found.timeNs < ns) from = found.offset;
     else to = middle;
   }
   return from;
 }
 
-/** The first whole line with a time in `data`, which lies at `offset` of the file. */
+/**
+ * Returns the first complete line with a timestamp in `data`, which was read from `offset` in the
+ * file.
+ */
 function firstLine(
   { timeOf }: LogSearch,
   data: Uint8Array,
   offset: number,
-): { readonly offset: number; readonly at: bigint } | null {
+): { readonly offset: number; readonly timeNs: bigint } | null {
   for (let start = offset === 0 ? 0 : data.indexOf(newline) + 1; ; ) {
     const end = data.indexOf(newline, start);
     if (end < 0) return null;
-    const at = timeOf(data.subarray(start, end));
-    if (at !== null) return { offset: offset + start, at };
+    const timeNs = timeOf(data.subarray(start, end));
+    if (timeNs !== null) return { offset: offset + start, timeNs };
     start = end + 1;
   }
 }
