@@ -26,7 +26,7 @@ test.each([
     { manager, description: aDescription({ hostname: "old" }) },
     "manager old runs an earlier release that does not support secrets; upgrade it first",
   ],
-])("beside %s a secret is written: %o, %s", (_, node, refusal) => {
+])("writing a secret with %s: %o, %s", (_, node, refusal) => {
   const store = createStore();
   const row = insertRow("nodes", aNode("n", node));
   store.apply(1, { proposalId: "p", at: instant(0), groups: [[row]] });
@@ -47,7 +47,7 @@ function swarmOf(managed: NodeDescription, ...rows: readonly Action[]): View {
   return store.view();
 }
 
-test("releases that report no level are told apart", () => {
+test("releases that report no level are distinguished", () => {
   expect([first, second, current].map(describedLevel)).toEqual([1, 2, currentLevel]);
 });
 
@@ -58,7 +58,7 @@ test.each([
   ["second", "current", null],
   ["current", "first", null],
 ] as const)(
-  "promoting a %s-release node beside a %s-release manager: %s",
+  "promoting a %s-release node in a swarm with a %s-release manager: %s",
   (own, other, refusal) => {
     const descriptions = { first, second, current };
     const worker = aNode("w", { description: descriptions[own], changedVersion: 0 });

@@ -25,11 +25,11 @@ export function managersHaveLevel(view: View, level: FeatureLevel): boolean {
 
 /** Throws `failed-precondition`, naming a manager that is too old for `feature`. */
 export function requireLevel(view: View, level: FeatureLevel, feature = "this feature"): void {
-  const old = managerBelowLevel(view, level);
-  if (old === undefined) return;
+  const outdatedManager = managerBelowLevel(view, level);
+  if (outdatedManager === undefined) return;
   throw failure(
     "failed-precondition",
-    `manager ${old.description?.hostname} runs an earlier release that does not support ${feature}; upgrade it first`,
+    `manager ${outdatedManager.description?.hostname} runs an earlier release that does not support ${feature}; upgrade it first`,
   );
 }
 
@@ -55,7 +55,8 @@ function unsupportedFeature(view: View, level: number): string | undefined {
   for (const table of tableNames) {
     const { level: needed, feature } = tableDefinitions[table];
     if (level >= needed) continue;
-    // An empty table counts once all managers support it: the log may hold rows that were removed.
+    // Even an empty table counts if all managers support it, because the log may contain rows that
+    // were since removed.
     if (view.table(table).size > 0 || managersHaveLevel(view, needed)) return feature;
   }
   const newer = allLabels.filter((definition) => definition.level > level);

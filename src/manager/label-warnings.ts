@@ -1,4 +1,7 @@
-/** Warns about labels of a swarm's objects that have no effect, or none until the managers are upgraded. */
+/**
+ * Warns about labels on swarm objects that have no effect, or that take effect only after the
+ * managers are upgraded.
+ */
 import { featureLevels } from "../model/feature-level.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
 import { allLabels, type LabelTarget } from "../model/labels.ts";
@@ -7,7 +10,7 @@ import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
 import { managerBelowLevel } from "./feature-levels.ts";
 
-/** The most label warnings that `docker info` shows. */
+/** The maximum number of label warnings in `docker info`. */
 const infoWarningsMax = 20;
 
 /** Returns the warnings for the response to a service create or update. */
@@ -15,7 +18,7 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
   const { labels, mounts } = spec.task.container;
   const volumeLabels = Object.assign({}, ...mounts.map(({ volume }) => volume?.labels));
   return [
-    ...warningsIn(view, "service", spec.labels),
+    ...targetWarnings(view, "service", spec.labels),
     ...labelWarnings("container", labels),
     ...labelWarnings("volume", volumeLabels),
   ];
@@ -23,7 +26,7 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
 
 /**
  * Returns the warnings for `docker info`. The API has no field for warnings about nodes, secrets,
- * configs or the swarm, and the docker command does not print those about networks.
+ * configs or the swarm, and the Docker CLI does not print those about networks.
  */
 export function swarmLabelWarnings(view: View): string[] {
   const lines: string[] = [];
@@ -40,17 +43,17 @@ export function swarmLabelWarnings(view: View): string[] {
 
 function* objectWarnings(view: View): Generator<readonly [name: string, warnings: string[]]> {
   for (const { spec } of view.table("clusters").all()) {
-    yield ["swarm", warningsIn(view, "swarm", spec.labels)];
+    yield ["swarm", targetWarnings(view, "swarm", spec.labels)];
   }
   for (const { id, spec, description } of view.table("nodes").all()) {
-    yield [description?.hostname ?? id, warningsIn(view, "node", spec.labels)];
+    yield [description?.hostname ?? id, targetWarnings(view, "node", spec.labels)];
   }
   for (const { spec, removed } of view.table("networks").all()) {
-    if (!removed) yield [spec.name, warningsIn(view, "network", spec.labels)];
+    if (!removed) yield [spec.name, targetWarnings(view, "network", spec.labels)];
   }
   for (const noun of ["secret", "config"] as const) {
     for (const { spec, contentOf } of view.table(`${noun}s`).all()) {
-      if (contentOf === undefined) yield [spec.name, warningsIn(view, noun, spec.labels)];
+      if (contentOf === undefined) yield [spec.name, targetWarnings(view, noun, spec.labels)];
     }
   }
   for (const { spec } of view.table("services").all()) {
@@ -58,17 +61,17 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
   }
 }
 
-function warningsIn(view: View, target: LabelTarget, labels: Labels): string[] {
+function targetWarnings(view: View, target: LabelTarget, labels: Labels): string[] {
   const warnings = labelWarnings(target, labels);
   for (const { key, spellings, targets, level } of allLabels) {
     const used = spellings.find((spelling) => labels[spelling] !== undefined);
     if (used === undefined || !targets.includes(target)) continue;
     // Earlier releases know only one spelling of each label.
     const needed = used === key ? level : Math.max(level, featureLevels.stagedFailover);
-    const old = managerBelowLevel(view, needed)?.description?.hostname;
-    if (old === undefined) continue;
+    const outdatedManager = managerBelowLevel(view, needed)?.description?.hostname;
+    if (outdatedManager === undefined) continue;
     warnings.push(
-      `${target} label "${used}" has no effect while manager ${old} is the leader, because it runs an earlier release; upgrade it`,
+      `${target} label "${used}" has no effect while manager ${outdatedManager} is the leader, because it runs an earlier release; upgrade it`,
     );
   }
   return warnings;

@@ -1,16 +1,21 @@
-/** Limits of the controller loop, each with its unit. */
+/** Limits of the controller loop. */
 
-/** Groups of one entry. */
+/** Maximum number of action groups in one entry. */
 export const groupsPerEntryMax = 512;
-/** Bytes of one entry's groups as JSON, which is longer than what is sent; one larger group still makes an entry of its own. */
+/**
+ * Maximum JSON size of one entry's groups, which overestimates their encoded size. A single larger
+ * group gets its own entry.
+ */
 export const jsonBytesPerEntryMax = 1_000_000;
-/** Entries that may be under way; further decisions wait and are made together. */
+/** Maximum number of entries in flight. Further keys wait and are then reconciled together. */
 export const entriesInFlightMax = 4;
-/** How long to wait before an entry that could not be proposed is decided anew. */
+/** The delay before the keys of a failed proposal are reconciled again. */
 export const proposeRetryMs = 200;
-/** The most keys that one controller reconciles in one pass. */
+/** Maximum number of keys that one controller reconciles in one pass. */
 export const keysPerTurnMax = 4_096;
-/** The time that each controller may use in one pass before it has to leave keys for the next. */
+/**
+ * The minimum time that each controller gets in one pass before it must leave keys for the next.
+ */
 export const turnMsMin = 50;
-/** Time after which a pass pauses until the next turn of the event loop. */
+/** The time after which a pass pauses until the next event loop iteration. */
 export const sliceMsMax = 10;

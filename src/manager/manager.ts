@@ -1,4 +1,7 @@
-/** One manager: its Raft, its store, and, while it leads, the controllers and the sessions of all nodes. */
+/**
+ * A manager consists of a Raft node and a store. The leader also runs the controllers and the
+ * sessions of all nodes.
+ */
 
 import { assert } from "../lib/assert.ts";
 import { after } from "../lib/clock.ts";
@@ -22,7 +25,7 @@ import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
-import { membershipLookMs } from "./limits.ts";
+import { membershipCheckMs } from "./limits.ts";
 import { networkMtuController } from "./network-mtu.ts";
 import { networkSecretsController } from "./network-secrets.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
@@ -40,27 +43,30 @@ export interface Manager {
   readonly raft: RaftNode;
   start(): void;
   stop(): Promise<void>;
-  /** Takes an agent's connection. A follower carries its session to the leader. */
+  /** Accepts an agent's connection. A follower relays the session to the leader. */
   acceptSession(channel: Channel<ToAgent, ToManager>, peer: Identity, address: string): void;
-  /** Takes a follower's relay connection. Only the leader keeps it. */
+  /** Accepts a follower's relay connection. Only the leader keeps it open. */
   acceptRelay(channel: RelayChannel, peer: Identity): void;
-  /** Takes a node in that shows a good token. Any manager can. */
+  /** Admits a node that presents a valid join token. Any manager can handle this request. */
   join(request: JoinRequest, seenAddress: string): Promise<JoinReply>;
-  /** A new certificate with the role that the rows give the node now. */
+  /** Issues a new certificate with the node's current role in the store. */
   renew(request: RenewRequest, peer: Identity): Promise<RenewReply>;
-  /** A certificate for this manager's own node from the rows as they are here; null when they do not know it. */
+  /**
+   * Issues a certificate for this manager's own node from the local store. Returns null if the node
+   * is not in the store.
+   */
   certifyOwn(csrPem: string, nodeId: string): Promise<string | null>;
-  /** Answers an AttachmentRequest. Any manager can. */
+  /** Handles an AttachmentRequest. Any manager can handle it. */
   attachment(request: unknown, peer: Identity): Promise<unknown>;
-  /** Signs for the cluster. */
+  /** The cluster's certificate authority. */
   readonly authority: CertificateAuthority;
-  /** `host:port` of the leader as far as known here. */
+  /** Returns the leader's `host:port`, or null if it is unknown. */
   leaderAddress(): string | null;
-  /** The dispatcher while this manager leads. */
+  /** Returns the dispatcher if this manager is the leader, and null otherwise. */
   dispatcher(): Dispatcher | null;
 }
 
-/** Wires a manager; nothing happens before start(). */
+/** Creates a manager, which does nothing until start() is called. */
 export function createManager(options: ManagerContext): Manager {
   return new ClusterManager(options);
 }
@@ -74,7 +80,7 @@ class ClusterManager implements Manager {
   readonly #sessions: ManagerSessions;
   #leadership: { readonly loop: ControllerLoop; readonly dispatcher: Dispatcher } | null = null;
   #unsubscribe: () => void = () => {};
-  #cancelLook: () => void = () => {};
+  #cancelMembershipCheck: () => void = () => {};
   #running = false;
 
   constructor(options: ManagerContext) {
@@ -101,16 +107,16 @@ class ClusterManager implements Manager {
   start(): void {
     assert(!this.#running, "a manager is started once");
     this.#running = true;
-    this.#unsubscribe = this.raft.onLeadership(() => this.#followLeadership());
+    this.#unsubscribe = this.raft.onLeadership(() => this.#syncLeadership());
     this.raft.start();
-    this.#lookAtMembership();
+    this.#checkMembership();
   }
 
   async stop(): Promise<void> {
     this.#running = false;
-    this.#cancelLook();
+    this.#cancelMembershipCheck();
     this.#sessions.stop();
-    this.#followLeadership();
+    this.#syncLeadership();
     this.#unsubscribe();
     await this.raft.stop();
   }
@@ -152,24 +158,25 @@ class ClusterManager implements Manager {
     return this.#leadership?.dispatcher ?? null;
   }
 
-  /** Starts and stops what only a leader has. */
-  #followLeadership(): void {
-    const leads = this.#running && this.raft.isLeader();
-    if (leads && this.#leadership === null) {
+  /** Starts or stops the leader-only components to match the Raft role. */
+  #syncLeadership(): void {
+    const isLeader = this.#running && this.raft.isLeader();
+    if (isLeader && this.#leadership === null) {
       const { store, raft, clock, random, log } = this.#options;
-      // Decisions end with their term: the next leader makes its own, and no version guards a new task against its twin.
+      // Bind proposals to this term. The next leader makes its own decisions, and no version check
+      // would prevent a duplicate new task.
       const { term } = raft.status();
       const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
-      const parts = { store, proposer, clock, random, log };
-      const loop = createControllerLoop({ ...parts, controllers: this.#controllers });
+      const dependencies = { store, proposer, clock, random, log };
+      const loop = createControllerLoop({ ...dependencies, controllers: this.#controllers });
       const { timeouts, probeHost } = this.#options;
-      const dispatcher = createDispatcher({ ...parts, timeouts, probeHost });
+      const dispatcher = createDispatcher({ ...dependencies, timeouts, probeHost });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();
       this.#sessions.lead(dispatcher);
-      log.info({ term }, "this manager leads");
-    } else if (!leads && this.#leadership !== null) {
+      log.info({ term }, "this manager is now the leader");
+    } else if (!isLeader && this.#leadership !== null) {
       const { loop, dispatcher } = this.#leadership;
       this.#leadership = null;
       loop.stop();
@@ -179,14 +186,14 @@ class ClusterManager implements Manager {
     if (this.#running) this.#sessions.refresh();
   }
 
-  /** The leader looks at Raft's membership again and again: a learner catches up without any row changing. */
-  #lookAtMembership(): void {
+  /** Polls the Raft membership, because a learner can catch up without any row changing. */
+  #checkMembership(): void {
     if (!this.#running) return;
     if (this.raft.isLeader()) this.#changeMembership();
     this.#sessions.refresh();
     const { clock } = this.#options;
-    const next = after(clock.now(), membershipLookMs);
-    this.#cancelLook = clock.wakeAt(next, () => this.#lookAtMembership());
+    const next = after(clock.now(), membershipCheckMs);
+    this.#cancelMembershipCheck = clock.wakeAt(next, () => this.#checkMembership());
   }
 
   #changeMembership(): void {
@@ -195,12 +202,12 @@ class ClusterManager implements Manager {
     if (step.kind === "change") {
       const result = this.raft.proposeMembership(step.change);
       if (result.ok) log.info({ change: step.change }, "raft membership change proposed");
-      else log.debug({ reason: result.reason }, "raft membership change waits");
+      else log.debug({ reason: result.reason }, "raft membership change postponed");
     } else if (step.kind === "transfer") this.raft.transferLeadership(step.to);
   }
 }
 
-/** Every peer that Raft counts, or is about to. */
+/** Returns all voters and learners, including those of a joint configuration. */
 function raftMembers(raft: RaftNode): ReadonlySet<string> {
   const { voters, outgoing, learners, learnersNext } = raft.status().membership;
   return new Set([...voters, ...outgoing, ...learners, ...learnersNext]);

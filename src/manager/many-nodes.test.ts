@@ -34,30 +34,33 @@ test.each<[string, (t: DispatcherWorld) => unknown]>([
 test.each([
   [10_000, 0],
   [10, 30],
-])("the controllers give way to other work among %i keys of %i ms", async (keys, eachMs) => {
-  const t = setUp();
-  let looks = 0;
-  const controller: Controller = {
-    name: "slow",
-    keysAtStart: () => Array.from({ length: keys }, (_, at) => String(at)),
-    keysForChange: () => [],
-    reconcile() {
-      looks += 1;
-      return noChange;
-    },
-  };
-  createControllerLoop({
-    ...t,
-    stopwatch: () => looks * eachMs,
-    random: createTestRandom(),
-    log: silentLog,
-    controllers: [controller],
-  }).start();
-  await settle();
-  expect(looks).toBeLessThan(keys / 2);
-  await t.clock.advance(2_000);
-  expect(looks).toBe(keys);
-});
+])(
+  "the controllers yield to other work while handling %i keys of %i ms each",
+  async (keys, eachMs) => {
+    const t = setUp();
+    let looks = 0;
+    const controller: Controller = {
+      name: "slow",
+      keysAtStart: () => Array.from({ length: keys }, (_, at) => String(at)),
+      keysForChange: () => [],
+      reconcile() {
+        looks += 1;
+        return noChange;
+      },
+    };
+    createControllerLoop({
+      ...t,
+      stopwatch: () => looks * eachMs,
+      random: createTestRandom(),
+      log: silentLog,
+      controllers: [controller],
+    }).start();
+    await settle();
+    expect(looks).toBeLessThan(keys / 2);
+    await t.clock.advance(2_000);
+    expect(looks).toBe(keys);
+  },
+);
 
 test("statuses that are too large for one entry are stored in several", async () => {
   const t = setUp();

@@ -9,7 +9,10 @@ import { updateRow } from "../store/actions.ts";
 import type { ActionGroup, View } from "../store/types.ts";
 import { type Controller, noChange } from "./controller.ts";
 
-/** An MTU is lowered at once. It is raised only after all nodes have been ready and have allowed it for this long. */
+/**
+ * An MTU is lowered immediately. It is raised only after all nodes have been ready and have
+ * supported it for this long.
+ */
 export const mtuRaiseDelayMs: number = 10 * 60 * 1000;
 /** A warning names at most this many networks. */
 const namedNetworksMax = 10;
@@ -18,7 +21,8 @@ export const networkMtuController: Controller = {
   name: "network-mtu",
   *keysForChange(change) {
     if (change.table === "networks" && change.before?.mtu !== change.after?.mtu) yield "mtu";
-    if (change.table === "nodes" && inputsOf(change.before) !== inputsOf(change.after)) yield "mtu";
+    if (change.table === "nodes" && mtuInputs(change.before) !== mtuInputs(change.after))
+      yield "mtu";
   },
   *keysAtStart() {
     yield "mtu";
@@ -49,13 +53,13 @@ export function mtuWarnings(view: View): readonly string[] {
   const nodes = [...view.table("nodes").all()];
   const { mtu, hostname } = smallestUnderlay(nodes);
   if (hostname === null) return [];
-  const old = nodes.find(recreatesNetworks)?.description?.hostname;
+  const outdatedNode = nodes.find(recreatesNetworks)?.description?.hostname;
   const remedyFor = (network: Network): string => {
     if (hasMtuOption(network)) {
       return `Create them again without the option ${mtuOption}, or set it to ${mtu} or less.`;
     }
-    if (old !== undefined && automaticMtu(mtu, network.spec) < network.mtu) {
-      return `Their MTU is lowered when all nodes run this release: upgrade node ${old}.`;
+    if (outdatedNode !== undefined && automaticMtu(mtu, network.spec) < network.mtu) {
+      return `Their MTU is lowered when all nodes run this release: upgrade node ${outdatedNode}.`;
     }
     return "Their MTU cannot be lowered that far: raise the MTU of the node.";
   };
@@ -96,7 +100,7 @@ function recreatesNetworks(node: Node): boolean {
 }
 
 /** Returns the fields of a node that the controller reads, as a value that can be compared. */
-function inputsOf(node: Node | null): string {
+function mtuInputs(node: Node | null): string {
   if (node === null) return "";
   return `${node.description?.underlayMtu} ${node.state === "ready"} ${recreatesNetworks(node)}`;
 }

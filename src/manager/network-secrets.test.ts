@@ -1,4 +1,5 @@
-// Goal: nodes always know the secret that others send with, and those that left soon know none. Method: the controller on a real store, under a clock of its own.
+// Checks that nodes always have the secret that others send with, and that secrets known to removed
+// nodes are soon replaced.
 import { expect, test } from "vitest";
 import { after, type InstantMs } from "../lib/clock.ts";
 import type { StoredNetworkSecrets } from "../model/encryption.ts";
@@ -25,7 +26,7 @@ function setUp() {
   const random = createTestRandom();
   proposer.commit([insertRow("clusters", testCluster())]);
   const cluster = () => [...store.view().table("clusters").all()][0] ?? expect.fail("a cluster");
-  /** Reconciles once; answers the secrets and when it wants to look again. */
+  /** Reconciles once, and returns the secrets and the requeue time. */
   const reconcile = (now: InstantMs) => {
     const decision = networkSecretsController.reconcile("secrets", store.view(), now, random);
     for (const group of decision.groups) proposer.commit(group);
@@ -38,7 +39,7 @@ function numbers(secrets: StoredNetworkSecrets | null): readonly number[] {
   return secrets?.secrets.map(({ number }) => number) ?? [];
 }
 
-test("secrets come with the first encrypted network and go with the last", () => {
+test("secrets are created with the first encrypted network and deleted with the last", () => {
   const { store, proposer, reconcile } = setUp();
   const now = 1_000 as InstantMs;
   proposer.commit([insertRow("networks", plain)]);
@@ -55,7 +56,7 @@ test("secrets come with the first encrypted network and go with the last", () =>
   expect(reconcile(now).secrets).toBeNull();
 });
 
-test("every 12 hours packets are sent with the secret that all nodes have known since the last time", () => {
+test("every 12 hours, the sending secret changes to one that all nodes already have", () => {
   const { proposer, reconcile } = setUp();
   proposer.commit([insertRow("networks", encrypted)]);
   let now = 1_000 as InstantMs;
@@ -67,7 +68,8 @@ test("every 12 hours packets are sent with the secret that all nodes have known 
     const { secrets } = reconcile(now);
     expect(secrets?.sending).toBe(round);
     expect(numbers(secrets)).toEqual([round - 1, round, round + 1]);
-    // A node that has not heard of the change sends with a secret that is still good, and knows the one that others send with.
+    // A node that has missed the change still sends with a valid secret, and has the one that the
+    // others send with.
     expect(numbers(secrets)).toContain(before?.sending);
     expect(before?.secrets).toContainEqual(secrets?.secrets.at(-2));
     before = secrets;

@@ -1,4 +1,7 @@
-/** Secrets for encrypted networks: made with the first such network, renewed again and again, gone with the last one. */
+/**
+ * Manages the secrets for encrypted networks. They are created with the first such network, rotated
+ * periodically, and deleted with the last one.
+ */
 import { after, type InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -8,41 +11,47 @@ import type { View } from "../store/types.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
 import { findCluster } from "./dispatcher/node-rows.ts";
 
-/** How long packets are sent with one secret, as in docker. */
-const sendingMs: number = 12 * 60 * 60 * 1000;
-/** How long packets are sent with a secret that a removed node knows: all others have heard of the next one by then. */
-const exposedMs: number = 60 * 1000;
+/** How long one secret is used for sending, as in Docker. */
+const rotationIntervalMs: number = 12 * 60 * 60 * 1000;
+/**
+ * How long a secret that a removed node knows is still used for sending. By then, all other nodes
+ * have received the next one.
+ */
+const exposedRotationIntervalMs: number = 60 * 1000;
 const secretBytes = 32;
-/** The last secret, the present one and the next one. */
+/** The previous, current and next secrets. */
 const secretsMax = 3;
 
-/** The next secret takes the place of the present one, which nodes that have not heard of it still send with. A new one comes behind. */
-export function renewedSecrets(
-  have: StoredNetworkSecrets | null,
+/**
+ * Rotates the secrets. The next one becomes current, and a new next one is added. The old current
+ * one stays valid for nodes that have missed the change.
+ */
+export function rotateSecrets(
+  current: StoredNetworkSecrets | null,
   removals: number,
   now: InstantMs,
   random: Random,
 ): StoredNetworkSecrets {
-  const fresh = (number: number): NetworkSecret => ({ number, secret: newSecret(random) });
-  const last = have?.secrets.at(-1);
+  const createSecret = (number: number): NetworkSecret => ({ number, secret: newSecret(random) });
+  const last = current?.secrets.at(-1);
   const all =
-    have === null || last === undefined
-      ? [fresh(1), fresh(2)]
-      : [...have.secrets, fresh(last.number + 1)].slice(-secretsMax);
+    current === null || last === undefined
+      ? [createSecret(1), createSecret(2)]
+      : [...current.secrets, createSecret(last.number + 1)].slice(-secretsMax);
   return {
     secrets: all,
     sending: all.at(-2)?.number ?? 0,
     changedAt: now,
     removals: Object.fromEntries(
-      all.map(({ number }) => [number, have?.removals[number] ?? removals]),
+      all.map(({ number }) => [number, current?.removals[number] ?? removals]),
     ),
   };
 }
 
-/** When the secrets are to be renewed. */
-export function renewalOf(have: StoredNetworkSecrets, removals: number): InstantMs {
-  const isExposed = Object.values(have.removals).some((count) => count !== removals);
-  return after(have.changedAt, isExposed ? exposedMs : sendingMs);
+/** Returns the time of the next rotation. */
+export function nextRotationAt(current: StoredNetworkSecrets, removals: number): InstantMs {
+  const isExposed = Object.values(current.removals).some((count) => count !== removals);
+  return after(current.changedAt, isExposed ? exposedRotationIntervalMs : rotationIntervalMs);
 }
 
 export const networkSecretsController: Controller = {
@@ -57,20 +66,21 @@ export const networkSecretsController: Controller = {
   reconcile(_key, view, now, random) {
     const cluster = findCluster(view);
     if (cluster === null) return noChange;
-    const have = cluster.networkSecrets ?? null;
-    if (!hasEncrypted(view)) return have === null ? noChange : written(cluster, null);
+    const current = cluster.networkSecrets ?? null;
+    if (!hasEncryptedNetwork(view))
+      return current === null ? noChange : writeSecrets(cluster, null);
     const removals = cluster.removedNodes.length;
-    const due = have === null ? now : renewalOf(have, removals);
+    const due = current === null ? now : nextRotationAt(current, removals);
     if (due > now) return { groups: [], requeueAt: due };
-    return written(cluster, renewedSecrets(have, removals, now, random));
+    return writeSecrets(cluster, rotateSecrets(current, removals, now, random));
   },
 };
 
-function written(cluster: Cluster, networkSecrets: StoredNetworkSecrets | null): Decision {
+function writeSecrets(cluster: Cluster, networkSecrets: StoredNetworkSecrets | null): Decision {
   return { groups: [[updateRow("clusters", cluster, { networkSecrets })]], requeueAt: null };
 }
 
-function hasEncrypted(view: View): boolean {
+function hasEncryptedNetwork(view: View): boolean {
   for (const network of view.table("networks").all()) if (isEncrypted(network)) return true;
   return false;
 }

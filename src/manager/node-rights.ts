@@ -3,14 +3,17 @@ import type { View } from "../store/types.ts";
 import { lastRemovedMax, type NodeRights, type RightsSummary } from "../wire/node-rights.ts";
 import { findCluster } from "./dispatcher/node-rows.ts";
 
-/** A node has a manager's rights from the time it gets its Raft id until Raft has removed it. */
-export function rightsOf(view: View, nodeId: string): NodeRights {
+/**
+ * Returns a node's rights. It has a manager's rights from when it gets a Raft ID until Raft has
+ * removed it.
+ */
+export function getNodeRights(view: View, nodeId: string): NodeRights {
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) return "none";
   return node.manager === null ? "worker" : "manager";
 }
 
-export function rightsSummaryOf(view: View): RightsSummary {
+export function summarizeRights(view: View): RightsSummary {
   const removed = findCluster(view)?.removedNodes ?? [];
   return {
     managerIds: [...view.table("nodes").by("manager", "yes")].map(({ id }) => id).sort(),

@@ -10,7 +10,7 @@ import {
   deferAppendsMs,
   hedgeMs,
   savesBytesMax,
-  savesUnderWayMax,
+  savesInFlightMax,
   tickMs,
 } from "./limits.ts";
 import { settle } from "./testing/clock.ts";
@@ -110,7 +110,7 @@ test("a commit index alone costs no save; it goes with the next one, and on stop
   expect(bench.saves[1]?.change.hardState).toEqual(commit(6));
 });
 
-test(`beyond ${savesUnderWayMax} saves the rest is gathered into one, and ends as if saved one by one`, async () => {
+test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends as if saved one by one`, async () => {
   const bench = await new Bench().started();
   const random = createTestRandom(7);
   /** The entries that a disk would hold: the reference for gathered saves. */
@@ -120,18 +120,18 @@ test(`beyond ${savesUnderWayMax} saves the rest is gathered into one, and ends a
     if (first !== undefined) to.length = first.index - 1;
     to.push(...list);
   };
-  for (let n = 0; n < savesUnderWayMax + 200; n += 1) {
+  for (let n = 0; n < savesInFlightMax + 200; n += 1) {
     // Now and then a new leader's entries replace some of the tail.
     const from = Math.max(1, oneByOne.length + 1 - (random.below(5) === 0 ? random.below(4) : 0));
     const list = Array.from({ length: 1 + random.below(3) }, (_, at) => entry(from + at, 1, n + 1));
     write(oneByOne, list);
     await bench.turn(saving(list));
   }
-  expect(bench.saves.length).toBe(savesUnderWayMax);
+  expect(bench.saves.length).toBe(savesInFlightMax);
   bench.news();
   await bench.ended(...bench.saves.keys());
-  expect(bench.saves.length).toBe(savesUnderWayMax + 1);
-  await bench.ended(savesUnderWayMax);
+  expect(bench.saves.length).toBe(savesInFlightMax + 1);
+  await bench.ended(savesInFlightMax);
   const disk: Entry[] = [];
   for (const { change } of bench.saves) write(disk, change.entries);
   expect(disk).toEqual(oneByOne);
@@ -139,8 +139,8 @@ test(`beyond ${savesUnderWayMax} saves the rest is gathered into one, and ends a
 
 test("a gathered save that a snapshot follows keeps the snapshot and what is behind it", async () => {
   const bench = await new Bench().started();
-  for (let n = 1; n <= savesUnderWayMax; n += 1) await bench.turn(saving([entry(n)]));
-  await bench.turn(saving([entry(savesUnderWayMax + 1)]));
+  for (let n = 1; n <= savesInFlightMax; n += 1) await bench.turn(saving([entry(n)]));
+  await bench.turn(saving([entry(savesInFlightMax + 1)]));
   const arrived = { ...token(0), snapshotIndex: 500 };
   await bench.turn({ ...saving([]), snapshot: snapshotAt(500), save: arrived });
   await bench.turn(saving([entry(501)]));
@@ -149,7 +149,7 @@ test("a gathered save that a snapshot follows keeps the snapshot and what is beh
   const last = bench.saves.at(-1)?.change;
   expect(last?.snapshot?.index).toBe(500);
   expect(last?.entries.map(({ index }) => index)).toEqual([501]);
-  expect(await bench.ended(savesUnderWayMax)).toContain("install 500");
+  expect(await bench.ended(savesInFlightMax)).toContain("install 500");
 });
 
 test(`takes no new work while more than ${savesBytesMax} bytes are being saved`, async () => {

@@ -23,7 +23,7 @@ import {
   deferAppendsMs,
   hedgeMs,
   savesBytesMax,
-  savesUnderWayMax,
+  savesInFlightMax,
 } from "./limits.ts";
 import type { RaftTiming } from "./raft-timing.ts";
 
@@ -386,7 +386,7 @@ class CoreDriver implements RaftDriver {
       durable: false,
       awaiting: awaiting === null ? [] : [awaiting],
     };
-    if (this.#underWay.length >= savesUnderWayMax) this.#gathered = job;
+    if (this.#underWay.length >= savesInFlightMax) this.#gathered = job;
     else this.#begin(job);
   }
 
@@ -429,7 +429,7 @@ class CoreDriver implements RaftDriver {
         });
       }
     }
-    if (this.#running && this.#gathered !== null && this.#underWay.length < savesUnderWayMax) {
+    if (this.#running && this.#gathered !== null && this.#underWay.length < savesInFlightMax) {
       const next = this.#gathered;
       this.#gathered = null;
       this.#guarded(() => this.#begin(next));

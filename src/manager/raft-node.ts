@@ -22,7 +22,7 @@ import { saveInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
 import { requireTables } from "./feature-levels.ts";
-import { diskLookMs, diskReserveBytes, snapshotBytesAtOnceMax, tickMs } from "./limits.ts";
+import { diskCheckMs, diskReserveBytes, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
@@ -225,7 +225,7 @@ class StoreRaftNode implements RaftNode {
   }
 
   #prepare(snapshot: Snapshot): Promise<void> | null {
-    if (snapshot.data.byteLength <= snapshotBytesAtOnceMax) return null;
+    if (snapshot.data.byteLength <= snapshotSyncDecodeBytesMax) return null;
     const { store, clock } = this.#options;
     const steps = (function* () {
       return yield* store.prepareLoad(yield* decodeStoreInSteps(snapshot.data));
@@ -331,7 +331,7 @@ class StoreRaftNode implements RaftNode {
         }
         this.#diskFull = !room;
         if (!this.#driver.running) return;
-        const next = after(clock.now(), diskLookMs);
+        const next = after(clock.now(), diskCheckMs);
         this.#cancelDiskLook = clock.wakeAt(next, () => this.#lookAtDisk());
       },
       (error: unknown) => this.#driver.fail(error),

@@ -5,7 +5,13 @@ import type { ProposeResult, RaftCore } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
 import type { Committed } from "../store/types.ts";
 import { decodeBody } from "../wire/codec.ts";
-import { entryBytesMax, proposalsMax, proposeAgainMs, proposeTimeoutMs, tickMs } from "./limits.ts";
+import {
+  entryBytesMax,
+  proposalsMax,
+  proposeResendMs,
+  proposeTimeoutMs,
+  tickMs,
+} from "./limits.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createTestClock, type TestClock } from "./testing/clock.ts";
 import { createTestRandom } from "./testing/random.ts";
@@ -70,10 +76,10 @@ test("an entry in this leader's own log is not proposed twice in one term", asyn
   const bench = new Bench();
   bench.result = { ok: true, index: 7, term: 1 };
   const write = bench.proposals.propose(groups);
-  await bench.clock.advance(3 * proposeAgainMs);
+  await bench.clock.advance(3 * proposeResendMs);
   expect(bench.handedOver).toHaveLength(1);
   bench.term = 2;
-  await bench.clock.advance(proposeAgainMs);
+  await bench.clock.advance(proposeResendMs);
   expect(bench.handedOver).toHaveLength(2);
   bench.apply();
   await write;
@@ -84,7 +90,7 @@ test("a leader's own decision is not proposed again in a later term", async () =
   bench.result = { ok: true, index: 7, term: 1 };
   const lost = expect(bench.proposals.propose(groups, 1)).rejects.toThrow("leadership was lost");
   bench.term = 2;
-  await bench.clock.advance(proposeAgainMs);
+  await bench.clock.advance(proposeResendMs);
   await lost;
   expect(bench.handedOver).toHaveLength(1);
 });
@@ -111,7 +117,7 @@ test("after the time limit the caller hears whether the outcome is known", async
   const bench = new Bench();
   const handed = bench.proposals.propose(groups);
   const unknown = expect(handed).rejects.toThrow(/whether it was written is unknown/);
-  await bench.clock.advance(proposeTimeoutMs + proposeAgainMs);
+  await bench.clock.advance(proposeTimeoutMs + proposeResendMs);
   await unknown;
   bench.result = { ok: false, reason: "no-leader", leader: null };
   const never = bench.proposals.propose(groups);

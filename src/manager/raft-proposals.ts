@@ -6,7 +6,13 @@ import type { Timeouts } from "../lib/timeouts.ts";
 import type { RaftCore } from "../raft/types.ts";
 import type { ActionGroup, Committed } from "../store/types.ts";
 import { encodeBody } from "../wire/codec.ts";
-import { entryBytesMax, proposalsMax, proposeAgainMs, proposeTimeoutMs, tickMs } from "./limits.ts";
+import {
+  entryBytesMax,
+  proposalsMax,
+  proposeResendMs,
+  proposeTimeoutMs,
+  tickMs,
+} from "./limits.ts";
 
 /** docker's words for a swarm without a leader; scripts match on them. */
 export const noLeaderText =
@@ -75,11 +81,11 @@ export function createProposals(parts: {
         waiter.reject(
           failure("unavailable", `${waiter.handedOver ? unknownText : ""}${noLeaderText}`),
         );
-      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeAgainMs), look);
+      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeResendMs), look);
       else submit(proposalId, waiter, deadline);
     };
     waiter.forget = clock.wakeAt(
-      result.ok ? scaled(proposeAgainMs) : after(clock.now(), tickMs),
+      result.ok ? scaled(proposeResendMs) : after(clock.now(), tickMs),
       look,
     );
     wake();

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { failure } from "../lib/errors.ts";
 import type { RaftCore } from "../raft/types.ts";
-import { readAgainMs, readTimeoutMs } from "./limits.ts";
+import { readRetryMs, readTimeoutMs } from "./limits.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
 import { createTestClock, settle, type TestClock } from "./testing/clock.ts";
 import { createTestRandom } from "./testing/random.ts";
@@ -57,7 +57,7 @@ test("a lost request is sent again under its number, and given up in time", asyn
   const read = reads.linearize();
   reads.turned();
   const refused = expect(read).rejects.toMatchObject({ code: "unavailable" });
-  await clock.advance(readAgainMs);
+  await clock.advance(readRetryMs);
   expect(asked).toEqual([asked[0], asked[0]]);
   await clock.advance(readTimeoutMs);
   await refused;

@@ -4,7 +4,7 @@ import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { RaftCore } from "../raft/types.ts";
-import { readAgainMs, readTimeoutMs } from "./limits.ts";
+import { readRetryMs, readTimeoutMs } from "./limits.ts";
 import { noLeaderText } from "./raft-proposals.ts";
 
 export interface Reads {
@@ -42,7 +42,7 @@ export function createReads(parts: {
 
   function ask(readId: number, read: Read, deadline: InstantMs): void {
     core.readIndex(readId);
-    read.forget = clock.wakeAt(after(clock.now(), readAgainMs), () => {
+    read.forget = clock.wakeAt(after(clock.now(), readRetryMs), () => {
       if (!reads.has(readId)) return;
       // A lost request is sent again under its old number: an answer to either confirms the read.
       if (clock.now() < deadline) {

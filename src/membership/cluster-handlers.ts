@@ -5,7 +5,7 @@ import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
 import type { Manager } from "../manager/manager.ts";
-import { rightsOf } from "../manager/node-rights.ts";
+import { getNodeRights } from "../manager/node-rights.ts";
 import type { NodeRightsReply } from "../wire/node-rights.ts";
 import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/session.ts";
 import type { OpenedManager } from "./open-manager.ts";
@@ -73,7 +73,7 @@ export function clusterHandlers(parts: {
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = managerHere();
       await raft.linearize();
-      return { rights: rightsOf(store.view(), nodeId) };
+      return { rights: getNodeRights(store.view(), nodeId) };
     },
   };
 }

@@ -6,7 +6,7 @@ import type { Peer, PeerAccess, RequiredRight } from "../io/cluster/open-grants.
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { findCluster } from "../manager/dispatcher/node-rows.ts";
-import { rightsOf, rightsSummaryOf } from "../manager/node-rights.ts";
+import { getNodeRights, summarizeRights } from "../manager/node-rights.ts";
 import type { RaftNode } from "../manager/raft-node.ts";
 import type { Change, Store, View } from "../store/types.ts";
 import type { NodeRights, RightsSummary } from "../wire/node-rights.ts";
@@ -132,13 +132,13 @@ export class SwarmAccess implements PeerAccess {
 
   #isListedManager(nodeId: string): boolean {
     const view = this.#view();
-    if (view !== null) return rightsOf(view, nodeId) === "manager";
+    if (view !== null) return getNodeRights(view, nodeId) === "manager";
     return this.#summary?.managerIds.includes(nodeId) ?? true;
   }
 
   #isKnownMember(nodeId: string): boolean {
     const view = this.#view();
-    if (view !== null) return rightsOf(view, nodeId) !== "none";
+    if (view !== null) return getNodeRights(view, nodeId) !== "none";
     const summary = this.#summary;
     if (summary === undefined || summary.removedCount === summary.lastRemoved.length) return true;
     return summary.managerIds.includes(nodeId) || this.#members.has(nodeId);
@@ -154,7 +154,7 @@ export class SwarmAccess implements PeerAccess {
     const query =
       manager === null
         ? ask(nodeId)
-        : manager.raft.linearize().then(() => rightsOf(manager.store.view(), nodeId));
+        : manager.raft.linearize().then(() => getNodeRights(manager.store.view(), nodeId));
     const answer = new Promise<NodeRights | null>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), confirmMsMax), () => resolve(null));
       void query.then(resolve, () => resolve(null)).finally(cancel);
@@ -168,7 +168,7 @@ export class SwarmAccess implements PeerAccess {
     // A new manager replays the log from its start, so its first rows are older than the summary.
     const before = this.#idsAreFromRows === (view !== null) ? this.#managerIds : [];
     this.#idsAreFromRows = view !== null;
-    const now = (view === null ? this.#summary : rightsSummaryOf(view))?.managerIds;
+    const now = (view === null ? this.#summary : summarizeRights(view))?.managerIds;
     this.#managerIds = now ?? [];
     // Queries that are still running fill the previous collections.
     this.#members = new Set();

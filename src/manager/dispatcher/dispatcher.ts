@@ -34,9 +34,9 @@ import { createRowWriter, type RowWriter } from "./row-writer.ts";
 import {
   type AgentChannel,
   adjustPace,
-  heartbeatMsOf,
+  buildMembershipMessage,
+  chooseHeartbeatMs,
   isMessage,
-  membershipOf,
   type Session,
   type SessionInfo,
   type SessionPeer,
@@ -232,13 +232,13 @@ class LeaderDispatcher implements Dispatcher {
       nodeId: node.id,
       channel,
       peer,
-      listening: hello.clusterAddress,
+      listenAddress: hello.clusterAddress,
       instance: hello.instance,
       attempt: hello.attempt ?? 0,
-      heartbeatMs: heartbeatMsOf(cluster, random),
+      heartbeatMs: chooseHeartbeatMs(cluster, random),
       scale: 1,
-      have: assignmentsFor(view, node.id, this.#isHeld),
-      left: new Map(),
+      sent: assignmentsFor(view, node.id, this.#isHeld),
+      leftNetworks: new Map(),
       revision: 1,
       appliedRevision: 0,
       lastHeardAt: clock.now(),
@@ -250,7 +250,7 @@ class LeaderDispatcher implements Dispatcher {
     };
     this.#sessions.set(node.id, session);
     this.#leaving.sessionOpened(node.id, session.revision);
-    for (const id of session.have.networks.keys()) this.#joinNetwork(session, id);
+    for (const id of session.sent.networks.keys()) this.#joinNetwork(session, id);
     this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     adjustPace(session, view, this.#timeouts.floor);
@@ -258,7 +258,7 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({
       kind: "assign-all",
       revision: session.revision,
-      set: toAssignmentSet(session.have),
+      set: toAssignmentSet(session.sent),
     });
     this.#heartbeats.sendSuspects(session);
     this.#storeStatuses(session, hello.statuses);
@@ -476,12 +476,12 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #sendDiff(session: Session, view: View): void {
-    const { have, stale, nodeId } = session;
+    const { sent: have, stale, nodeId } = session;
     session.stale = emptyStale();
     const diff = diffAssignments(have, view, nodeId, stale, this.#isHeld);
     if (diff === null) return;
     for (const { id } of diff.put.networks) this.#joinNetwork(session, id);
-    for (const id of diff.remove.networks) session.left.set(id, session.revision + 1);
+    for (const id of diff.remove.networks) session.leftNetworks.set(id, session.revision + 1);
     applyDiff(have, diff);
     // Send the secrets of an encrypted network before the network itself.
     if (diff.put.networks.some(isEncrypted) || diff.remove.networks.length > 0) {
@@ -500,7 +500,7 @@ class LeaderDispatcher implements Dispatcher {
   ): void {
     const node = view.table("nodes").get(session.nodeId);
     if (node === undefined) return;
-    const message = membershipOf(session, node, managers, cluster, view);
+    const message = buildMembershipMessage(session, node, managers, cluster, view);
     const text = JSON.stringify(message);
     if (text === session.membership) return;
     session.membership = text;
@@ -508,7 +508,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #joinNetwork(session: Session, networkId: string): void {
-    session.left.delete(networkId);
+    session.leftNetworks.delete(networkId);
     const found = this.#byNetwork.get(networkId);
     if (found === undefined) this.#byNetwork.set(networkId, new Set([session]));
     else found.add(session);
@@ -516,9 +516,9 @@ class LeaderDispatcher implements Dispatcher {
 
   /** Unsubscribes the session from the networks that its node has confirmed leaving. */
   #pruneLeftNetworks(session: Session): void {
-    for (const [id, revision] of session.left) {
+    for (const [id, revision] of session.leftNetworks) {
       if (revision > session.appliedRevision) continue;
-      session.left.delete(id);
+      session.leftNetworks.delete(id);
       this.#leaveNetwork(session, id);
     }
   }
@@ -538,7 +538,7 @@ class LeaderDispatcher implements Dispatcher {
 
   #drop(session: Session): void {
     this.#heartbeats.unwatch(session);
-    const networks = [...session.have.networks.keys(), ...session.left.keys()];
+    const networks = [...session.sent.networks.keys(), ...session.leftNetworks.keys()];
     for (const id of networks) this.#leaveNetwork(session, id);
     this.#stale.delete(session);
     this.#sessions.delete(session.nodeId);

@@ -76,7 +76,7 @@ export class HeartbeatMonitor {
 
   /** Sends the current list of suspects. Call it after the welcome. */
   sendSuspects(session: Session): void {
-    this.#suspects.tell(session);
+    this.#suspects.sendTo(session);
   }
 
   unwatch(session: Session): void {

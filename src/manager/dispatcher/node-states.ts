@@ -6,12 +6,12 @@ import type { Action, Store, View } from "../../store/types.ts";
 import { resolveNodeAddress, updateNodeIfChanged } from "./node-rows.ts";
 import type { RowWriter } from "./row-writer.ts";
 import type { Session } from "./session.ts";
-import { StoppedDaemons, type StoppedDaemonsParts } from "./stopped-daemons.ts";
+import { StoppedDaemons, type StoppedDaemonsOptions } from "./stopped-daemons.ts";
 
 /** The interval at which a returning node checks whether its task statuses are stored. */
 const statusesStoredPollMs = 10;
 
-export interface NodeStatesOptions extends StoppedDaemonsParts {
+export interface NodeStatesOptions extends StoppedDaemonsOptions {
   readonly store: Store;
   readonly writer: RowWriter;
   readonly getSession: (nodeId: string) => Session | undefined;
@@ -119,7 +119,7 @@ export class NodeStates {
     }
     const write = (node: Node): Action | null => {
       if (!this.#isCurrent(session)) return null;
-      const addresses = resolveNodeAddress(session.listening, session.peer.address, node);
+      const addresses = resolveNodeAddress(session.listenAddress, session.peer.address, node);
       return updateNodeIfChanged(node, {
         ...addresses,
         manager: node.manager && { ...node.manager, address: addresses.clusterAddress },

@@ -8,7 +8,7 @@ import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
-import { rightsSummaryOf } from "../node-rights.ts";
+import { summarizeRights } from "../node-rights.ts";
 import type { MutableAssignments, Stale } from "./assignments.ts";
 import {
   heartbeatMsMax,
@@ -22,13 +22,16 @@ import { findCluster, resolveNodeAddress, trustedRootField } from "./node-rows.t
 
 export type AgentChannel = Channel<ToAgent, ToManager>;
 
-/** The node at the other end, by its certificate, and the address it connects from. */
+/** The node at the other end of a session, as identified by its certificate and source address. */
 export interface SessionPeer {
   readonly nodeId: string;
   readonly role: NodeRole;
-  /** IPv4, without port. */
+  /** The IPv4 source address, without a port. */
   readonly address: string;
-  /** The follower that carries the session. Absent: the agent is connected to this manager. */
+  /**
+   * The follower that relays the session. Absent if the agent is connected directly to this
+   * manager.
+   */
   readonly relay?: {
     readonly nodeId: string;
     readonly connection: {
@@ -45,45 +48,48 @@ export interface Session {
   readonly nodeId: string;
   readonly channel: AgentChannel;
   readonly peer: SessionPeer;
-  /** Where the node says it listens for managers. */
-  readonly listening: string;
-  /** The process that says hello, as it names itself. */
+  /** The address on which the node reports that it listens for managers. */
+  readonly listenAddress: string;
+  /** The instance ID of the agent process. */
   readonly instance: string | undefined;
-  /** Number of its hello; 0 for agents of earlier releases. */
+  /** The attempt number of the agent's hello, or 0 for agents of earlier releases. */
   readonly attempt: number;
   readonly heartbeatMs: number;
-  /** The factor on `heartbeatMs` that the node was last told. */
+  /** The factor for `heartbeatMs` that was last sent to the node. */
   scale: number;
-  /** The assignments that the node was sent. */
-  readonly have: MutableAssignments;
-  /** Networks that it was told to leave, each with the revision that says so: until that is in force the node leads clients there. */
-  readonly left: Map<string, number>;
+  /** The assignments that were sent to the node. */
+  readonly sent: MutableAssignments;
+  /**
+   * The networks that were removed from the node's assignments, each with the revision that removed
+   * it. The node may route clients there until it applies that revision.
+   */
+  readonly leftNetworks: Map<string, number>;
   revision: number;
   appliedRevision: number;
   lastHeardAt: InstantMs;
   cancelDeadline: () => void;
-  /** The parts that may differ from `have`. */
+  /** The parts of the assignments that may differ from `sent`. */
   stale: Stale;
-  /** The membership it was last told, as text. */
+  /** The last membership message that was sent, as JSON. */
   membership: string;
-  /** As its node said last; null before. */
+  /** The load that the node last reported, or null. */
   load: NodeLoad | null;
-  /** It was told that its node is on record. */
+  /** True once the `registered` message has been sent. */
   registered: boolean;
 }
 
 export interface SessionInfo {
   readonly nodeId: string;
   readonly session: string;
-  /** Last revision of the assignments that was sent. */
+  /** The last revision of the assignments that was sent. */
   readonly revision: number;
-  /** Last one the node said is in force there; 0 before the first. */
+  /** The last revision that the node has applied, or 0. */
   readonly appliedRevision: number;
   readonly lastHeardAt: InstantMs;
   readonly load: NodeLoad | null;
 }
 
-/** How long a session may be silent: as the cluster's spec says now. */
+/** Returns how long a session may be silent under the cluster's current spec. */
 export function silenceMs(
   cluster: Cluster | null,
   { heartbeatMs, scale }: Pick<Session, "heartbeatMs" | "scale">,
@@ -91,29 +97,38 @@ export function silenceMs(
   return missedHeartbeatsMax * Math.max(periodMs(cluster, scale), heartbeatMs * scale);
 }
 
-/** How long a node may be without session: `usual`, and longer where the cluster's size or spec allows a longer silence. */
-export function absenceMs(view: View, usual: number, least = 1): number {
-  const scale = heartbeatScale(view, least);
-  return Math.max(usual * scale, missedHeartbeatsMax * periodMs(findCluster(view), scale));
+/**
+ * Returns how long a node may be without a session. It is `baseMs`, extended if the cluster's size
+ * or spec allows a longer silence.
+ */
+export function absenceMs(view: View, baseMs: number, minScale = 1): number {
+  const scale = heartbeatScale(view, minScale);
+  return Math.max(baseMs * scale, missedHeartbeatsMax * periodMs(findCluster(view), scale));
 }
 
-/** The factor by which heartbeats and graces are longer at this cluster's size; the period of its spec bounds it. `least` is the daemon's own. */
-export function heartbeatScale(view: View, least = 1): number {
+/**
+ * Returns the factor by which heartbeat intervals and grace periods are extended for the cluster's
+ * size. The spec's period caps it, and `minScale` is the daemon's own minimum.
+ */
+export function heartbeatScale(view: View, minScale = 1): number {
   const bySize = Math.ceil(view.table("nodes").size / nodesPerScaleStep);
   const { heartbeatPeriodNs } = findCluster(view)?.spec ?? defaultClusterSpec;
   const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
-  return Math.max(least, Math.min(bySize, bySpec, heartbeatScaleMax));
+  return Math.max(minScale, Math.min(bySize, bySpec, heartbeatScaleMax));
 }
 
-/** Tells the node the cluster's heartbeat scale, unless it has it. */
-export function adjustPace(session: Session, view: View, least = 1): void {
-  const scale = heartbeatScale(view, least);
+/** Sends the cluster's heartbeat scale to the node if it has changed. */
+export function adjustPace(session: Session, view: View, minScale = 1): void {
+  const scale = heartbeatScale(view, minScale);
   if (scale === session.scale) return;
   session.scale = scale;
   session.channel.send({ kind: "pace", slowdown: scale });
 }
 
-/** Period after which a silent node has missed a heartbeat. Where nobody set one it is shorter than docker's default: a node that lost power is then down in 3 s instead of 15. */
+/**
+ * Returns the period after which a silent node has missed a heartbeat. Unless a user set one, it is
+ * shorter than Docker's default, so a node that lost power is down after 3 s instead of 15 s.
+ */
 function periodMs(cluster: Cluster | null, scale: number): number {
   if (cluster === null) return heartbeatMsMax;
   const { heartbeatPeriodNs, heartbeatIsSet = false } = cluster.spec;
@@ -121,44 +136,50 @@ function periodMs(cluster: Cluster | null, scale: number): number {
   return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax * scale;
 }
 
-export function heartbeatMsOf(cluster: Cluster | null, random: Random): number {
+export function chooseHeartbeatMs(cluster: Cluster | null, random: Random): number {
   const wanted = (cluster?.spec.heartbeatPeriodNs ?? Number.POSITIVE_INFINITY) / nsPerMs;
   const base = Math.min(heartbeatMsMax, Math.max(heartbeatMsMin, wanted));
   const steps = 1_000;
-  const spread = ((2 * random.below(steps + 1)) / steps - 1) * heartbeatSpread;
-  return Math.round(base * (1 + spread));
+  const jitter = ((2 * random.below(steps + 1)) / steps - 1) * heartbeatSpread;
+  return Math.round(base * (1 + jitter));
 }
 
-/** Message that tells a node its own role and the managers. */
-export function membershipOf(
-  { have, listening, peer }: Session,
+/** Builds the message that informs a node of its role and of the managers. */
+export function buildMembershipMessage(
+  { sent: have, listenAddress: listening, peer }: Session,
   node: Node,
   managers: readonly string[],
   cluster: Cluster | null,
   view: View,
 ): Extract<ToAgent, { readonly kind: "membership" }> {
-  const own = resolveNodeAddress(listening, peer.address, node).clusterAddress;
-  // A node is a manager from the time it has its Raft id until Raft has let it go; its certificate follows that.
+  const ownAddress = resolveNodeAddress(listening, peer.address, node).clusterAddress;
+  // A node is a manager from when it gets a Raft ID until Raft has removed it. Its certificate
+  // reflects that role.
   return {
     kind: "membership",
-    // Its row may still say where it was before.
-    managers: managers.map((one) => (one === node.manager?.address ? own : one)),
+    // The node's row may still have its old address.
+    managers: managers.map((address) => (address === node.manager?.address ? ownAddress : address)),
     role: node.manager === null ? "worker" : "manager",
     raftId: node.manager?.raftId ?? null,
     dataPathPort: cluster?.dataPathPort ?? 0,
-    rights: rightsSummaryOf(view),
+    rights: summarizeRights(view),
     ...trustedRootField(cluster),
-    ...([...have.networks.values()].some(isEncrypted) && secretsOf(cluster)),
+    ...([...have.networks.values()].some(isEncrypted) && networkSecretsField(cluster)),
   };
 }
 
-function secretsOf(cluster: Cluster | null): { readonly networkSecrets?: NetworkSecrets } {
+function networkSecretsField(cluster: Cluster | null): {
+  readonly networkSecrets?: NetworkSecrets;
+} {
   if (cluster?.networkSecrets == null) return {};
   const { secrets, sending } = cluster.networkSecrets;
   return { networkSecrets: { secrets, sending } };
 }
 
-/** Messages are decoded but not checked: no worker may crash the leader with one. */
+/**
+ * Checks the basic shape of a decoded message, so that a malformed one from a worker cannot crash
+ * the leader.
+ */
 export function isMessage(message: unknown): message is ToManager {
   return typeof message === "object" && message !== null && "kind" in message;
 }

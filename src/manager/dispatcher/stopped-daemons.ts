@@ -1,6 +1,6 @@
 /**
- * Watches nodes whose daemon announced that it stops. Their containers keep running, so the node
- * is not down until the grace period ends or its host stops responding.
+ * Watches nodes whose daemon announced that it is stopping. Their containers keep running, so a
+ * node is not marked down until the grace period ends or its host stops responding.
  */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
@@ -9,13 +9,13 @@ import { isShuttingDown, type Node } from "../../model/node.ts";
 export const stoppedDaemonGraceMs = 120_000;
 /** The interval between probes of the host. A probe times out after the same time. */
 export const hostProbeIntervalMs = 1_000;
-/** A host that misses this many probes in a row was shut down or cut off. */
+/** A host that misses this many consecutive probes is considered shut down or unreachable. */
 const missedProbesMax = 3;
 
 /** Resolves to true if the host responds at `host:port`. A refused connection is a response. Never rejects. */
 export type ProbeHost = (address: string, timeoutMs: number) => Promise<boolean>;
 
-export interface StoppedDaemonsParts {
+export interface StoppedDaemonsOptions {
   /** A monotonic clock. */
   readonly clock: Clock;
   /** If absent, only the grace period applies. */
@@ -25,29 +25,32 @@ export interface StoppedDaemonsParts {
 interface Watch {
   readonly node: Node;
   readonly until: InstantMs;
-  /** Null until the first response: a firewall may drop all probes, which says nothing about the host. */
+  /**
+   * The number of consecutive missed probes. It is null until the first response, because a
+   * firewall may drop all probes.
+   */
   missed: number | null;
   cancel: () => void;
 }
 
 export class StoppedDaemons {
-  readonly #parts: StoppedDaemonsParts;
+  readonly #options: StoppedDaemonsOptions;
   readonly #onLost: (nodeId: string, reason: string) => void;
   readonly #watches = new Map<string, Watch>();
 
-  constructor(parts: StoppedDaemonsParts, onLost: (nodeId: string, reason: string) => void) {
-    this.#parts = parts;
+  constructor(options: StoppedDaemonsOptions, onLost: (nodeId: string, reason: string) => void) {
+    this.#options = options;
     this.#onLost = onLost;
   }
 
-  /** Starts or ends the watch of a node according to its row. */
+  /** Starts or stops watching a node, depending on its row. */
   observe(nodeId: string, node: Node | null): void {
     // A node whose host is shutting down still sends heartbeats, which decide when it is down.
     if (node?.state !== "disconnected" || isShuttingDown(node)) {
       this.#watches.get(nodeId)?.cancel();
       this.#watches.delete(nodeId);
     } else if (!this.#watches.has(nodeId)) {
-      const until = after(this.#parts.clock.now(), stoppedDaemonGraceMs);
+      const until = after(this.#options.clock.now(), stoppedDaemonGraceMs);
       const watch: Watch = { node, until, missed: null, cancel: () => {} };
       this.#watches.set(nodeId, watch);
       this.#check(watch);
@@ -59,7 +62,7 @@ export class StoppedDaemons {
   }
 
   #check(watch: Watch): void {
-    const { clock, probeHost } = this.#parts;
+    const { clock, probeHost } = this.#options;
     const { id, clusterAddress } = watch.node;
     if (clock.now() >= watch.until) {
       this.#onLost(id, "the daemon was stopped and has not started again");

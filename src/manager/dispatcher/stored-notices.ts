@@ -1,4 +1,4 @@
-/** Tells nodes which of their statuses are stored: what one batch stored, a node hears in one message. */
+/** Notifies nodes that their task statuses are stored. Each node gets one message per batch. */
 import type { Session } from "./session.ts";
 
 export class StoredNotices {
@@ -18,8 +18,8 @@ export class StoredNotices {
     this.#taskIds.set(session, [taskId]);
     if (this.#taskIds.size > 1) return;
     queueMicrotask(() => {
-      for (const [one, taskIds] of this.#taskIds) {
-        if (this.#isOpen(one)) one.channel.send({ kind: "status-stored", taskIds });
+      for (const [target, taskIds] of this.#taskIds) {
+        if (this.#isOpen(target)) target.channel.send({ kind: "status-stored", taskIds });
       }
       this.#taskIds.clear();
     });

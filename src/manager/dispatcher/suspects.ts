@@ -1,24 +1,25 @@
 /**
- * Nodes whose heartbeat is late but that are not down yet. All agents are told, and send new connections to other
- * backends. Nothing is stored and no task is touched, so a false suspicion does no harm.
+ * Tracks suspects, which are nodes whose heartbeat is late but that are not down yet. All agents
+ * are notified and send new connections to other backends. Nothing is stored and no task is
+ * changed, so a false positive is harmless.
  */
 import { after, type Clock } from "../../lib/clock.ts";
 import { suspectLingerMs } from "./limits.ts";
 import type { Session } from "./session.ts";
 
-export interface SuspectsParts {
+export interface SuspectsOptions {
   readonly clock: Clock;
   readonly sessions: () => Iterable<Session>;
 }
 
 export class Suspects {
-  readonly #parts: SuspectsParts;
-  /** Each with the function that cancels its pending removal. */
+  readonly #options: SuspectsOptions;
+  /** Maps each suspect to the function that cancels its pending removal. */
   readonly #nodes = new Map<string, () => void>();
   #cancelBroadcast: (() => void) | null = null;
 
-  constructor(parts: SuspectsParts) {
-    this.#parts = parts;
+  constructor(options: SuspectsOptions) {
+    this.#options = options;
   }
 
   add(nodeId: string): void {
@@ -34,13 +35,13 @@ export class Suspects {
 
   removeSoon(nodeId: string): void {
     if (!this.#nodes.has(nodeId)) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#options;
     const cancel = clock.wakeAt(after(clock.now(), suspectLingerMs), () => this.remove(nodeId));
     this.#nodes.set(nodeId, cancel);
   }
 
   /** Sends the list to a new session, unless it is empty. */
-  tell({ channel }: Session): void {
+  sendTo({ channel }: Session): void {
     if (this.#nodes.size > 0) channel.send({ kind: "suspects", nodeIds: [...this.#nodes.keys()] });
   }
 
@@ -51,7 +52,7 @@ export class Suspects {
   }
 
   #broadcastSoon(): void {
-    const { clock, sessions } = this.#parts;
+    const { clock, sessions } = this.#options;
     this.#cancelBroadcast ??= clock.wakeAt(clock.now(), () => {
       this.#cancelBroadcast = null;
       const nodeIds = [...this.#nodes.keys()];

@@ -1,25 +1,28 @@
-/** Whether a node meets a placement's constraints, parsed once for each placement. */
+/** Evaluates a placement's constraints, and caches the parsed form. */
 import { ShoalError } from "../../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../../model/constraint.ts";
 import type { Node } from "../../model/node.ts";
 import type { Placement } from "../../model/task.ts";
 import { nodeMatches } from "../../scheduler/constraint.ts";
 
-/** True when `node` meets all constraints of `placement`; malformed ones, which control refuses, admit no node. */
+/**
+ * Returns whether `node` meets all constraints of `placement`. Malformed constraints, which
+ * validation normally rejects, match no node.
+ */
 export function meetsConstraints(placement: Placement | null, node: Node): boolean {
   if (placement === null || placement.constraints.length === 0) return true;
-  const constraints = parsed(placement);
+  const constraints = cachedConstraints(placement);
   return constraints !== null && nodeMatches(constraints, node);
 }
 
-/** Placements never change. */
-const known = new WeakMap<Placement, readonly Constraint[] | null>();
+/** Placements are immutable, so their parsed constraints can be cached. */
+const constraintCache = new WeakMap<Placement, readonly Constraint[] | null>();
 
-function parsed(placement: Placement): readonly Constraint[] | null {
-  const found = known.get(placement);
-  if (found !== undefined) return found;
+function cachedConstraints(placement: Placement): readonly Constraint[] | null {
+  const cached = constraintCache.get(placement);
+  if (cached !== undefined) return cached;
   const constraints = parse(placement.constraints);
-  known.set(placement, constraints);
+  constraintCache.set(placement, constraints);
   return constraints;
 }
 

@@ -13,6 +13,6 @@ export interface ReconcileContext {
   readonly now: InstantMs;
   readonly random: Random;
   readonly out: DecisionBuilder;
-  /** Whether a task differs from what its service wants now. */
+  /** Returns whether a task differs from its service's current spec. */
   isDirty(task: Task): boolean;
 }

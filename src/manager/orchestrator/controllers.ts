@@ -1,4 +1,4 @@
-/** The orchestrator's controllers, in the order in which a pass asks them. */
+/** The orchestrator's controllers, in the order in which a pass runs them. */
 import type { Controller } from "../controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";
@@ -9,7 +9,8 @@ import { replicatedController } from "./replicated.ts";
 import { scheduleController } from "./schedule.ts";
 
 export const orchestratorControllers: readonly Controller[] = [
-  // Before the services' own: a task that its node may not keep is rejected with the reason, and not replaced without one.
+  // The enforcer runs first, so that a task that no longer fits its node is rejected with a reason
+  // before it is replaced.
   enforcerController,
   replicatedController,
   globalController,

@@ -1,5 +1,6 @@
-// Goal: from any state the loop comes to rest with what was wanted, never runs a slot twice, and never takes a desired
-// state back. Method: random commands against a real store and loop with simulated nodes; then everything is healed.
+// Checks that the loop converges to the desired state, never runs a slot twice, and never moves a
+// desired state backward. Random commands run against a real store and loop with simulated nodes,
+// and then all faults are healed.
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
@@ -9,7 +10,7 @@ import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
-/** An image that never runs. */
+/** An image that always fails to run. */
 const broken = 3;
 type Command =
   | { readonly kind: "scale"; readonly replicas: number }
@@ -139,7 +140,7 @@ function expectAtRest(world: World, isPaused: boolean): void {
 }
 
 test.each(["replicated", "global"] as const)(
-  "a %s service comes to rest as it is wanted, whatever happened",
+  "a %s service converges to its desired state after any sequence of events",
   async (kind) => {
     await fc.assert(
       fc.asyncProperty(
@@ -170,7 +171,8 @@ test.each(["replicated", "global"] as const)(
           const startsFirst = commands.some(
             (one) => one.kind === "update" && one.update.order === "start-first",
           );
-          // A node that was called down but came back still runs what was replaced; without one, the order holds.
+          // A node that returns after being marked down still runs its replaced tasks. Otherwise,
+          // the update order must hold.
           const wasDown = commands.some((one) => one.kind === "node" && one.to === "down");
           if (!wasDown) {
             expect(Math.max(0, ...world.mostRunning.values())).toBeLessThanOrEqual(
@@ -178,7 +180,7 @@ test.each(["replicated", "global"] as const)(
             );
           }
           if (isBroken) return;
-          // At rest: nothing is written any more, not even by a new leader.
+          // After convergence nothing more is written, even by a new leader.
           expect(world.loop.isIdle()).toBe(true);
           const entries = world.proposer.entries.length;
           world.loop.stop();

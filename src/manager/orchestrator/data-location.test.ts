@@ -1,4 +1,7 @@
-/** Tasks stay with their local volumes, and a single writer is not doubled early. */
+/**
+ * Checks that tasks stay with their local volumes, and that a single writer is not replaced too
+ * early.
+ */
 import { describe, expect, test } from "vitest";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -34,8 +37,8 @@ const pinnedTo = (hostname: string) => ({
   },
 });
 
-/** Makes n1, which has the data, the node that spreading would choose last. */
-async function crowded(spec: ServiceSpec, historyLimit = 5): Promise<World> {
+/** Sets up n1, which has the data, as the node that spreading would choose last. */
+async function setUpWithBusyDataNode(spec: ServiceSpec, historyLimit = 5): Promise<World> {
   const world = await swarmWith(spec, 3, historyLimit);
   world.createService("other", specWith([], { name: "other", ...replicas(4) }, pinnedTo("n1")));
   await world.clock.advance(second);
@@ -48,7 +51,7 @@ function setAvailability(world: World, availability: "active" | "pause" | "drain
 
 describe("a task returns to its volume", () => {
   test.each([0, 5])("after many failures, with a history limit of %i", async (historyLimit) => {
-    const world = await crowded(specWith(db), historyLimit);
+    const world = await setUpWithBusyDataNode(specWith(db), historyLimit);
     for (let failures = 0; failures < 8; failures += 1) {
       end(world, theTask(world), "failed");
       await world.clock.advance(6 * second);
@@ -68,7 +71,7 @@ describe("a task returns to its volume", () => {
       `in a ${order} update, if the old task holds %s`,
       async (_, spec, task) => {
         const service = { ...spec, update: { ...defaultUpdate, order } };
-        const world = await crowded(specWith(db, service, task));
+        const world = await setUpWithBusyDataNode(specWith(db, service, task));
         world.plan = { ...healthy, stopMs: () => 3 * second };
         world.updateService("web", specWith(db, service, { ...task, forceUpdate: 1 }));
         await world.clock.advance(minute);
@@ -78,7 +81,7 @@ describe("a task returns to its volume", () => {
   }
 
   test("after the service was scaled to zero", async () => {
-    const world = await crowded(specWith(db));
+    const world = await setUpWithBusyDataNode(specWith(db));
     world.updateService("web", specWith(db, replicas(0)));
     await world.clock.advance(minute);
     expect(world.tasks("web")).toEqual([]);
@@ -101,7 +104,7 @@ describe("a task returns to its volume", () => {
 
   test.each([true, false])("in the next run of a job (completed: %s)", async (hasCompleted) => {
     const mode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
-    const world = await crowded(specWith(db, { mode }));
+    const world = await setUpWithBusyDataNode(specWith(db, { mode }));
     if (hasCompleted) end(world, theTask(world), "complete");
     await world.clock.advance(second);
     world.updateService("web", specWith(db, { mode }));
@@ -130,7 +133,7 @@ describe("a task returns to its volume", () => {
   });
 
   test("but not when the update names another volume", async () => {
-    const world = await crowded(specWith(db));
+    const world = await setUpWithBusyDataNode(specWith(db));
     world.updateService("web", specWith([volume("new")]));
     await world.clock.advance(minute);
     expect(nodesOf(world)).toEqual(["n2"]);
@@ -193,7 +196,7 @@ describe("the wait for a silent node", () => {
     expect(ids(serving(world))).toEqual(before);
   });
 
-  test("has no end during a mass outage", async () => {
+  test("does not time out during a mass outage", async () => {
     const world = await swarmWith(specWith(db));
     silence(world, "n1", "n2");
     await world.clock.advance(60 * minute);
@@ -209,8 +212,8 @@ describe("the wait for a silent node", () => {
     expect(nodesOf(world)).toEqual(["n3", "n3", "n3"]);
   });
 
-  test("a replica stays with its own volume after its replacement gave way", async () => {
-    const world = await crowded(specWith(db, replicas(2)));
+  test("a replica stays with its own volume after its replacement is stopped", async () => {
+    const world = await setUpWithBusyDataNode(specWith(db, replicas(2)));
     silence(world, "n1");
     await world.clock.advance(30 * second);
     expect(nodesOf(world)).toEqual(["n3", "n2"]);
@@ -226,14 +229,17 @@ test.each<[string, (world: World) => void]>([
   ["a drain", (world) => setAvailability(world, "drain")],
   ["a long silence", (world) => silence(world, "n1")],
   ["a constraint", (world) => world.updateService("web", specWith(db, {}, pinnedTo("n2")))],
-])("a task that leaves its data after %s names the node that has it", async (_why, cause) => {
-  const world = await swarmWith(specWith(db));
-  cause(world);
-  await world.clock.advance(6 * minute);
-  expect(taskNotice(theTask(world))).toBe(
-    "data left on node n1: this task uses an empty or older copy of volume db",
-  );
-});
+])(
+  "a task that moves away from its data after %s names the node that has the data",
+  async (_why, cause) => {
+    const world = await swarmWith(specWith(db));
+    cause(world);
+    await world.clock.advance(6 * minute);
+    expect(taskNotice(theTask(world))).toBe(
+      "data left on node n1: this task uses an empty or older copy of volume db",
+    );
+  },
+);
 
 test.each<[string, (world: World) => void]>([
   ["draining", (world) => setAvailability(world, "drain")],

@@ -1,4 +1,7 @@
-/** Finds the node that has the local volumes of a slot. Each task passes it on to its successor. */
+/**
+ * Finds the node that has the local volumes of a slot. Each task passes this location on to its
+ * successor.
+ */
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import type { DataLocation, Task } from "../../model/task.ts";
@@ -8,28 +11,33 @@ import type { Action, View } from "../../store/types.ts";
 import { rememberedSlotsMax } from "./limits.ts";
 import type { Slot } from "./slots.ts";
 
-/** Returns where the data for the slot's next task is, or null if the task has no local data yet. */
+/**
+ * Returns the location of the data for the slot's next task, or null if the slot has no local data
+ * yet.
+ */
 export function dataLocation(service: Service, slot: number, view: View): DataLocation | null {
   const wanted = slot === 0 ? [] : localVolumes(service.spec.task.container);
   if (wanted.length === 0) return null;
   const tasks = [...view.table("tasks").by("slot", `${service.id}/${slot}`)].filter(
     ({ stopReason }) => stopReason !== "original-returned",
   );
-  const known = [
+  const candidates = [
     service.dataLocations?.[slot],
     ...tasks.map(({ data }) => data),
-    ...tasks.filter(hasRun).map((task) => locationOf(task, view)),
+    ...tasks.filter(hasRun).map((task) => taskDataLocation(task, view)),
   ];
-  // A task that never became healthy may have written data, but it does not outweigh older data.
+  // A task that never became healthy may have written data, but its location is used only if no
+  // other is known.
   const found =
-    latest(known) ?? latest(tasks.filter(hasStarted).map((task) => locationOf(task, view)));
+    latest(candidates) ??
+    latest(tasks.filter(hasStarted).map((task) => taskDataLocation(task, view)));
   const volumes = found?.volumes.filter((name) => wanted.includes(name)) ?? [];
   return found === undefined || volumes.length === 0 ? null : { ...found, volumes };
 }
 
 /**
- * Returns the write that keeps the data locations of slots whose task rows are about to be
- * removed, or null if the service already has them.
+ * Returns the action that saves the data locations of slots whose task rows are about to be
+ * removed, or null if they are already saved.
  */
 export function keepDataLocations(
   service: Service,
@@ -46,7 +54,7 @@ export function keepDataLocations(
   return updateRow("services", service, { dataLocations });
 }
 
-/** Returns the location that the youngest task wrote to. Of equal ones, it returns the first. */
+/** Returns the location with the newest writer. Ties go to the first. */
 function latest(locations: readonly (DataLocation | undefined)[]): DataLocation | undefined {
   return locations.reduce(
     (best, next) =>
@@ -65,7 +73,7 @@ function hasStarted({ status: { state, exitCode } }: Task): boolean {
   return state === "starting" || exitCode !== null;
 }
 
-function locationOf({ id, meta, nodeId, spec }: Task, view: View): DataLocation | undefined {
+function taskDataLocation({ id, meta, nodeId, spec }: Task, view: View): DataLocation | undefined {
   if (nodeId === null) return undefined;
   const nodeName = view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
   return { nodeId, nodeName, volumes: localVolumes(spec.container), writer: { id, meta } };

@@ -1,4 +1,7 @@
-/** Goal: tasks start once what their service depends on has come so far, and say what they wait for. How: whole control loops with nodes that obey a plan. */
+/**
+ * Checks that tasks start only after their dependencies are satisfied, and report what they are
+ * waiting for. The tests run the control loop with simulated nodes.
+ */
 import { expect, test } from "vitest";
 import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -26,7 +29,7 @@ const reasons = (world: World): string[] =>
     .map((text) => text.replace(/^on node \S+: /, ""));
 
 test.each([replicated, job, { kind: "global" } as const, { kind: "global-job" } as const])(
-  "tasks of a %j wait until the other service runs, and the row says so",
+  "tasks of a %j wait until the other service runs, and report the reason",
   async (mode) => {
     const world = worldOf();
     world.createService("web", waiting("db:healthy", mode));
@@ -46,7 +49,7 @@ test.each([replicated, job, { kind: "global" } as const, { kind: "global-job" } 
   },
 );
 
-test("a prepared task's row says what it waits for, also after its node has reported again", async () => {
+test("a prepared task keeps its waiting reason after its node reports again", async () => {
   const world = worldOf();
   world.createService("web", waiting("db"));
   await world.clock.advance(second);
@@ -63,7 +66,7 @@ test("a prepared task's row says what it waits for, also after its node has repo
   }
 });
 
-test("tasks wait until a job has completed, also one that fails at first", async () => {
+test("tasks wait until a job has completed, even if it fails at first", async () => {
   const world = worldOf();
   let first: string | null = null;
   const ends = (task: Task) => {
@@ -81,7 +84,7 @@ test("tasks wait until a job has completed, also one that fails at first", async
   expect(world.running("web")).toHaveLength(2);
 });
 
-test("a service that ran once stays completed when a change leaves its task as it is", async () => {
+test("a one-shot service stays completed after an update that does not replace its task", async () => {
   const world = worldOf();
   const completes = { afterMs: 500, state: "complete" } as const;
   world.plan = { ...healthy, end: (task) => (task.serviceName === "migrate" ? completes : null) };
@@ -94,7 +97,7 @@ test("a service that ran once stays completed when a change leaves its task as i
   await world.clock.advance(2 * second);
   expect(world.running("web")).toHaveLength(2);
 
-  // Back at the first spec it runs again, and the first run does not count for this one.
+  // After returning to the first spec, the service runs again. The first run does not count.
   world.plan = healthy;
   for (const forceUpdate of [1, 0]) {
     world.updateService("migrate", { ...once, task: testTaskSpec({ restart, forceUpdate }) });
@@ -105,7 +108,7 @@ test("a service that ran once stays completed when a change leaves its task as i
   expect([world.running("migrate").length, world.running("late").length]).toEqual([1, 0]);
 });
 
-test("what runs stays when the other service stops", async () => {
+test("running tasks are not stopped when their dependency stops", async () => {
   const world = worldOf();
   world.createService("db", testServiceSpec({ name: "db", mode: replicated }));
   world.createService("web", waiting("db"));

@@ -1,4 +1,4 @@
-/** Whether the services that a service depends on have come as far as it wants. */
+/** Checks whether the dependencies of a service are satisfied. */
 
 import { type Dependency, parseDependencies } from "../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
@@ -9,21 +9,24 @@ import type { Change, View } from "../../store/types.ts";
 import { isDirty } from "./dirty.ts";
 import { slotsOf } from "./slots.ts";
 
-/** Why the tasks of `service` are not to start yet; null: nothing holds them. */
-export function dependencyWait(service: Service, view: View): string | null {
+/** Returns the reason why the service's tasks must not start yet, or null if they can start. */
+export function dependencyWaitReason(service: Service, view: View): string | null {
   if (labelText(shoalLabels.dependsOn, service.spec.labels) === undefined) return null;
-  const known = waits.get(view) ?? new Map<Service, string | null>();
-  waits.set(view, known);
-  if (!known.has(service)) known.set(service, findWait(service, view));
-  return known.get(service) ?? null;
+  const reasons = reasonCache.get(view) ?? new Map<Service, string | null>();
+  reasonCache.set(view, reasons);
+  if (!reasons.has(service)) reasons.set(service, findWaitReason(service, view));
+  return reasons.get(service) ?? null;
 }
 
-/** Every slot of a service asks, and each answer reads all tasks of its dependencies. */
-const waits = new WeakMap<View, Map<Service, string | null>>();
+/**
+ * The result is cached per view, because every slot needs it and computing it reads all tasks of
+ * the dependencies.
+ */
+const reasonCache = new WeakMap<View, Map<Service, string | null>>();
 
-function findWait(service: Service, view: View): string | null {
+function findWaitReason(service: Service, view: View): string | null {
   for (const dependency of parseDependencies(service.spec.labels)) {
-    const found = serviceOf(dependency, view);
+    const found = resolveDependency(dependency, view);
     if (found === null) return `waits for service ${dependency.name}, which does not exist`;
     const { name } = found.spec;
     if (dependency.condition === "completed") {
@@ -37,7 +40,7 @@ function findWait(service: Service, view: View): string | null {
 }
 
 /** Returns the IDs of the services whose dependencies this change may satisfy. */
-export function* dependentsOf(change: Change, view: View): Iterable<string> {
+export function* dependentServiceIds(change: Change, view: View): Iterable<string> {
   let name: string;
   if (change.table === "services" && change.after !== null) name = change.after.spec.name;
   else if (change.table === "tasks" && change.after !== null) {
@@ -49,7 +52,10 @@ export function* dependentsOf(change: Change, view: View): Iterable<string> {
   for (const { id } of view.table("services").by("dependency", name.toLowerCase())) yield id;
 }
 
-/** Whether a service has no task to wait for: it is scaled to zero, runs on a schedule, or has run and exited. */
+/**
+ * Returns whether a service has no task to wait for, because it is scaled to zero, runs on a
+ * schedule, or has run and exited.
+ */
 function isIdle({ id, spec: { mode, labels } }: Service, view: View): boolean {
   if (mode.kind === "replicated" && mode.replicas === 0) return true;
   if (mode.kind === "replicated-job" && mode.totalCompletions === 0) return true;
@@ -63,7 +69,7 @@ function isIdle({ id, spec: { mode, labels } }: Service, view: View): boolean {
   );
 }
 
-function serviceOf({ serviceNames }: Dependency, view: View): Service | null {
+function resolveDependency({ serviceNames }: Dependency, view: View): Service | null {
   for (const name of serviceNames) {
     for (const service of view.table("services").by("name", name)) return service;
   }
@@ -77,23 +83,26 @@ function hasRunning({ id }: Service, view: View): boolean {
   return false;
 }
 
-/** Whether each slot has had its run: of a job the present one, of another service that of its present spec. */
+/**
+ * Returns whether every slot has completed, in the current run of a job or with the current spec of
+ * another service.
+ */
 function hasCompleted(service: Service, view: View): boolean {
   const { mode } = service.spec;
   const done = new Set<string>();
-  const open = new Set<string>();
+  const unfinished = new Set<string>();
   for (const { key, tasks, newest } of slotsOf(view, service.id).values()) {
     for (const task of tasks) {
-      // A change of labels or replicas makes a new version of the spec, and runs nothing again.
-      const isPresent = isJob(service.spec)
+      // Changing labels or replicas creates a new spec version without rerunning any task.
+      const isCurrent = isJob(service.spec)
         ? task.jobIteration === service.job?.iteration
         : task.specVersion === service.specVersion ||
           (task === newest && !isDirty(task, service, view));
-      if (!isPresent || task.desired === "remove") continue;
-      (task.status.state === "complete" ? done : open).add(key);
+      if (!isCurrent || task.desired === "remove") continue;
+      (task.status.state === "complete" ? done : unfinished).add(key);
     }
   }
   if (mode.kind === "replicated") return done.size >= mode.replicas;
   if (mode.kind === "replicated-job") return done.size >= mode.totalCompletions;
-  return done.size > 0 && [...open].every((key) => done.has(key));
+  return done.size > 0 && [...unfinished].every((key) => done.has(key));
 }

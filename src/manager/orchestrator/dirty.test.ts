@@ -1,4 +1,4 @@
-// Goal: ports replace tasks only where the tasks themselves must be others. Method: a table of changes to one service.
+// Checks that a port change replaces tasks only if the tasks themselves must change.
 import { expect, test } from "vitest";
 import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";

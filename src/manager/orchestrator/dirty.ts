@@ -1,4 +1,7 @@
-/** Whether a task still is what its service wants (swarmkit manager/orchestrator/task.go). */
+/**
+ * Determines whether a task still matches its service's spec (swarmkit
+ * manager/orchestrator/task.go).
+ */
 import { publishesIngress } from "../../model/endpoint.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
@@ -8,68 +11,70 @@ import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
 /**
- * Whether `task` must be replaced to be what `service` wants. Made from the same version of the spec, or from one that
- * says the same: clean. A changed placement alone does not move a task whose node meets the new constraints. Replicas,
- * labels and update settings of the service are no part of a task. Ports are where the task itself must be another one:
- * in host mode, and when it has to come to the ingress network or leave it.
+ * Returns whether `task` must be replaced to match its service. A task with the same spec version
+ * or an equal task spec is clean. A placement change alone does not replace a task whose node meets
+ * the new constraints. The service's replicas, labels and update settings do not affect tasks. Port
+ * changes matter only in host mode, or if the task must join or leave the ingress network.
  */
 export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
   const wanted = service.spec.task;
-  if (!isReachable(task, service.spec, view)) return true;
-  switch (differenceOf(task.spec, wanted)) {
+  if (!matchesPorts(task, service.spec, view)) return true;
+  switch (cachedDifference(task.spec, wanted)) {
     case "none":
       return false;
     case "placement": {
       const node = task.nodeId === null ? undefined : view.table("nodes").get(task.nodeId);
-      return node === undefined || !staysOn(node, wanted);
+      return node === undefined || !canStayOn(node, wanted);
     }
     case "more":
       return true;
   }
 }
 
-/** Whether the ports of `spec` can lead to the task as it is. */
-function isReachable(task: Task, spec: ServiceSpec, view: View): boolean {
+/** Returns whether the task can serve the ports of `spec` without being replaced. */
+function matchesPorts(task: Task, spec: ServiceSpec, view: View): boolean {
   const hostPorts = spec.ports.filter((port) => port.mode === "host");
-  if (!isSame(task.hostPorts, hostPorts)) return false;
-  // Its addresses are still to be given, by the ports of that time.
+  if (!isDeepEqual(task.hostPorts, hostPorts)) return false;
+  // The task has no addresses yet. They will be allocated for the ports that are current then.
   if (task.status.state === "new") return true;
   const ingress = ingressNetwork(view);
-  const isThere = task.attachments.some(({ networkId }) => networkId === ingress?.id);
-  return isThere === publishesIngress(spec);
+  const isOnIngress = task.attachments.some(({ networkId }) => networkId === ingress?.id);
+  return isOnIngress === publishesIngress(spec);
 }
 
-function staysOn(node: Node, wanted: TaskSpec): boolean {
+function canStayOn(node: Node, wanted: TaskSpec): boolean {
   return meetsConstraints(wanted.placement, node);
 }
 
 type Difference = "none" | "placement" | "more";
-/** Specs never change, so each pair is compared once. */
-const compared = new WeakMap<TaskSpec, WeakMap<TaskSpec, Difference>>();
+/** Specs are immutable, so each comparison is cached. */
+const comparisonCache = new WeakMap<TaskSpec, WeakMap<TaskSpec, Difference>>();
 
-function differenceOf(have: TaskSpec, wanted: TaskSpec): Difference {
-  const known = compared.get(wanted) ?? new WeakMap<TaskSpec, Difference>();
-  compared.set(wanted, known);
-  const found = known.get(have);
-  if (found !== undefined) return found;
-  const difference = compare(have, wanted);
-  known.set(have, difference);
+function cachedDifference(actual: TaskSpec, wanted: TaskSpec): Difference {
+  const byActual = comparisonCache.get(wanted) ?? new WeakMap<TaskSpec, Difference>();
+  comparisonCache.set(wanted, byActual);
+  const cached = byActual.get(actual);
+  if (cached !== undefined) return cached;
+  const difference = compare(actual, wanted);
+  byActual.set(actual, difference);
   return difference;
 }
 
-function compare(have: TaskSpec, wanted: TaskSpec): Difference {
-  if (!isSame(comparable(have), comparable(wanted))) return "more";
-  return isSame(placementOf(have), placementOf(wanted)) ? "none" : "placement";
+function compare(actual: TaskSpec, wanted: TaskSpec): Difference {
+  if (!isDeepEqual(comparable(actual), comparable(wanted))) return "more";
+  return isDeepEqual(normalizedPlacement(actual), normalizedPlacement(wanted))
+    ? "none"
+    : "placement";
 }
 
 /**
- * Credentials matter to the next pull only: a container that runs has its image. Isolation can only be the default one,
- * which clients read and send back where none was asked for.
+ * Returns the spec without the fields that do not require a new task. Credentials only matter for
+ * the next pull. Isolation can only be the default, which clients may send back explicitly.
  */
 function comparable({ placement: _placement, container, ...rest }: TaskSpec): object {
   const [secrets, configs] = [container.secrets, container.configs].map((references) =>
-    // Content that was replaced has another name, and the same id.
+    // A renewed secret or config is renamed but keeps its ID, so ignore the name.
     references.map(({ id, file }) => ({ id, file })),
   );
   return {
@@ -78,22 +83,22 @@ function comparable({ placement: _placement, container, ...rest }: TaskSpec): ob
   };
 }
 
-/** Normalizes placement: none and an empty one are equal. */
-function placementOf({ placement }: TaskSpec): Placement {
+/** Returns the placement, treating a missing one as empty. */
+function normalizedPlacement({ placement }: TaskSpec): Placement {
   return placement ?? { constraints: [], spreadOver: [], maxReplicas: 0, platforms: [] };
 }
 
-/** Deep equality of plain values; an undefined field equals an absent one. */
-export function isSame(a: unknown, b: unknown): boolean {
+/** Compares plain values deeply. An undefined field equals an absent one. */
+export function isDeepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;
   if (Array.isArray(a) || Array.isArray(b)) {
     if (!Array.isArray(a) || !Array.isArray(b) || a.length !== b.length) return false;
-    return a.every((item, index) => isSame(item, b[index]));
+    return a.every((item, index) => isDeepEqual(item, b[index]));
   }
   const left = a as Record<string, unknown>;
   const right = b as Record<string, unknown>;
-  for (const key of Object.keys(left)) if (!isSame(left[key], right[key])) return false;
+  for (const key of Object.keys(left)) if (!isDeepEqual(left[key], right[key])) return false;
   for (const key of Object.keys(right)) {
     if (right[key] !== undefined && left[key] === undefined) return false;
   }

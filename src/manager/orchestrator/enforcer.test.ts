@@ -14,7 +14,7 @@ async function worldOf(task: ReturnType<typeof testTaskSpec>, replicas: number):
 }
 
 describe("a node that changed", () => {
-  test("loses tasks that may not be there any more", async () => {
+  test("loses tasks whose constraints it no longer meets", async () => {
     const placement = {
       constraints: ["node.labels.bad!=yes"],
       spreadOver: [],
@@ -31,7 +31,7 @@ describe("a node that changed", () => {
     expect(task?.desired).toBe("shutdown");
   });
 
-  test("loses a task with the reason when its constraint is newer than the task", async () => {
+  test("rejects a task with a reason if the constraint was added after the task", async () => {
     const task = testTaskSpec();
     const world = await worldOf(task, 2);
     for (const id of ["n1", "n2"]) {
@@ -52,7 +52,7 @@ describe("a node that changed", () => {
     });
   });
 
-  test("loses tasks that no longer fit, oldest kept", async () => {
+  test("loses tasks that no longer fit, keeping the oldest", async () => {
     const reservations = { nanoCpus: 1e9, memoryBytes: 0 };
     const world = await worldOf(testTaskSpec({ reservations }), 4);
     const resources = { nanoCpus: 1e9, memoryBytes: 1e9 };
@@ -92,7 +92,7 @@ describe("a node that is lost", () => {
     expect(world.running("web")).toHaveLength(2);
   });
 
-  test("orphans them after a day down, not before", async () => {
+  test("orphans its tasks after it has been down for a day, and not earlier", async () => {
     const world = await worldOf(testTaskSpec(), 2);
     world.dark.add("n1");
     world.setNode("n1", { state: "down" });

@@ -1,4 +1,7 @@
-/** Constraint enforcer: rejects tasks whose constraints or reservations no longer hold on their node. */
+/**
+ * The constraint enforcer rejects tasks whose node no longer satisfies their constraints or
+ * reservations.
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { includesResources, subtractResources } from "../../model/generic-resources.ts";
@@ -13,7 +16,7 @@ import { meetsConstraints } from "./constraints.ts";
 import { changesFitness } from "./service-keys.ts";
 import { byAge, isLive } from "./slots.ts";
 
-/** Keys are ids of nodes. */
+/** The controller's keys are node IDs. */
 export const enforcerController: Controller = {
   name: "enforcer",
   *keysForChange(change) {
@@ -30,7 +33,10 @@ export const enforcerController: Controller = {
   },
 };
 
-/** Rejects tasks that do not meet their service's constraints any more, or whose reservations no longer fit, oldest kept first. */
+/**
+ * Rejects tasks that no longer meet their service's constraints, or whose reservations no longer
+ * fit. Older tasks are kept first.
+ */
 function enforce(node: Node, view: View, now: InstantMs): Decision {
   const groups: ActionGroup[] = [];
   let free = node.description?.resources ?? noResources;
@@ -38,15 +44,15 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   const tasks = [...view.table("tasks").by("node", node.id)].sort(byAge);
   for (const task of tasks) {
     const mayContinue = isLive(task) || isSuspended(task);
-    if (!isPresent(task) || !mayContinue || task.attached !== undefined) continue;
+    if (!isOnNode(task) || !mayContinue || task.attached !== undefined) continue;
     const service = view.table("services").get(task.serviceId);
     const placement = (service?.spec.task ?? task.spec).placement;
-    const wants = task.spec.reservations ?? noResources;
+    const reserved = task.spec.reservations ?? noResources;
     const fits =
       node.description === null ||
-      (isWithin(wants, free) && includesResources(freeGeneric, task.genericResources));
+      (isWithin(reserved, free) && includesResources(freeGeneric, task.genericResources));
     if (meetsConstraints(placement, node) && fits) {
-      free = minus(free, wants);
+      free = subtract(free, reserved);
       freeGeneric = subtractResources(freeGeneric, task.genericResources);
       continue;
     }
@@ -63,16 +69,16 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   return groups.length === 0 ? noChange : { groups, requeueAt: null };
 }
 
-/** Assigned, and not known to have ended. */
-export function isPresent({ status: { state } }: Task): boolean {
+/** Returns whether the task is assigned and has not ended. */
+export function isOnNode({ status: { state } }: Task): boolean {
   return !isBefore(state, "assigned") && !isTerminal(state);
 }
 
-function isWithin(wants: Resources, free: Resources): boolean {
-  return wants.nanoCpus <= free.nanoCpus && wants.memoryBytes <= free.memoryBytes;
+function isWithin(reserved: Resources, free: Resources): boolean {
+  return reserved.nanoCpus <= free.nanoCpus && reserved.memoryBytes <= free.memoryBytes;
 }
 
-function minus(free: Resources, taken: Resources): Resources {
+function subtract(free: Resources, taken: Resources): Resources {
   return {
     nanoCpus: free.nanoCpus - taken.nanoCpus,
     memoryBytes: free.memoryBytes - taken.memoryBytes,

@@ -34,7 +34,7 @@ describe("a global service", () => {
     expect(nodes(world)).toEqual(["n1", "n2", "n3", "n4"]);
   });
 
-  test("keeps to its constraints, also when a label changes", async () => {
+  test("follows its constraints, including after a label changes", async () => {
     const world = await worldOf(["node.labels.kind==good"]);
     expect(nodes(world)).toEqual([]);
     const { spec } = world.node("n2");
@@ -56,7 +56,7 @@ describe("a global service", () => {
     expect(nodes(world)).toEqual(["n1", "n2", "n3"]);
   });
 
-  test("keeps what a paused node has, and replaces nothing there until it is active", async () => {
+  test("keeps its task on a paused node, and replaces nothing there until the node is active", async () => {
     const world = await worldOf();
     setAvailability(world, "n1", "pause");
     await world.clock.advance(second);
@@ -109,7 +109,7 @@ describe("a global service", () => {
       end: ({ id, nodeId }) =>
         nodeId === "n2" && first.includes(id) ? { afterMs: 10, state: "failed" } : null,
     };
-    // Any change of a task makes its node look again.
+    // Any change to a task causes its node to be reconciled again.
     setAvailability(world, "n3", "pause");
     const task = world.running("web").find(({ nodeId }) => nodeId === "n2");
     if (task !== undefined) {

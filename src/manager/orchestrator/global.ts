@@ -1,4 +1,4 @@
-/** Controller of global services: one task on each node that may have one. */
+/** The controller for global services, which runs one task on each eligible node. */
 
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
@@ -15,7 +15,7 @@ import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
 import { type Slot, slotsOf } from "./slots.ts";
 import { stopOrSuspend } from "./suspension.ts";
 
-/** Keys are ids of services. */
+/** The controller's keys are service IDs. */
 export const globalController: Controller = {
   name: "global",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "global"),
@@ -34,18 +34,21 @@ export const globalController: Controller = {
     const slots = slotsOf(view, service.id);
     const wanted = new Map<string, Node>();
     for (const node of view.table("nodes").all()) {
-      if (mayHave(node, service)) wanted.set(node.id, node);
+      if (isEligibleForGlobalTask(node, service)) wanted.set(node.id, node);
     }
-    for (const slot of slots.values()) if (!wanted.has(slot.key)) leave(context, slot);
-    const kept = fill(context, wanted, slots);
-    // A paused node keeps what it has, but gets nothing new: no replacement, no update.
+    for (const slot of slots.values()) if (!wanted.has(slot.key)) vacateNode(context, slot);
+    const kept = createMissingTasks(context, wanted, slots);
+    // A paused node keeps its task, but gets no replacements or updates.
     yield* stepSlots(context, kept, (slot) => wanted.get(slot.key)?.spec.availability === "active");
     return context.out.decision();
   }),
 };
 
-/** Whether `node` is one that a task of `service` belongs on. One that never said what it is cannot be judged yet. */
-export function mayHave(node: Node, service: Service): boolean {
+/**
+ * Returns whether `node` should run a task of `service`. A node without a description cannot be
+ * evaluated yet.
+ */
+export function isEligibleForGlobalTask(node: Node, service: Service): boolean {
   return (
     node.description !== null &&
     node.state !== "down" &&
@@ -55,8 +58,10 @@ export function mayHave(node: Node, service: Service): boolean {
   );
 }
 
-/** Gives each wanted node that has nothing a task; returns the slots that have one. */
-function fill(
+/**
+ * Creates a task on each eligible node that has none. Returns the slots that already have a task.
+ */
+function createMissingTasks(
   context: ReconcileContext,
   wanted: ReadonlyMap<string, Node>,
   slots: ReadonlyMap<string, Slot>,
@@ -80,14 +85,17 @@ function fill(
   return kept;
 }
 
-/** Stops the tasks of a node that may no longer have one. A silent node's tasks are suspended, and a removed node's are deleted. */
-export function leave({ view, now, out }: ReconcileContext, slot: Slot): void {
+/**
+ * Stops the tasks of a node that is no longer eligible. A silent node's tasks are suspended, and a
+ * removed node's are deleted.
+ */
+export function vacateNode({ view, now, out }: ReconcileContext, slot: Slot): void {
   const node = view.table("nodes").get(slot.key);
   if (node === undefined) {
-    const present = slot.tasks.filter((task) => task.desired !== "remove");
-    out.add(present.map((task) => desire(task, "remove", now)));
+    const remaining = slot.tasks.filter((task) => task.desired !== "remove");
+    out.add(remaining.map((task) => desire(task, "remove", now)));
     return;
   }
-  const concerned = node.state === "down" ? slot.live : [...slot.live, ...slot.suspended];
-  out.add(concerned.map((task) => stopOrSuspend(task, view, now)));
+  const affected = node.state === "down" ? slot.live : [...slot.live, ...slot.suspended];
+  out.add(affected.map((task) => stopOrSuspend(task, view, now)));
 }

@@ -1,4 +1,5 @@
-// Goal: a sticky slot runs on one node only, whatever happens to its service and that node. Method: the control loop on simulated nodes.
+// Checks that a sticky slot only ever runs on one node, whatever happens to its service and that
+// node.
 import { expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
 import { removeRow } from "../../store/actions.ts";
@@ -13,8 +14,8 @@ const specOf = (replicas: number, version = 0): ServiceSpec =>
     mode: { kind: "replicated", replicas },
     task: testTaskSpec({ forceUpdate: version }),
   });
-/** Where each slot runs: `1 n2`. */
-const places = (world: World): string[] =>
+/** Returns each slot with its node, such as `1 n2`. */
+const slotNodes = (world: World): string[] =>
   world
     .running("db")
     .map(({ slot, nodeId }) => `${slot} ${nodeId}`)
@@ -28,16 +29,16 @@ async function worldOf(replicas: number): Promise<World> {
   return world;
 }
 
-test("an update, and a scaling to none and back, change no place", async () => {
+test("slots keep their nodes after an update and after scaling to zero and back", async () => {
   const world = await worldOf(2);
-  const before = places(world);
+  const before = slotNodes(world);
   expect(before).toHaveLength(2);
   world.updateService("db", specOf(2, 1));
   await world.clock.advance(20 * second);
-  expect(places(world)).toEqual(before);
+  expect(slotNodes(world)).toEqual(before);
   world.updateService("db", specOf(0, 1));
   await world.clock.advance(second);
-  // Others take the emptier nodes meanwhile.
+  // In the meantime, other tasks fill the emptier nodes.
   world.createService(
     "web",
     testServiceSpec({ name: "other", mode: { kind: "replicated", replicas: 5 } }),
@@ -45,7 +46,7 @@ test("an update, and a scaling to none and back, change no place", async () => {
   await world.clock.advance(second);
   world.updateService("db", specOf(2, 1));
   await world.clock.advance(20 * second);
-  expect(places(world)).toEqual(before);
+  expect(slotNodes(world)).toEqual(before);
 });
 
 test.each([
@@ -57,7 +58,7 @@ test.each([
   ],
 ] as const)("a slot whose node is %s waits for it", async (_what, lost, back) => {
   const world = await worldOf(3);
-  const before = places(world);
+  const before = slotNodes(world);
   world.setNode("n2", lost);
   await world.clock.advance(60 * second);
   expect(world.running("db").filter(({ desired }) => desired === "running")).toHaveLength(2);
@@ -65,10 +66,10 @@ test.each([
   expect(made).toBe(4);
   world.setNode("n2", back);
   await world.clock.advance(60 * second);
-  expect(places(world)).toEqual(before);
+  expect(slotNodes(world)).toEqual(before);
 });
 
-test("a removed node lets its slot go", async () => {
+test("removing a node releases its slot", async () => {
   const world = await worldOf(3);
   world.setNode("n2", { state: "down" });
   await world.clock.advance(second);

@@ -1,18 +1,26 @@
-/** Slots that stay on the node where they first ran, where the service's label says so: their data is there. */
+/**
+ * Pins each slot of a sticky service to its home, which is the node where it first ran and where
+ * its data is.
+ */
 import { isSticky } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { Slot } from "./slots.ts";
 
-/** The node that the slot's next task has to go to; null: any. A node that was removed takes its claim with it. */
-export function homeOf({ spec, homes }: Service, slot: number, view: View): string | null {
+/**
+ * Returns the node that the slot's next task must run on, or null if any node will do. Removing the
+ * node unpins the slot.
+ */
+export function homeNodeId({ spec, homes }: Service, slot: number, view: View): string | null {
   const home = isSticky(spec) ? homes?.[slot] : undefined;
   return home !== undefined && view.table("nodes").get(home) !== undefined ? home : null;
 }
 
-/** The service's row with the nodes of slots that have come to run; null when there is no news. */
-export function keepHomes(
+/**
+ * Returns the action that records the homes of newly running slots, or null if nothing has changed.
+ */
+export function recordHomes(
   service: Service,
   slots: ReadonlyMap<string, Slot>,
   view: View,
@@ -24,7 +32,7 @@ export function keepHomes(
   }
   const found = [...slots.values()].flatMap(({ number, tasks }): [number, string][] => {
     const first = tasks.find(({ status }) => status.state === "running");
-    const isKnown = homeOf(service, number, view) !== null;
+    const isKnown = homeNodeId(service, number, view) !== null;
     return isKnown || first === undefined || first.nodeId === null ? [] : [[number, first.nodeId]];
   });
   if (found.length === 0) return null;

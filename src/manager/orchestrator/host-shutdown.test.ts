@@ -1,4 +1,4 @@
-/** The tasks of a node whose host shuts down. */
+/** Tests what happens to the tasks of a node whose host shuts down. */
 import { describe, expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -53,15 +53,18 @@ describe("a host that shuts down", () => {
     ["one replica", {}, 1],
     ["two replicas", two, 2],
     ["a global service", { mode: { kind: "global" } }, 1],
-  ])("the only node stops %s at once, and uses no restart attempt", async (_, service, count) => {
-    const world = await swarmWith(specWith([], service, oneAttempt), 1);
-    for (let reboots = 0; reboots < 3; reboots++) {
-      await shutDown(world);
-      expect(world.running("web")).toEqual([]);
-      await boot(world, minute);
-      expect(serving(world)).toHaveLength(count);
-    }
-  });
+  ])(
+    "the only node stops %s immediately, without using a restart attempt",
+    async (_, service, count) => {
+      const world = await swarmWith(specWith([], service, oneAttempt), 1);
+      for (let reboots = 0; reboots < 3; reboots++) {
+        await shutDown(world);
+        expect(world.running("web")).toEqual([]);
+        await boot(world, minute);
+        expect(serving(world)).toHaveLength(count);
+      }
+    },
+  );
 
   test("a task that its node stopped without a leader uses no restart attempt", async () => {
     const world = await swarmWith(specWith([], {}, oneAttempt), 1);

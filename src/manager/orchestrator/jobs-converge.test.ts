@@ -1,5 +1,6 @@
-// Goal: from any state a job completes each of its slots, and runs none again that is known to have completed. Method:
-// random commands against a real store and loop with simulated nodes; then everything is healed.
+// Checks that a job completes every slot and never reruns one that is known to have completed.
+// Random commands run against a real store and loop with simulated nodes, and then all faults are
+// healed.
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
@@ -68,7 +69,7 @@ function setNode(world: World, id: string, to: Extract<Command, { kind: "node" }
   }
 }
 
-/** Notes every task that is made for a slot whose completion is known. */
+/** Records every task that is created for a slot that is known to have completed. */
 function watchRepeats(world: World): string[] {
   const keyOf = (task: Task): string => `${task.jobIteration}/${slotKey(task)}`;
   const completed = new Set<string>();
@@ -84,7 +85,7 @@ function watchRepeats(world: World): string[] {
 }
 
 test.each(["replicated-job", "global-job"] as const)(
-  "a %s completes each slot once, whatever happened",
+  "a %s completes each slot once after any sequence of events",
   async (kind) => {
     await fc.assert(
       fc.asyncProperty(
@@ -92,7 +93,7 @@ test.each(["replicated-job", "global-job"] as const)(
         fc.integer({ min: 1, max: 1e6 }),
         async (commands, seed) => {
           const world = createWorld(orchestratorControllers, seed);
-          // About every third task fails: ids begin with noise.
+          // About a third of the tasks fail, because IDs start with a random character.
           const fails = ({ id }: Task): boolean => id.charCodeAt(0) % 3 === 0;
           world.plan = {
             ...healthy,

@@ -28,7 +28,7 @@ const replicated = (totalCompletions: number, maxConcurrent = totalCompletions):
   totalCompletions,
 });
 
-/** Follows how many tasks ran in all, and how many at once. */
+/** Tracks how many tasks ran in total and how many ran concurrently. */
 function watchRuns(world: World) {
   const runs = { started: 0, most: 0 };
   world.store.watch(({ changes }) => {
@@ -62,7 +62,7 @@ function newLeader(world: World): void {
 }
 
 describe("a replicated job", () => {
-  test("completes each slot once, so many at a time, and then rests", async () => {
+  test("completes each slot once, within the concurrency limit, and then stops", async () => {
     const { world, runs } = start(replicated(7, 3), completes);
     await world.clock.advance(10 * second);
     expect(slotsOfCompleted(world)).toEqual([1, 2, 3, 4, 5, 6, 7]);
@@ -74,7 +74,7 @@ describe("a replicated job", () => {
     expect(world.proposer.entries.length).toBe(entries);
   });
 
-  test("keeps what completed, however short the history is", async () => {
+  test("keeps completed tasks regardless of the history limit", async () => {
     const world = createWorld(orchestratorControllers, 1, 0);
     world.plan = completes;
     world.addNodes("n1");
@@ -83,7 +83,7 @@ describe("a replicated job", () => {
     expect(slotsOfCompleted(world)).toEqual([1, 2]);
   });
 
-  test("restarts what failed after its delay, with condition any too", async () => {
+  test("restarts a failed task after its delay, including with the condition any", async () => {
     const failFirst: World["plan"] = {
       ...healthy,
       end: ({ id }) => ({
@@ -107,7 +107,7 @@ describe("a replicated job", () => {
     ["on-failure", 2, 6],
     ["any", 1, 4],
   ] as const)(
-    "with condition %s and %s attempts gives up",
+    "gives up with condition %s and %s attempts",
     async (condition, maxAttempts, runs) => {
       const job = start(replicated(2, 1), fails, policy({ condition, maxAttempts }));
       await job.world.clock.advance(60 * second);
@@ -116,7 +116,7 @@ describe("a replicated job", () => {
     },
   );
 
-  test("runs anew with each update, and stops what an earlier run still does", async () => {
+  test("runs again after each update, and stops the tasks of the earlier run", async () => {
     const { world, runs } = start(replicated(4, 2), { ...completes, stopMs: () => 500 });
     await world.clock.advance(1_500);
     expect(completedOf(world)).toHaveLength(2);
@@ -147,7 +147,7 @@ describe("a replicated job", () => {
     expect(world.loop.isIdle()).toBe(true);
   });
 
-  test("moves from a drained node and from one that is down", async () => {
+  test("moves tasks off drained and down nodes", async () => {
     const { world, runs } = start(replicated(3), {
       ...completes,
       end: () => ({ afterMs: 10 * second, state: "complete" }),
@@ -162,7 +162,7 @@ describe("a replicated job", () => {
     expect(runs.started).toBe(5);
   });
 
-  test("takes the word of a lost node that comes back: what completed there is not run to its end again", async () => {
+  test("accepts a completion from a lost node that returns, and does not complete that slot again", async () => {
     const { world } = start(replicated(1), {
       ...healthy,
       end: () => ({ afterMs: 10 * second, state: "complete" }),
@@ -185,7 +185,7 @@ describe("a replicated job", () => {
     expect(world.running("job")).toEqual([]);
   });
 
-  test("goes with its service", async () => {
+  test("loses its tasks when its service is removed", async () => {
     const { world } = start(replicated(3, 1), completes);
     await world.clock.advance(1_500);
     world.removeService("job");
@@ -201,7 +201,7 @@ describe("a global job", () => {
       .map(({ nodeId }) => nodeId)
       .sort();
 
-  test("completes once on each active node, and on one that comes later", async () => {
+  test("completes once on each active node, including one that joins later", async () => {
     const { world, runs } = start(mode, completes);
     world.setNode("n3", { spec: { ...world.node("n3").spec, availability: "pause" } });
     await world.clock.advance(3 * second);
@@ -221,7 +221,7 @@ describe("a global job", () => {
     expect(world.tasks("job")).toHaveLength(9);
   });
 
-  test("runs again where its node was lost before it completed", async () => {
+  test("runs again on a node that was lost before the task completed", async () => {
     const { world } = start(mode, completes);
     await world.clock.advance(500);
     world.dark.add("n1");

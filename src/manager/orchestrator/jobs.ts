@@ -11,7 +11,7 @@ import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
 import type { ReconcileContext } from "./context.ts";
 import { keepDataLocations } from "./data-location.ts";
-import { leave, mayHave } from "./global.ts";
+import { isEligibleForGlobalTask, vacateNode } from "./global.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { endedAt, isFinished, stepSlot, successor } from "./restart.ts";
 import { DecisionBuilder, desire } from "./rows.ts";
@@ -196,7 +196,7 @@ function runOnNodes(context: ReconcileContext, run: Run): void {
   const left = new Map(run.slots);
   let created = 0;
   for (const node of view.table("nodes").all()) {
-    if (!mayHave(node, service)) continue;
+    if (!isEligibleForGlobalTask(node, service)) continue;
     const slot = run.slots.get(node.id);
     left.delete(node.id);
     const isActive = node.spec.availability === "active";
@@ -213,5 +213,5 @@ function runOnNodes(context: ReconcileContext, run: Run): void {
       out.lookAt(now);
     }
   }
-  for (const slot of left.values()) leave(context, slot);
+  for (const slot of left.values()) vacateNode(context, slot);
 }

@@ -6,7 +6,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { mayGiveUp, orphanAfterMs } from "../silence-policy.ts";
-import { isPresent } from "./enforcer.ts";
+import { isOnNode } from "./enforcer.ts";
 
 /** Keys are ids of nodes, also of those that are gone. */
 export const orphanController: Controller = {
@@ -28,7 +28,7 @@ export const orphanController: Controller = {
   reconcile(key, view, now): Decision {
     const node = view.table("nodes").get(key);
     if (!isLost(node)) return noChange;
-    const tasks = [...view.table("tasks").by("node", key)].filter(isPresent);
+    const tasks = [...view.table("tasks").by("node", key)].filter(isOnNode);
     return orphan(node === undefined ? tasks : tasks.filter((task) => !isAwaited(task)), now);
   },
 };

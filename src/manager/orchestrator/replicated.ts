@@ -5,7 +5,7 @@ import { type Controller, inSteps, noChange } from "../controller.ts";
 import type { ReconcileContext } from "./context.ts";
 import { keepDataLocations } from "./data-location.ts";
 import { isDirty } from "./dirty.ts";
-import { keepHomes } from "./homes.ts";
+import { recordHomes } from "./homes.ts";
 import { createsPerDecision } from "./limits.ts";
 import { stepMove } from "./move.ts";
 import { isFinished, stepSlot, successor } from "./restart.ts";
@@ -33,7 +33,7 @@ export const replicatedController: Controller = {
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = yield* slotsAmong(view.table("tasks").by("service", service.id));
-    const homes = keepHomes(service, slots, view);
+    const homes = recordHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const counted = yield* filterInSteps(
       slots.values(),

@@ -11,8 +11,8 @@ import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import type { ReconcileContext } from "./context.ts";
 import { dataLocation } from "./data-location.ts";
-import { dependencyWait } from "./dependencies.ts";
-import { homeOf } from "./homes.ts";
+import { dependencyWaitReason } from "./dependencies.ts";
+import { homeNodeId } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
 import { createTask, desire, type NewTask } from "./rows.ts";
 import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
@@ -78,8 +78,8 @@ export function successor(
   const waits =
     waitsFor !== null ||
     (startNotBefore !== null && startNotBefore > now) ||
-    dependencyWait(context.service, view) !== null;
-  const home = place.replaces === undefined ? homeOf(context.service, place.slot, view) : null;
+    dependencyWaitReason(context.service, view) !== null;
+  const home = place.replaces === undefined ? homeNodeId(context.service, place.slot, view) : null;
   const task = {
     ...place,
     nodeId: place.nodeId ?? home,
@@ -180,7 +180,7 @@ export function startWaiting({ service, view, now, out }: ReconcileContext, slot
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
     const at = startTime(task, slot, view, now);
-    const wait = dependencyWait(service, view);
+    const wait = dependencyWaitReason(service, view);
     if (at > now) out.lookAt(at);
     else if (wait === null) out.add([desire(task, "running", now)]);
     // Its node has said all that it will until the task may start: the reason stands in the row until then.

@@ -6,8 +6,8 @@ import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { dependentsOf } from "./dependencies.ts";
-import { isSame } from "./dirty.ts";
+import { dependentServiceIds } from "./dependencies.ts";
+import { isDeepEqual } from "./dirty.ts";
 import { lossOf } from "./slots.ts";
 
 /** Ids of the services of `mode` that `change` may concern. */
@@ -16,7 +16,7 @@ export function* serviceKeysForChange(
   view: View,
   mode: ServiceMode["kind"],
 ): Iterable<string> {
-  for (const id of dependentsOf(change, view)) {
+  for (const id of dependentServiceIds(change, view)) {
     if (view.table("services").get(id)?.spec.mode.kind === mode) yield id;
   }
   if (change.table === "services") {
@@ -95,7 +95,7 @@ function* servicesOfNode(
     if (isFitnessChange) yield* servicesOf(view, mode);
     return;
   }
-  if (!isFitnessChange && isSame(before?.silence, after?.silence)) return;
+  if (!isFitnessChange && isDeepEqual(before?.silence, after?.silence)) return;
   if (view.table("services").by("mode", mode).next().done === true) return;
   for (const task of view.table("tasks").by("node", node.id)) {
     if (!isFitnessChange && (!isSuspended(task) || task.suspension?.isOverdue === true)) continue;
@@ -109,8 +109,8 @@ export function changesFitness(before: Node | null, after: Node | null): boolean
   return (
     (before.state === "down") !== (after.state === "down") ||
     isShuttingDown(before) !== isShuttingDown(after) ||
-    !isSame(before.spec, after.spec) ||
-    !isSame(before.description, after.description) ||
+    !isDeepEqual(before.spec, after.spec) ||
+    !isDeepEqual(before.description, after.description) ||
     before.address !== after.address ||
     before.role !== after.role
   );

@@ -14,12 +14,12 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { fitsBeside } from "./beside.ts";
 import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { endedAt, successor } from "./restart.ts";
 import { desire } from "./rows.ts";
 import { isAhead, isLive, lossOf, type Slot, stopGraceMs } from "./slots.ts";
+import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
 export interface UpdatePlan {
@@ -124,7 +124,7 @@ export function startSlot(context: ReconcileContext, slot: Slot): void {
   const { service, view, now } = context;
   const serving = slot.live.filter((task) => serves(task, view));
   const startsFirst =
-    configOf(service).order === "start-first" && fitsBeside(service, slot, view, now);
+    configOf(service).order === "start-first" && canStartFirst(service, slot, view, now);
   const kept = startsFirst ? servingBest(serving) : null;
   const stopped = slot.live.filter((task) => task !== kept);
   const any = slot.live[0] ?? slot.newest;

@@ -6,7 +6,7 @@ import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
-import { dependencyWait } from "../orchestrator/dependencies.ts";
+import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { slotOf } from "../orchestrator/slots.ts";
 import { nodeViewsWithout } from "./node-views.ts";
@@ -78,7 +78,7 @@ function waitOf(view: View, task: Task, now: InstantMs): string | null {
   }
   if (waitsFor !== null) return `starts when task ${waitsFor} has stopped`;
   const service = view.table("services").get(task.serviceId);
-  const wait = service === undefined ? null : dependencyWait(service, view);
+  const wait = service === undefined ? null : dependencyWaitReason(service, view);
   return wait ?? "prepared, and not to start yet";
 }
 

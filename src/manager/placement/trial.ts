@@ -9,7 +9,7 @@ import type { Task } from "../../model/task.ts";
 import { scheduleInSteps } from "../../scheduler/place.ts";
 import type { View } from "../../store/types.ts";
 import { createService } from "../control/services.ts";
-import { mayHave } from "../orchestrator/global.ts";
+import { isEligibleForGlobalTask } from "../orchestrator/global.ts";
 import { createTask } from "../orchestrator/rows.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
@@ -52,7 +52,7 @@ function placesOf(view: View, service: Service): readonly Pick<Task, "slot" | "n
   const { mode } = service.spec;
   if (mode.kind === "global" || mode.kind === "global-job") {
     return [...view.table("nodes").all()]
-      .filter((node) => mayHave(node, service))
+      .filter((node) => isEligibleForGlobalTask(node, service))
       .map(({ id }) => ({ slot: 0, nodeId: id }));
   }
   const count =

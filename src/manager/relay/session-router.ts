@@ -103,7 +103,7 @@ export class SessionRouter {
   #fromAgent(connection: Connection, message: ToManager): void {
     if (!this.#connections.has(connection)) return;
     if (!isMessage(message)) {
-      this.#close(connection, "a message is an object with a kind");
+      this.#close(connection, "a message must be an object with a kind");
     } else if (message.kind === "hello" && connection.cancelHelloTimeout !== null) {
       this.#takeHello(connection, message);
     } else if (connection.cancelHelloTimeout !== null && !connection.isRelayable) {

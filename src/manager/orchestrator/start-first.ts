@@ -1,4 +1,4 @@
-/** Whether a new task can run beside the old one, as start-first wants it. */
+/** Checks whether a new task can run alongside the old one, as a start-first update requires. */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
@@ -11,16 +11,17 @@ import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
-import { homeOf } from "./homes.ts";
+import { homeNodeId } from "./homes.ts";
 import type { Slot } from "./slots.ts";
 
 /**
- * False when the service's own tasks keep the slot's next one off every node, by a port in host mode or by the most replicas
- * a node may have: it would wait for the old one to stop, and the old one for it to run.
+ * Returns false if the service's own tasks block the slot's next task on every node, through a
+ * host-mode port or the per-node replica limit. A start-first update would then deadlock, with each
+ * task waiting for the other.
  */
-export function fitsBeside(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
+export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
   const dataNode = view.table("nodes").get(dataLocation(service, slot.number, view)?.nodeId ?? "");
-  // The new task must not leave its data only because the old one is in its way.
+  // The new task must not move away from its data just because the old task is blocking that node.
   if (dataNode !== undefined && isEligible(service, dataNode)) {
     return fitsOn(service, dataNode, view, now);
   }
@@ -39,14 +40,17 @@ export function fitsBeside(service: Service, slot: Slot, view: View, now: Instan
   }
   const hasRoom = ({ id }: Node): boolean =>
     !busy.has(id) && (maxReplicas === 0 || (replicas.get(id) ?? 0) < maxReplicas);
-  return nodesFor(service, slot, view).some(hasRoom);
+  return candidateNodes(service, slot, view).some(hasRoom);
 }
 
-/** The nodes that may get the slot's next task: of a global service, or a sticky one, that is one. */
-function nodesFor(service: Service, slot: Slot, view: View): readonly Node[] {
+/**
+ * Returns the nodes that may get the slot's next task. For a global or sticky service, there is
+ * only one.
+ */
+function candidateNodes(service: Service, slot: Slot, view: View): readonly Node[] {
   const nodes = [...view.table("nodes").all()];
-  const only = slot.number === 0 ? slot.key : homeOf(service, slot.number, view);
-  if (only !== null) return nodes.filter(({ id }) => id === only);
+  const pinnedNodeId = slot.number === 0 ? slot.key : homeNodeId(service, slot.number, view);
+  if (pinnedNodeId !== null) return nodes.filter(({ id }) => id === pinnedNodeId);
   return nodes.filter((node) => node.state === "ready" && isEligible(service, node));
 }
 
