@@ -4,7 +4,7 @@ import type { CachedStep } from "../backend/builds.ts";
 import { failure } from "../lib/errors.ts";
 
 export interface PruneLimits {
-  /** As `stepFilter` reads them. */
+  /** Filter expressions in the syntax that `stepFilter` parses. */
   readonly filters: readonly string[];
   /** Records that were used at or after this time are kept. */
   readonly unusedSinceMs: number | null;
@@ -14,7 +14,7 @@ export interface PruneLimits {
   readonly minFreeBytes: number;
 }
 
-/** Returns a test for the records of `steps` that a prune may remove. */
+/** Returns a predicate that matches the records of `steps` that a prune may remove. */
 export function prunableSteps(
   steps: readonly CachedStep[],
   { filters, unusedSinceMs, reservedBytes, maxUsedBytes, minFreeBytes }: PruneLimits,
@@ -36,17 +36,22 @@ export function prunableSteps(
   return ({ id }) => ids.has(id);
 }
 
-/** `id==x`, `id~=x`, `type==regular`, `inuse`, `shared`, `private` and their like, with commas for `and`. */
+/**
+ * Compiles filters such as `id==x`, `id~=x`, `type==regular`, `inuse`, `shared` and `private` into
+ * a predicate. A record must match all comma-separated conditions of at least one filter.
+ */
 export function stepFilter(filters: readonly string[]): (step: CachedStep) => boolean {
-  // Commands without a filter send an empty one.
-  const given = filters.filter((filter) => filter !== "");
-  const all = given.map((filter) => filter.split(",").map(conditionOf));
-  return (step) => all.length === 0 || all.some((one) => one.every((fits) => fits(step)));
+  // Clients send an empty string when the user specified no filter.
+  const nonEmpty = filters.filter((filter) => filter !== "");
+  const alternatives = nonEmpty.map((filter) => filter.split(",").map(parseCondition));
+  return (step) =>
+    alternatives.length === 0 ||
+    alternatives.some((conditions) => conditions.every((matches) => matches(step)));
 }
 
-function conditionOf(text: string): (step: CachedStep) => boolean {
+function parseCondition(text: string): (step: CachedStep) => boolean {
   const [, name = "", operator = "", value = ""] = /^(\w+)(==|!=|~=)?(.*)$/.exec(text.trim()) ?? [];
-  const fieldOf = (step: CachedStep): string => {
+  const getField = (step: CachedStep): string => {
     const fields: Readonly<Record<string, string>> = {
       id: step.id,
       parent: "",
@@ -62,10 +67,10 @@ function conditionOf(text: string): (step: CachedStep) => boolean {
     if (found !== undefined) return found;
     throw failure(
       "invalid",
-      `the filter ${text} is not known; there are ${Object.keys(fields).join(", ")}`,
+      `unknown filter ${text}; the supported filters are ${Object.keys(fields).join(", ")}`,
     );
   };
-  if (operator === "") return (step) => fieldOf(step) === "true";
-  if (operator === "~=") return (step) => fieldOf(step).includes(value);
-  return (step) => (fieldOf(step) === value) === (operator === "==");
+  if (operator === "") return (step) => getField(step) === "true";
+  if (operator === "~=") return (step) => getField(step).includes(value);
+  return (step) => (getField(step) === value) === (operator === "==");
 }

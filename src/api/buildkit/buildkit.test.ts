@@ -1,11 +1,14 @@
-/** Goal: a build command that speaks BuildKit's protocol gets its image, its outputs and its errors. How: a client of that protocol over a real socket, and properties of the wire format. */
+/**
+ * Tests that a BuildKit client receives its image, outputs and errors. Uses a BuildKit protocol
+ * client over a real socket, and property tests for the wire format.
+ */
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { buildOver, hijack } from "../testing/build-client.ts";
 import { type Served, serve } from "../testing/serve.ts";
-import { fileModeOf, goModeOf } from "./file-mode.ts";
+import { toGoMode, toLinuxMode } from "./file-mode.ts";
 import { RpcClient } from "./grpc.ts";
-import { decode, type EncodableOf, encode } from "./protobuf.ts";
+import { decode, type Encodable, encode } from "./protobuf.ts";
 
 let served: Served;
 beforeEach(async () => {
@@ -16,7 +19,7 @@ afterEach(() => served.close());
 const image = `sha256:${"b".repeat(64)}`;
 const files = { "a/one": "1\n", Dockerfile: "FROM a\n", large: "x".repeat(300_000) };
 
-test("files, options and secrets reach the build, its steps and names come back", async () => {
+test("passes files, options and secrets to the build and returns its steps and image names", async () => {
   const options = { target: "t", "build-arg:A": "1", "label:l": "2", "no-cache": "" };
   const outputs = [{ type: "moby", attributes: { name: "x,y:1" } }];
   const outcome = await buildOver(served.socketPath, {
@@ -54,7 +57,7 @@ test("files, options and secrets reach the build, its steps and names come back"
 });
 
 test.each([false, true])(
-  "an output goes into the client's file; session in a call: %j",
+  "writes an output to the client's file (session tunneled in a call: %j)",
   async (lendsInCall) => {
     const outputs = [{ type: "tar", attributes: {} }];
     const { received } = await buildOver(served.socketPath, { files, outputs, lendsInCall });
@@ -62,7 +65,7 @@ test.each([false, true])(
   },
 );
 
-test("a cache for other nodes is pushed under its own name", async () => {
+test("pushes a registry cache under its own reference", async () => {
   const cacheTo = [{ type: "registry", attributes: { ref: "reg:5000/x:cache", mode: "max" } }];
   const { error } = await buildOver(served.socketPath, { files, cacheTo });
   expect(error).toBeNull();
@@ -72,7 +75,7 @@ test("a cache for other nodes is pushed under its own name", async () => {
   ]);
 });
 
-test("a failure says the lines of the Dockerfile that it is about", async () => {
+test("a build error includes the Dockerfile lines that caused it", async () => {
   const options = { filename: "fails" };
   const { error, details, lines } = await buildOver(served.socketPath, { files, options });
   expect(error).toBe("exit code: 3");
@@ -90,15 +93,15 @@ test.each([
   [{ cacheTo: [{ type: "gha", attributes: {} }] }, "--cache-to type=gha is not supported"],
   [{ outputs: [{ type: "x", attributes: {} }] }, "the output type=x is not supported"],
   [{ outputs: [{ type: "moby", attributes: { y: "1" } }] }, "the output option y=1"],
-])("%j is refused by name", async (build, message) => {
+])("rejects %j with an error that names it", async (build, message) => {
   expect((await buildOver(served.socketPath, { files, ...build })).error).toContain(message);
   expect(served.world.calls).toEqual([]);
 });
 
-test("the builder tells what it is and what it keeps, and forgets what it is asked to", async () => {
+test("the builder reports its version and cache usage, and prunes its cache on request", async () => {
   const control = new RpcClient(await hijack(served.socketPath, "/grpc"));
   const path = (method: string) => `/moby.buildkit.v1.Control/${method}`;
-  const { records } = await control.ask(path("ListWorkers"), ["Empty", {}], "Workers");
+  const { records } = await control.callUnary(path("ListWorkers"), ["Empty", {}], "Workers");
   expect(records).toMatchObject([
     {
       platforms: [{ os: "linux", architecture: "amd64" }],
@@ -106,16 +109,16 @@ test("the builder tells what it is and what it keeps, and forgets what it is ask
     },
   ]);
   const usage = (...filters: string[]) =>
-    control.ask(path("DiskUsage"), ["UsageRequest", { filters }], "Usage");
+    control.callUnary(path("DiskUsage"), ["UsageRequest", { filters }], "Usage");
   expect((await usage()).records).toMatchObject([{ size: 7, uses: 2, description: "RUN true" }]);
   expect((await usage("")).records).toHaveLength(1);
   expect((await usage("id~=ccc,inuse")).records).toHaveLength(1);
   expect((await usage("type==source.local", "private")).records).toEqual([]);
   await expect(usage("nonsense")).rejects.toThrow("the filter nonsense is not known");
-  const prune = (asked: EncodableOf<"PruneRequest">) =>
-    control.ask(path("Prune"), ["PruneRequest", asked], "UsageRecord");
+  const prune = (asked: Encodable<"PruneRequest">) =>
+    control.callUnary(path("Prune"), ["PruneRequest", asked], "UsageRecord");
   expect(await prune({ all: true })).toMatchObject({ id: "c".repeat(64), size: 7 });
-  await expect(control.ask(path("Nothing"), ["Empty", {}], "Empty")).rejects.toMatchObject({
+  await expect(control.callUnary(path("Nothing"), ["Empty", {}], "Empty")).rejects.toMatchObject({
     code: 12,
   });
   control.close();
@@ -127,12 +130,12 @@ test.each([
   [0o041777, 0o777 + 2 ** 31 + 2 ** 20],
   [0o120777, 0o777 + 2 ** 27],
   [0o020666, 0o666 + 2 ** 26 + 2 ** 21],
-])("the mode %o is Go's %o", (mode, goMode) => {
-  expect(goModeOf(mode)).toBe(goMode);
-  expect(fileModeOf(goMode)).toBe(mode);
+])("file mode %o corresponds to Go's %o", (mode, goMode) => {
+  expect(toGoMode(mode)).toBe(goMode);
+  expect(toLinuxMode(goMode)).toBe(mode);
 });
 
-test("messages are read as they were written, and bytes that are none are refused or read", () => {
+test("messages round-trip, and arbitrary bytes are either decoded or rejected", () => {
   const status = fc.record({
     path: fc.string(),
     mode: fc.nat(2 ** 32 - 1),
@@ -160,39 +163,39 @@ test("messages are read as they were written, and bytes that are none are refuse
   );
 });
 
-test.each<EncodableOf<"SolveRequest">>([
+test.each<Encodable<"SolveRequest">>([
   { definition: {} },
   { proxyNetwork: true },
   { sourcePolicy: { rules: [Uint8Array.of(8, 1)] } },
-])("a solve with %j is refused at once", async (fields) => {
+])("immediately rejects a solve with %j", async (fields) => {
   const client = new RpcClient(await hijack(served.socketPath, "/grpc"));
   const path = "/moby.buildkit.v1.Control/Solve";
-  const solved = client.ask(path, ["SolveRequest", { ref: "r", ...fields }], "SolveResponse");
+  const solved = client.callUnary(path, ["SolveRequest", { ref: "r", ...fields }], "SolveResponse");
   await expect(solved).rejects.toThrow("is not supported");
   client.close();
 });
 
-test("buildx learns that a remote context has no policy file", async () => {
+test("reports to buildx that a remote context has no policy file", async () => {
   const client = new RpcClient(await hijack(served.socketPath, "/grpc"));
   const bridge = "/moby.buildkit.v1.frontend.LLBBridge";
   const headers = { "buildkit-controlapi-buildid": "r" };
-  const open = client.ask(
+  const open = client.callUnary(
     "/moby.buildkit.v1.Control/Solve",
     ["SolveRequest", { ref: "r" }],
     "Empty",
   );
   const source = encode("Operation", { source: { identifier: "git://example.test/a.git" } });
   const asked = { definition: { operations: [source] } };
-  const { result } = await client.ask(
+  const { result } = await client.callUnary(
     `${bridge}/Solve`,
     ["FrontendRequest", asked],
     "FrontendResponse",
     headers,
   );
   const file = { ref: result?.ref?.id ?? "", path: "Dockerfile.rego" };
-  const found = client.ask(`${bridge}/StatFile`, ["StatFileRequest", file], "Empty", headers);
+  const found = client.callUnary(`${bridge}/StatFile`, ["StatFileRequest", file], "Empty", headers);
   await expect(found).rejects.toThrow("Dockerfile.rego not found");
-  await client.ask(`${bridge}/Return`, ["ReturnRequest", {}], "Empty", headers);
+  await client.callUnary(`${bridge}/Return`, ["ReturnRequest", {}], "Empty", headers);
   await open;
   client.close();
 });
@@ -201,7 +204,7 @@ test.each([
   ["build-arg:BUILDKIT_MULTI_PLATFORM", "1"],
   ["build-arg:BUILDKIT_DOCKERFILE_CHECK", "error=true"],
   ["contextkey", "other"],
-])("the option %s=%s is refused by name", async (name, value) => {
+])("rejects the option %s=%s with an error that names it", async (name, value) => {
   const { error } = await buildOver(served.socketPath, { files, options: { [name]: value } });
   expect(error).toContain(`${name}=${value} is not supported`);
 });

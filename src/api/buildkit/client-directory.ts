@@ -1,21 +1,24 @@
-/** A client's directory of blobs: a cache of type local, or an image that is written with `--output type=oci,tar=false` (containerd's content service, lent by the client). */
+/**
+ * Accesses a blob directory on the client through containerd's content service, which the client
+ * exposes in its session. Used for caches of type local and for `--output type=oci,tar=false`.
+ */
 import type { BlobDirectory } from "../../backend/builds.ts";
 import { type RpcClient, RpcError } from "./grpc.ts";
-import { decode, type EncodableOf, encode } from "./protobuf.ts";
+import { decode, type Encodable, encode } from "./protobuf.ts";
 
 const service = "/containerd.services.content.v1.Content";
 const actions = { write: 1, commit: 2 } as const;
-/** The code of gRPC for something that is there already. */
+/** The gRPC status code ALREADY_EXISTS. */
 const alreadyExists = 6;
-/** Bytes of a blob in one message; clients take 4 MiB. */
-const pieceBytesMax: number = 1024 * 1024;
+/** The maximum number of blob bytes per message. Clients accept messages of up to 4 MiB. */
+const chunkBytesMax: number = 1024 * 1024;
 
-/** `id`: `local:PATH` for a cache, `export` for an output. */
-export function clientDirectory(caller: RpcClient, id: string): BlobDirectory {
+/** Opens the directory `id`, which is `local:PATH` for a cache and `export` for an output. */
+export function clientDirectory(client: RpcClient, id: string): BlobDirectory {
   const headers = { "buildkit-attachable-store-id": id };
   return {
     async *read(digest, offset) {
-      const call = caller.open(`${service}/Read`, headers);
+      const call = client.open(`${service}/Read`, headers);
       await call.send(encode("BlobReadRequest", { digest, offset }));
       call.end();
       for await (const message of call.messages) {
@@ -24,13 +27,13 @@ export function clientDirectory(caller: RpcClient, id: string): BlobDirectory {
       }
     },
     async write({ digest, size }, bytes) {
-      const call = caller.open(`${service}/Write`, headers);
-      const send = (value: EncodableOf<"BlobWriteRequest">) =>
+      const call = client.open(`${service}/Write`, headers);
+      const send = (value: Encodable<"BlobWriteRequest">) =>
         call.send(encode("BlobWriteRequest", value));
       let ended = false;
-      const answers = (async () => {
+      const responses = (async () => {
         try {
-          // One comes for each message, and the status last.
+          // The client sends one response per message, followed by the status.
           for await (const _message of call.messages);
         } catch (error) {
           if (!(error instanceof RpcError && error.code === alreadyExists)) throw error;
@@ -38,13 +41,13 @@ export function clientDirectory(caller: RpcClient, id: string): BlobDirectory {
           ended = true;
         }
       })();
-      // Its failure is thrown below.
-      answers.catch(() => {});
+      // Prevents an unhandled rejection. The promise is awaited below.
+      responses.catch(() => {});
       await send({ action: actions.write, ref: digest, total: size, expected: digest });
       let offset = 0;
       for await (const chunk of bytes) {
-        for (let at = 0; at < chunk.byteLength && !ended; at += pieceBytesMax) {
-          const data = chunk.subarray(at, at + pieceBytesMax);
+        for (let position = 0; position < chunk.byteLength && !ended; position += chunkBytesMax) {
+          const data = chunk.subarray(position, position + chunkBytesMax);
           await send({ action: actions.write, offset, data });
           offset += data.byteLength;
         }
@@ -54,7 +57,7 @@ export function clientDirectory(caller: RpcClient, id: string): BlobDirectory {
         await send({ action: actions.commit, offset, total: size, expected: digest });
         call.end();
       }
-      await answers;
+      await responses;
     },
   };
 }

@@ -1,4 +1,7 @@
-/** Connections of BuildKit's clients: calls to us come on one kind, on the other we ask the client. */
+/**
+ * Handles connections from BuildKit clients. The daemon is the gRPC server on `/grpc` connections
+ * and the gRPC client on `/session` connections.
+ */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
 import type { ApiContext } from "../context.ts";
@@ -9,11 +12,11 @@ import { SessionBuilds } from "./session-build.ts";
 import { Solves } from "./solves.ts";
 
 export interface BuildkitConnections {
-  /** `POST /grpc`. */
+  /** Handles `POST /grpc`. */
   serve(connection: Duplex): void;
-  /** `POST /session`. */
-  lend(connection: Duplex, headers: IncomingHttpHeaders): void;
-  /** `POST /build?version=2`. */
+  /** Handles `POST /session`. */
+  addSession(connection: Duplex, headers: IncomingHttpHeaders): void;
+  /** Handles `POST /build?version=2`. */
   readonly builds: SessionBuilds;
 }
 
@@ -23,7 +26,7 @@ export function openBuildkit(context: ApiContext): BuildkitConnections {
   const methods = buildkitMethods(context, sessions, solves);
   return {
     serve: (connection) => void serveCalls(connection, methods),
-    lend: (connection, headers) => void sessions.add(connection, headers),
+    addSession: (connection, headers) => void sessions.add(connection, headers),
     builds: new SessionBuilds(context, sessions),
   };
 }

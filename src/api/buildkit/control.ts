@@ -1,4 +1,7 @@
-/** The services that docker's build commands call: BuildKit's control, and the bridge by which they drive a build from outside. */
+/**
+ * The gRPC services that Docker's build commands call: BuildKit's Control service, and the
+ * LLBBridge service through which a client drives a build.
+ */
 
 import type { CachedStep } from "../../backend/builds.ts";
 import { nsPerMs } from "../../lib/clock.ts";
@@ -7,20 +10,23 @@ import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { ApiContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";
 import { productVersion } from "../version.ts";
-import { type Call, connectionOf, firstOf, type Methods, unary } from "./grpc.ts";
-import { timeOf } from "./progress.ts";
-import { decode, type EncodableOf, encode } from "./protobuf.ts";
+import { type Call, type Methods, readFirstMessage, tunnelConnection, unary } from "./grpc.ts";
+import { toTimestamp } from "./progress.ts";
+import { decode, type Encodable, encode } from "./protobuf.ts";
 import type { Sessions } from "./session.ts";
 import type { Solves } from "./solves.ts";
 
-/** The BuildKit whose Dockerfiles and options this builder knows; clients ask for features by it. */
+/**
+ * The BuildKit version whose Dockerfile syntax and options this builder supports. Clients use it to
+ * detect features.
+ */
 const buildkitVersion = "v0.23.0";
 const control = "/moby.buildkit.v1.Control";
 const bridge = "/moby.buildkit.v1.frontend.LLBBridge";
-/** Header of calls that belong to a build. */
+/** The header that identifies the build to which a call belongs. */
 const buildHeader = "buildkit-controlapi-buildid";
 
-/** Features that clients look for before they use them. */
+/** The capabilities that clients check before they use a feature. */
 const frontendCapabilities = [
   ...["solve.base", "solve.inlinereturn", "return", "returnmap", "proto.refarray"],
   ...["reference.output", "frontend.inputs", "gateway.evaluate", "gateway.solve.evaluate"],
@@ -42,19 +48,20 @@ const enabled = (id: string) => ({ id, enabled: true });
 
 export function buildkitMethods(context: ApiContext, sessions: Sessions, solves: Solves): Methods {
   const { builds, system } = context.backend;
-  const buildOf = ({ headers }: Call) => String(headers[buildHeader] ?? "");
+  const getBuildRef = ({ headers }: Call) => String(headers[buildHeader] ?? "");
   const version = {
     package: "github.com/moby/buildkit",
     version: buildkitVersion,
     revision: `shoal-${productVersion}`,
   };
-  const workers = async (): Promise<readonly EncodableOf<"Worker">[]> => {
+  const workers = async (): Promise<readonly Encodable<"Worker">[]> => {
     const { id, hostname, architecture, hostGatewayIps = [] } = await system.info();
     const labels = {
       "org.mobyproject.buildkit.worker.hostname": hostname,
       "org.mobyproject.buildkit.worker.moby.host-gateway-ip":
         hostGatewayIps.join(",") || uplinkHostAddress,
-      // Without it clients refuse outputs of type docker and oci themselves.
+      // Without this label, clients reject outputs of type docker and oci before they contact the
+      // daemon.
       "org.mobyproject.buildkit.worker.snapshotter": "overlayfs",
     };
     const platforms = [{ os: "linux", architecture: goArchitecture(architecture) }];
@@ -68,26 +75,26 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     ],
     [
       `${control}/Solve`,
-      unary("SolveRequest", "SolveResponse", (asked, call) => solves.solve(asked, call)),
+      unary("SolveRequest", "SolveResponse", (request, call) => solves.solve(request, call)),
     ],
     [
       `${control}/Status`,
       async ({ messages, send, signal }: Call) => {
-        const { ref } = decode("Reference", await firstOf(messages));
+        const { ref } = decode("Reference", await readFirstMessage(messages));
         await new Promise<void>((resolve, reject) => {
           signal.addEventListener("abort", () => resolve(), { once: true });
-          const hear = async (message: Uint8Array | null) => {
+          const forward = async (message: Uint8Array | null) => {
             if (message === null) resolve();
             else if (!signal.aborted) await send(message);
           };
-          solves.progress(ref).listen(hear).catch(reject);
+          solves.progress(ref).listen(forward).catch(reject);
         });
       },
     ],
     [
       `${control}/Session`,
       async (call: Call) => {
-        const session = sessions.add(connectionOf(call), call.headers);
+        const session = sessions.add(tunnelConnection(call), call.headers);
         await new Promise<void>((resolve) => {
           session.signal.addEventListener("abort", () => resolve(), { once: true });
         });
@@ -96,28 +103,28 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     [
       `${control}/DiskUsage`,
       unary("UsageRequest", "Usage", async ({ filters }) => ({
-        records: (await builds.cache()).filter(stepFilter(filters)).map(recordOf),
+        records: (await builds.cache()).filter(stepFilter(filters)).map(toUsageRecord),
       })),
     ],
     [
       `${control}/Prune`,
       async ({ messages, send }: Call) => {
-        const asked = decode("PruneRequest", await firstOf(messages));
+        const request = decode("PruneRequest", await readFirstMessage(messages));
         const steps = await builds.cache();
-        const { keepDurationNs } = asked;
+        const { keepDurationNs } = request;
         const unusedSinceMs =
           keepDurationNs === 0 ? null : context.clock.now() - keepDurationNs / nsPerMs;
-        const fits = prunableSteps(steps, { ...asked, unusedSinceMs });
-        const { removed } = await builds.prune({ all: asked.all, fits });
+        const isPrunable = prunableSteps(steps, { ...request, unusedSinceMs });
+        const { removed } = await builds.prune({ all: request.all, fits: isPrunable });
         for (const step of steps) {
-          if (removed.includes(step.id)) await send(encode("UsageRecord", recordOf(step)));
+          if (removed.includes(step.id)) await send(encode("UsageRecord", toUsageRecord(step)));
         }
       },
     ],
     [
       `${bridge}/Ping`,
-      unary("Empty", "Pong", async (_asked, call) => {
-        await solves.opened(buildOf(call));
+      unary("Empty", "Pong", async (_request, call) => {
+        await solves.opened(getBuildRef(call));
         return {
           frontendCapabilities: frontendCapabilities.map(enabled),
           capabilities: capabilities.map(enabled),
@@ -127,38 +134,39 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     ],
     [
       `${bridge}/Solve`,
-      unary("FrontendRequest", "FrontendResponse", (asked, call) =>
-        solves.frontend(buildOf(call), asked),
+      unary("FrontendRequest", "FrontendResponse", (request, call) =>
+        solves.frontend(getBuildRef(call), request),
       ),
     ],
     [
       `${bridge}/StatFile`,
-      unary("StatFileRequest", "Empty", async (asked) => solves.statFile(asked)),
+      unary("StatFileRequest", "Empty", async (request) => solves.statFile(request)),
     ],
     [
       `${bridge}/Return`,
-      unary("ReturnRequest", "Empty", async (asked, call) => {
-        await solves.return(buildOf(call), asked);
+      unary("ReturnRequest", "Empty", async (request, call) => {
+        await solves.return(getBuildRef(call), request);
         return {};
       }),
     ],
-    // Commands offer traces of themselves, and tell their users when nobody takes them.
+    // Clients export their traces and report an error to the user if the call fails, so accept and
+    // discard them.
     [
       "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
       unary("Empty", "Empty", async () => ({})),
     ],
-    // Results are always whole.
+    // Results are never lazy, so there is nothing to evaluate.
     [`${bridge}/Evaluate`, unary("Empty", "Empty", async () => ({}))],
   ]);
 }
 
-function recordOf(step: CachedStep): EncodableOf<"UsageRecord"> {
+function toUsageRecord(step: CachedStep): Encodable<"UsageRecord"> {
   return {
     id: step.id,
     inUse: step.inUse,
     size: step.sizeBytes,
-    createdAt: timeOf(step.createdAtMs),
-    lastUsedAt: timeOf(step.lastUsedAtMs),
+    createdAt: toTimestamp(step.createdAtMs),
+    lastUsedAt: toTimestamp(step.lastUsedAtMs),
     uses: step.uses,
     description: step.description,
     type: "regular",

@@ -1,4 +1,7 @@
-/** Outputs of a build: `docker build --output`, and the image that it makes without. */
+/**
+ * Exports the result of a build, either as requested with `docker build --output` or to the image
+ * store by default.
+ */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { BuiltImage } from "../../backend/builds.ts";
@@ -10,8 +13,11 @@ export interface Output {
   readonly type: string;
   readonly attributes: Readonly<Record<string, string>>;
 }
-/** Attributes that the client carries out, or that change nothing here: this store always unpacks, and an image has one digest. */
-const withoutEffect = new Set([
+/**
+ * Attributes that are handled by the client or have no effect here. The image store always unpacks,
+ * and an image has only one digest.
+ */
+const ignoredAttributes = new Set([
   "buildinfo",
   "buildinfo-attrs",
   "dest",
@@ -20,46 +26,55 @@ const withoutEffect = new Set([
   "prefer-image-digest",
   "unpack",
 ]);
-/** Switches that are supported only in their default position. */
-const fixedSwitches: ReadonlyMap<string, boolean> = new Map([
+/** Boolean attributes that are supported only with their default value. */
+const fixedBooleans: ReadonlyMap<string, boolean> = new Map([
   ["name-canonical", false],
   ["platform-split", false],
   ["store", true],
 ]);
 
-interface Exporting {
+interface ExportContext {
   readonly image: BuiltImage;
-  /** Null: the client has opened none, so only the image store can take the result. */
+  /**
+   * Null if the client did not open a session, in which case the result can only go to the image
+   * store.
+   */
   readonly session: ClientSession | null;
   readonly backend: Backend;
   readonly progress: BuildProgress;
   readonly signal: AbortSignal;
 }
 
-/** Reads a switch as BuildKit does: one without a value is on. */
+/** Parses a boolean attribute as BuildKit does: an empty value means true. */
 function isTrue(value: string | undefined): boolean {
   return value !== undefined && /^(|1|t|true)$/i.test(value);
 }
 
 export function requireSession<T>(session: T | null): T {
   if (session !== null) return session;
-  throw failure("invalid", "the build needs a session with its client, and the request names none");
+  throw failure(
+    "invalid",
+    "the build requires a client session, but the request does not specify one",
+  );
 }
 
-/** Refuses by name what a build could only refuse at its end. */
+/**
+ * Rejects unsupported output types and options before the build starts, so that it does not fail at
+ * the end.
+ */
 export function checkOutputs(outputs: readonly Output[]): void {
   for (const { type, attributes } of outputs) {
     if (!["moby", "image", "docker", "oci", "tar", "local"].includes(type)) {
       throw failure("not-implemented", `the output type=${type} is not supported`);
     }
     for (const [name, value] of Object.entries(attributes)) {
-      if (withoutEffect.has(name) || name === "name" || name === "tar") continue;
-      if (fixedSwitches.get(name) === isTrue(value)) continue;
+      if (ignoredAttributes.has(name) || name === "name" || name === "tar") continue;
+      if (fixedBooleans.get(name) === isTrue(value)) continue;
       if (name === "push" && (type === "moby" || type === "image" || !isTrue(value))) continue;
-      // Layers of these are plain tars.
+      // The layers in these archives are always uncompressed.
       const isArchive = type === "docker" || type === "oci";
-      const isPlain = isArchive && attributes["compression"] === "uncompressed";
-      if (isPlain && (name === "compression" || name === "force-compression")) continue;
+      const isUncompressed = isArchive && attributes["compression"] === "uncompressed";
+      if (isUncompressed && (name === "compression" || name === "force-compression")) continue;
       throw failure("not-implemented", `the output option ${name}=${value} is not supported`);
     }
   }
@@ -78,16 +93,19 @@ export function checkCacheExports(exports: readonly Output[]): void {
   }
 }
 
-/** Hands over the image, which tells of its steps, as `--cache-to` asks: pushed, or into a directory of the client. Answers the values that clients read. */
+/**
+ * Implements `--cache-to`: pushes the image, which includes the cache metadata of its steps, or
+ * writes it to a directory on the client. Returns the values for the solve response.
+ */
 export async function exportCache(
   exports: readonly Output[],
-  context: Exporting,
+  context: ExportContext,
 ): Promise<Readonly<Record<string, string>>> {
   const values: Record<string, string> = {};
-  for (const [number, { type, attributes }] of exports.entries()) {
-    const report = new ExportReport(context.progress, `cache ${number}`);
-    // The step shows the error in any case.
-    const unlessIgnored = (error: unknown) => {
+  for (const [index, { type, attributes }] of exports.entries()) {
+    const report = new ExportReport(context.progress, `cache ${index}`);
+    // The progress output shows the error even if it is ignored.
+    const rethrowUnlessIgnored = (error: unknown) => {
       if (!isTrue(attributes["ignore-error"])) throw error;
     };
     if (type === "local") {
@@ -98,7 +116,7 @@ export async function exportCache(
           );
           values["cache.manifest"] = JSON.stringify(await context.image.storeIn(directory));
         })
-        .catch(unlessIgnored);
+        .catch(rethrowUnlessIgnored);
       continue;
     }
     const name = attributes["ref"] ?? "";
@@ -106,28 +124,28 @@ export async function exportCache(
       await context.image.name(name);
       await push(name, context, report);
     });
-    await exported.catch(unlessIgnored);
+    await exported.catch(rethrowUnlessIgnored);
   }
   return values;
 }
 
-/** Makes all outputs; answers the values that clients read. */
-export async function makeOutputs(
+/** Exports all outputs and returns the values for the solve response. */
+export async function exportOutputs(
   outputs: readonly Output[],
-  context: Exporting,
+  context: ExportContext,
 ): Promise<Readonly<Record<string, string>>> {
   const { image } = context;
   const names: string[] = [];
   let descriptor = "";
-  for (const [number, output] of outputs.entries()) {
+  for (const [index, output] of outputs.entries()) {
     if (isDirectory(output)) {
-      const report = new ExportReport(context.progress, `output ${number}`);
+      const report = new ExportReport(context.progress, `output ${index}`);
       await report.step(`exporting to ${output.type} image format`, async () => {
         const written = await image.storeIn(requireSession(context.session).directory("export"));
         descriptor = Buffer.from(JSON.stringify(written)).toString("base64");
       });
-      names.push(...tagsOf(output));
-    } else names.push(...(await makeOutput(number, output, context)));
+      names.push(...getTags(output));
+    } else names.push(...(await exportOutput(index, output, context)));
   }
   return {
     "containerimage.digest": image.id,
@@ -137,41 +155,41 @@ export async function makeOutputs(
   };
 }
 
-/** An image as a directory in place of an archive. */
+/** Returns whether the output writes the image as a directory instead of an archive. */
 function isDirectory({ type, attributes }: Output): boolean {
   return (type === "docker" || type === "oci") && attributes["tar"] === "false";
 }
 
-function tagsOf({ attributes }: Output): readonly string[] {
+function getTags({ attributes }: Output): readonly string[] {
   return (attributes["name"] ?? "").split(",").filter((name) => name !== "");
 }
 
-async function makeOutput(
-  number: number,
+async function exportOutput(
+  index: number,
   output: Output,
-  { image, session, backend, progress, signal }: Exporting,
+  { image, session, backend, progress, signal }: ExportContext,
 ): Promise<readonly string[]> {
-  const report = new ExportReport(progress, `output ${number}`);
+  const report = new ExportReport(progress, `output ${index}`);
   const { type, attributes } = output;
-  const tags = tagsOf(output);
+  const tags = getTags(output);
   if (type === "local") {
     await report.step("exporting to client directory", () =>
       report.part("copying files", () =>
-        image.withFiles((files) => requireSession(session).sendFiles(number, files)),
+        image.withFiles((files) => requireSession(session).sendFiles(index, files)),
       ),
     );
     return [];
   }
   if (type === "tar") {
     await report.step("exporting to client tarball", () =>
-      report.part("sending tarball", () => requireSession(session).sendBytes(number, image.root())),
+      report.part("sending tarball", () => requireSession(session).sendBytes(index, image.root())),
     );
     return [];
   }
   if (type === "docker" || type === "oci") {
     await report.step(`exporting to ${type} image format`, () =>
       report.part("sending tarball", () =>
-        requireSession(session).sendBytes(number, image.archive(tags)),
+        requireSession(session).sendBytes(index, image.archive(tags)),
       ),
     );
     return tags;
@@ -194,24 +212,25 @@ async function makeOutput(
 
 async function push(
   tag: string,
-  { session, backend, signal }: Exporting,
+  { session, backend, signal }: ExportContext,
   report: ExportReport,
 ): Promise<void> {
-  const at = tag.lastIndexOf(":");
-  const hasTag = at > tag.lastIndexOf("/");
-  const name = hasTag ? tag.slice(0, at) : tag;
+  const colonIndex = tag.lastIndexOf(":");
+  const hasTag = colonIndex > tag.lastIndexOf("/");
+  const name = hasTag ? tag.slice(0, colonIndex) : tag;
   const [first = ""] = name.split("/");
-  // A name begins with a registry under docker's rule: it has a dot or a port, or is localhost.
+  // Docker's rule: the first component is a registry if it contains a dot or a port, or is
+  // localhost.
   const isHost = name.includes("/") && (/[.:]/.test(first) || first === "localhost");
   const credentials = (await session?.credentials(isHost ? first : "docker.io")) ?? null;
   const lines = backend.registry.push({
     name,
-    tag: hasTag ? tag.slice(at + 1) : "latest",
+    tag: hasTag ? tag.slice(colonIndex + 1) : "latest",
     credentials,
     signal,
   });
   await report.part(`pushing ${tag}`, async () => {
-    // Its lines are those of `docker push`; the last step alone counts here.
+    // Discard the `docker push` progress lines. Only the final result matters here.
     for await (const _line of lines);
   });
 }

@@ -1,10 +1,12 @@
-/** Modes of files as Go writes them (io/fs.FileMode), and as Linux has them. */
+/**
+ * Converts file modes between the Go representation (io/fs.FileMode) and the Linux representation.
+ */
 
-/** Go's bit for each kind of file that is no regular one, with Linux's. */
-const kinds = [
+/** Pairs of Go and Linux mode bits for each file type other than a regular file. */
+const fileTypes = [
   [2 ** 31, 0o040000],
   [2 ** 27, 0o120000],
-  // A device for characters has both of Go's bits.
+  // In Go, a character device has both ModeDevice and ModeCharDevice set.
   [2 ** 26 + 2 ** 21, 0o020000],
   [2 ** 26, 0o060000],
   [2 ** 25, 0o010000],
@@ -17,20 +19,26 @@ const special = [
   [2 ** 20, 0o1000],
 ] as const;
 
-function has(mode: number, bits: number): boolean {
-  // Not by `&` alone: its result may be negative.
+function hasBits(mode: number, bits: number): boolean {
+  // `&` returns a signed 32-bit integer, so convert the result to unsigned.
   return (mode & bits) >>> 0 === bits;
 }
 
-/** A mode with the bits of its kind, as stat(2) has it. */
-export function fileModeOf(goMode: number): number {
-  const kind = kinds.find(([bits]) => has(goMode, bits))?.[1] ?? regular;
-  const more = special.reduce((sum, [bit, own]) => sum + (has(goMode, bit) ? own : 0), 0);
-  return kind + more + (goMode & 0o777);
+/** Converts a Go file mode to a stat(2) mode, including the file type bits. */
+export function toLinuxMode(goMode: number): number {
+  const fileType = fileTypes.find(([bits]) => hasBits(goMode, bits))?.[1] ?? regular;
+  const specialBits = special.reduce(
+    (sum, [bit, linuxBits]) => sum + (hasBits(goMode, bit) ? linuxBits : 0),
+    0,
+  );
+  return fileType + specialBits + (goMode & 0o777);
 }
 
-export function goModeOf(mode: number): number {
-  const kind = kinds.find(([, own]) => own === (mode & 0o170000))?.[0] ?? 0;
-  const more = special.reduce((sum, [bit, own]) => sum + ((mode & own) === own ? bit : 0), 0);
-  return kind + more + (mode & 0o777);
+export function toGoMode(mode: number): number {
+  const fileType = fileTypes.find(([, linuxBits]) => linuxBits === (mode & 0o170000))?.[0] ?? 0;
+  const specialBits = special.reduce(
+    (sum, [bit, linuxBits]) => sum + ((mode & linuxBits) === linuxBits ? bit : 0),
+    0,
+  );
+  return fileType + specialBits + (mode & 0o777);
 }

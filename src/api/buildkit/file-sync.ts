@@ -1,38 +1,44 @@
-/** Directories that travel between a client and a build (tonistiigi/fsutil): the sender lists its files, the receiver asks for those it wants. */
+/**
+ * Transfers directories between a client and a build with the tonistiigi/fsutil protocol. The
+ * sender lists its files, and the receiver requests the ones that it needs.
+ */
 
 import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
-import { fileModeOf, goModeOf } from "./file-mode.ts";
+import { toGoMode, toLinuxMode } from "./file-mode.ts";
 import type { OpenCall } from "./grpc.ts";
-import { type DecodedOf, decode, type EncodableOf, encode } from "./protobuf.ts";
+import { type Decoded, decode, type Encodable, encode } from "./protobuf.ts";
 
 const packet = { status: 0, request: 1, data: 2, end: 3, error: 4 } as const;
-/** Bytes of files that are asked for before their turn. */
-const aheadBytes: number = 4 * 1024 * 1024;
-/** Files that are asked for before their turn. */
-const aheadFilesMax = 256;
-/** Bytes of a file in one packet. */
+/** The maximum total size of the files that are prefetched. */
+const prefetchBytesMax: number = 4 * 1024 * 1024;
+/** The maximum number of files that are prefetched. */
+const prefetchFilesMax = 256;
+/** The maximum number of file bytes per packet. */
 const packetBytesMax: number = 64 * 1024;
 const nsPerMs = 1_000_000;
 
-type Status = DecodedOf<"FileStatus">;
-interface Arriving {
+type Status = Decoded<"FileStatus">;
+interface IncomingFile {
   readonly chunks: Uint8Array[];
-  isWhole: boolean;
+  isComplete: boolean;
 }
 
-/** The files that the other side sends, in its order; the content of each is to be read before the next file. */
-export async function* receivedFiles(call: OpenCall): AsyncGenerator<BuildFile> {
+/**
+ * Yields the files in the order in which the peer sends them. The caller must read the content of a
+ * file before it advances to the next one.
+ */
+export async function* receiveFiles(call: OpenCall): AsyncGenerator<BuildFile> {
   const receiver = new Receiver(call);
   const reading = receiver.read();
-  // Its failure is thrown where the next file is waited for.
+  // Prevents an unhandled rejection. The error is thrown when the next file is awaited.
   reading.catch(() => {});
   for (let id = 0; ; id++) {
     const status = await receiver.status(id);
     if (status === null) break;
     yield {
       path: status.path,
-      mode: fileModeOf(status.mode),
+      mode: toLinuxMode(status.mode),
       uid: status.uid,
       gid: status.gid,
       sizeBytes: hasContent(status) ? status.size : 0,
@@ -41,30 +47,30 @@ export async function* receivedFiles(call: OpenCall): AsyncGenerator<BuildFile> 
       device: [status.deviceMajor, status.deviceMinor],
       content: () => receiver.content(id, status),
     };
-    receiver.pass(id);
+    receiver.release(id);
   }
   await call.send(encode("FilePacket", { type: packet.end }));
   await reading;
 }
 
-/** Links to a file that was sent before come without content. */
+/** Returns whether the entry is a regular file. A hard link to an earlier file has no content. */
 function hasContent({ mode, link }: Pick<Status, "mode" | "link">): boolean {
-  return (fileModeOf(mode) & 0o170000) === 0o100000 && link === "";
+  return (toLinuxMode(mode) & 0o170000) === 0o100000 && link === "";
 }
 
 class Receiver {
   readonly #call: OpenCall;
   readonly #files: Status[] = [];
-  #isListed = false;
+  #isListComplete = false;
   #failure: Error | null = null;
-  readonly #arriving = new Map<number, Arriving>();
-  /** The first file that has not been asked for. */
-  #next = 0;
-  #askedBytes = 0;
-  #heldBytes = 0;
-  /** The file whose turn it is. */
-  #turn = 0;
-  #wake: (() => void)[] = [];
+  readonly #incoming = new Map<number, IncomingFile>();
+  /** The ID of the first file that has not been requested yet. */
+  #nextToRequest = 0;
+  #requestedBytes = 0;
+  #bufferedBytes = 0;
+  /** The ID of the file that the consumer is reading. */
+  #currentId = 0;
+  #waiters: (() => void)[] = [];
 
   constructor(call: OpenCall) {
     this.#call = call;
@@ -75,100 +81,111 @@ class Receiver {
       for await (const message of this.#call.messages) {
         const { type, status, id, data } = decode("FilePacket", message);
         if (type === packet.status) {
-          if (status === null) this.#isListed = true;
+          if (status === null) this.#isListComplete = true;
           else this.#files.push(status);
         } else if (type === packet.data) {
-          this.#take(id, data);
+          this.#bufferChunk(id, data);
         } else if (type === packet.error) {
           throw failure("invalid", `reading the client's files: ${Buffer.from(data)}`);
         } else if (type === packet.end) {
           this.#call.end();
         }
-        this.#changed();
-        // Only while there is something to take: what is waited for may be behind it.
-        while (this.#heldBytes > 2 * aheadBytes && this.#arriving.get(this.#turn)?.chunks.length) {
-          await this.#change();
+        this.#notify();
+        // Apply backpressure only while the consumer has chunks to read. Otherwise the data that it
+        // is waiting for may still be in the stream.
+        while (
+          this.#bufferedBytes > 2 * prefetchBytesMax &&
+          this.#incoming.get(this.#currentId)?.chunks.length
+        ) {
+          await this.#waitForChange();
         }
       }
     } catch (error) {
       this.#failure = error as Error;
       throw error;
     } finally {
-      this.#failure ??= failure("unavailable", "reading the client's files: the client has gone");
-      this.#changed();
+      this.#failure ??= failure(
+        "unavailable",
+        "reading the client's files: the client disconnected",
+      );
+      this.#notify();
     }
   }
 
-  #take(id: number, data: Uint8Array): void {
-    const file = this.#arriving.get(id);
+  #bufferChunk(id: number, data: Uint8Array): void {
+    const file = this.#incoming.get(id);
     if (file === undefined) {
-      // An empty file is passed without being read, and its last packet comes later.
-      if (id < this.#next) return;
-      throw failure("invalid", `file ${id} was not asked for`);
+      // An empty file is released without being read, so its final packet can arrive afterwards.
+      if (id < this.#nextToRequest) return;
+      throw failure("invalid", `received data for file ${id}, which was not requested`);
     }
-    if (data.byteLength === 0) file.isWhole = true;
+    if (data.byteLength === 0) file.isComplete = true;
     else file.chunks.push(data);
-    this.#heldBytes += data.byteLength;
+    this.#bufferedBytes += data.byteLength;
   }
 
-  /** The next file; null: that was the last. */
+  /** Returns the metadata of the file `id`, or null if there are no more files. */
   async status(id: number): Promise<Status | null> {
-    this.#turn = id;
-    while (this.#files.length <= id && !this.#isListed) await this.#change();
-    await this.#askAhead(id);
+    this.#currentId = id;
+    while (this.#files.length <= id && !this.#isListComplete) await this.#waitForChange();
+    await this.#prefetch(id);
     return this.#files[id] ?? null;
   }
 
   async *content(id: number, status: Status): AsyncGenerator<Uint8Array> {
     if (!hasContent(status)) return;
     for (;;) {
-      const file = this.#arriving.get(id);
+      const file = this.#incoming.get(id);
       if (file === undefined) return;
       const chunk = file.chunks.shift();
       if (chunk !== undefined) {
-        this.#heldBytes -= chunk.byteLength;
-        this.#changed();
+        this.#bufferedBytes -= chunk.byteLength;
+        this.#notify();
         yield chunk;
-      } else if (file.isWhole) return;
-      else await this.#change();
+      } else if (file.isComplete) return;
+      else await this.#waitForChange();
     }
   }
 
-  pass(id: number): void {
-    const file = this.#arriving.get(id);
+  release(id: number): void {
+    const file = this.#incoming.get(id);
     if (file === undefined) return;
-    this.#arriving.delete(id);
-    this.#askedBytes -= this.#files[id]?.size ?? 0;
-    for (const { byteLength } of file.chunks) this.#heldBytes -= byteLength;
+    this.#incoming.delete(id);
+    this.#requestedBytes -= this.#files[id]?.size ?? 0;
+    for (const { byteLength } of file.chunks) this.#bufferedBytes -= byteLength;
   }
 
-  async #askAhead(turn: number): Promise<void> {
-    for (; this.#next < this.#files.length; this.#next++) {
-      const id = this.#next;
+  async #prefetch(currentId: number): Promise<void> {
+    for (; this.#nextToRequest < this.#files.length; this.#nextToRequest++) {
+      const id = this.#nextToRequest;
       const status = this.#files[id];
       if (status === undefined || !hasContent(status)) continue;
-      const isFull = this.#askedBytes + status.size > aheadBytes || id > turn + aheadFilesMax;
-      if (isFull && id > turn) return;
-      this.#askedBytes += status.size;
-      this.#arriving.set(id, { chunks: [], isWhole: false });
+      const isFull =
+        this.#requestedBytes + status.size > prefetchBytesMax || id > currentId + prefetchFilesMax;
+      if (isFull && id > currentId) return;
+      this.#requestedBytes += status.size;
+      this.#incoming.set(id, { chunks: [], isComplete: false });
       await this.#call.send(encode("FilePacket", { type: packet.request, id }));
     }
   }
 
-  #changed(): void {
-    for (const wake of this.#wake.splice(0)) wake();
+  #notify(): void {
+    for (const wake of this.#waiters.splice(0)) wake();
   }
 
-  async #change(): Promise<void> {
+  async #waitForChange(): Promise<void> {
     if (this.#failure !== null) throw this.#failure;
-    await new Promise<void>((resolve) => this.#wake.push(resolve));
+    await new Promise<void>((resolve) => this.#waiters.push(resolve));
   }
 }
 
-/** Sends `files`, whose contents the other side asks for in its own order. */
+/**
+ * Sends the list of `files`, then sends their contents in the order in which the peer requests
+ * them.
+ */
 export async function sendFiles(call: OpenCall, files: AsyncIterable<BuildFile>): Promise<void> {
   const sent: BuildFile[] = [];
-  const send = (value: EncodableOf<"FilePacket">) => call.send(encode("FilePacket", value));
+  const send = (value: Encodable<"FilePacket">) => call.send(encode("FilePacket", value));
   const list = async () => {
     for await (const file of files) {
       sent.push(file);
@@ -176,7 +193,7 @@ export async function sendFiles(call: OpenCall, files: AsyncIterable<BuildFile>)
         type: packet.status,
         status: {
           path: file.path,
-          mode: goModeOf(file.mode),
+          mode: toGoMode(file.mode),
           uid: file.uid,
           gid: file.gid,
           size: file.sizeBytes,
@@ -200,8 +217,8 @@ export async function sendFiles(call: OpenCall, files: AsyncIterable<BuildFile>)
         call.end();
       } else if (type === packet.request) {
         for await (const chunk of sent[id]?.content() ?? []) {
-          for (let at = 0; at < chunk.byteLength; at += packetBytesMax) {
-            const part = chunk.subarray(at, at + packetBytesMax);
+          for (let offset = 0; offset < chunk.byteLength; offset += packetBytesMax) {
+            const part = chunk.subarray(offset, offset + packetBytesMax);
             await send({ type: packet.data, id, data: part });
           }
         }

@@ -1,4 +1,7 @@
-/** gRPC over connections that clients hand to us: we serve on one kind, and call on the other (grpc/doc/PROTOCOL-HTTP2.md). */
+/**
+ * A gRPC server and client that run over connections opened by build clients. See
+ * grpc/doc/PROTOCOL-HTTP2.md.
+ */
 
 import {
   type ClientHttp2Session,
@@ -15,17 +18,26 @@ import { Duplex } from "node:stream";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { type ErrorCode, ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
-import { type DecodedOf, decode, type EncodableOf, encode, type MessageName } from "./protobuf.ts";
+import { type Decoded, decode, type Encodable, encode, type MessageName } from "./protobuf.ts";
 
-/** Longest message that is taken, in bytes (grpc's limit in BuildKit's clients). */
+/** The maximum size of a received message. BuildKit clients use the same gRPC limit. */
 const messageBytesMax: number = 16 * 1024 * 1024;
-/** Bytes of files that may be on their way at once. */
+/** The HTTP/2 flow control window, which limits the file data in flight. */
 const windowBytes: number = 8 * 1024 * 1024;
-/** Longest headers of a call, in bytes: the patterns of an ignore file travel in them. */
+/**
+ * The maximum header size of a call. It is large because the headers carry the patterns of the
+ * ignore file.
+ */
 const headerBytesMax: number = 4 * 1024 * 1024;
-/** Longest error message, in characters. Errors travel in trailers, of which some clients take only 64 KiB. */
+/**
+ * The maximum length of an error message, in characters. Errors are sent in trailers, which some
+ * clients limit to 64 KiB.
+ */
 const errorLengthMax = 4_096;
-/** Most bytes of an error's details, such as the Dockerfile that clients quote. Larger details are left out. */
+/**
+ * The maximum size of an error's details, such as the Dockerfile that clients quote. Larger details
+ * are omitted.
+ */
 const detailBytesMax: number = 28 * 1024;
 const prefixBytes = 5;
 
@@ -35,19 +47,19 @@ const codes = {
   unknown: 2,
   unimplemented: 12,
 } as const;
-const codeOf: Partial<Record<ErrorCode, number>> = {
+const grpcCodes: Partial<Record<ErrorCode, number>> = {
   invalid: 3,
   "not-found": 5,
   "not-implemented": codes.unimplemented,
   unavailable: 14,
 };
 
-/** Details of a failure as their receivers know them; `type` names what `value` is. */
+/** A structured error detail. `type` identifies the encoding of `value`. */
 export interface RpcDetail {
   readonly type: string;
   readonly value: Uint8Array;
 }
-/** A failure as it came from the other side, or goes there. */
+/** A gRPC error that was received from the peer or will be sent to it. */
 export class RpcError extends Error {
   readonly code: number;
   readonly details: readonly RpcDetail[];
@@ -58,60 +70,64 @@ export class RpcError extends Error {
   }
 }
 
-/** A call that a client made. */
+/** An incoming call from a client. */
 export interface Call {
   readonly headers: IncomingHttpHeaders;
-  /** Aborted when the client goes. */
+  /** Aborted when the call's stream closes. */
   readonly signal: AbortSignal;
   readonly messages: AsyncIterable<Buffer>;
-  /** Waits while the client reads slower than we write. */
+  /** Sends a message, and waits if the client applies backpressure. */
   send(message: Uint8Array): Promise<void>;
 }
-/** Methods by their path, `/package.Service/Method`. */
+/** Method handlers, keyed by path (`/package.Service/Method`). */
 export type Methods = ReadonlyMap<string, (call: Call) => Promise<void>>;
 
-/** A method with one message each way. */
+/** Creates the handler for a unary method, which has one request and one response. */
 export function unary<Request extends MessageName, Response extends MessageName>(
   request: Request,
   response: Response,
-  answer: (asked: DecodedOf<Request>, call: Call) => Promise<EncodableOf<Response>>,
+  handler: (decodedRequest: Decoded<Request>, call: Call) => Promise<Encodable<Response>>,
 ): (call: Call) => Promise<void> {
   return async (call) => {
-    const asked = decode(request, await firstOf(call.messages));
-    await call.send(encode(response, await answer(asked, call)));
+    const decodedRequest = decode(request, await readFirstMessage(call.messages));
+    await call.send(encode(response, await handler(decodedRequest, call)));
   };
 }
 
-/** The first message; an empty one where none comes. */
-export async function firstOf(messages: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+/** Returns the first message, or an empty message if the stream has none. */
+export async function readFirstMessage(messages: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   for await (const message of messages) return message;
   return new Uint8Array();
 }
 
-/** Serves `methods` on a connection until its client goes. */
+/** Serves `methods` on a connection until the client disconnects. */
 export function serveCalls(connection: Duplex, methods: Methods): ServerHttp2Session {
   const session = performServerHandshake(connection, {
     settings: { initialWindowSize: windowBytes, maxHeaderListSize: headerBytesMax },
     maxSendHeaderBlockLength: headerBytesMax,
   });
-  // A client that is done cuts its connection; whoever waits for it sees the end of its call.
+  // Clients drop the connection when they finish. Pending calls detect this when their streams
+  // close.
   session.on("error", () => {});
-  endWithClient(connection);
+  closeOnClientEnd(connection);
   session.on("stream", (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-    answer(stream, headers, methods).catch((error: Error) => stream.destroy(error));
+    handleCall(stream, headers, methods).catch((error: Error) => stream.destroy(error));
   });
   return session;
 }
 
-/** Closes a connection whose client has: sockets of an HTTP server stay half open. */
-function endWithClient(connection: Duplex): void {
+/**
+ * Closes the connection when the client closes its side. HTTP server sockets otherwise stay
+ * half-open.
+ */
+function closeOnClientEnd(connection: Duplex): void {
   if (!(connection instanceof Socket)) return;
   connection.once("end", () => connection.destroy());
-  // Its bytes go to the session and not through here, but its end does.
+  // The HTTP/2 session consumes the data directly, but the socket must be flowing to emit "end".
   connection.resume();
 }
 
-async function answer(
+async function handleCall(
   stream: ServerHttp2Stream,
   headers: IncomingHttpHeaders,
   methods: Methods,
@@ -129,21 +145,21 @@ async function answer(
     await method({
       headers,
       signal: ended.signal,
-      messages: messagesOf(stream),
+      messages: readMessages(stream),
       send: (message) => write(stream, message),
     });
   } catch (error) {
-    status = statusOf(error);
+    status = toStatusTrailers(error);
   }
   if (!stream.destroyed) stream.end();
 }
 
-function statusOf(error: unknown): OutgoingHttpHeaders {
-  const { code, message: whole, details: all } = rpcErrorOf(error);
+function toStatusTrailers(error: unknown): OutgoingHttpHeaders {
+  const { code, message: fullMessage, details: allDetails } = toRpcError(error);
   // The round trip through UTF-8 replaces lone surrogates, which encodeURIComponent refuses.
-  const message = Buffer.from(abbreviate(whole, errorLengthMax)).toString();
-  const detailBytes = all.reduce((sum, { value }) => sum + value.byteLength, 0);
-  const details = detailBytes > detailBytesMax ? [] : all;
+  const message = Buffer.from(abbreviate(fullMessage, errorLengthMax)).toString();
+  const detailBytes = allDetails.reduce((sum, { value }) => sum + value.byteLength, 0);
+  const details = detailBytes > detailBytesMax ? [] : allDetails;
   return {
     "grpc-status": String(code),
     "grpc-message": encodeURIComponent(message),
@@ -151,27 +167,30 @@ function statusOf(error: unknown): OutgoingHttpHeaders {
   };
 }
 
-/** Any failure as the other side is told of it. */
-export function rpcErrorOf(error: unknown): RpcError {
+/** Converts any error to the RpcError that is sent to the peer. */
+export function toRpcError(error: unknown): RpcError {
   if (error instanceof RpcError) return error;
-  // Clients write the name of every other code before the text.
-  const known = error instanceof ShoalError && error.code === "not-found";
+  // Clients prefix the message with the code name for all other codes, so report those as UNKNOWN.
+  const isNotFound = error instanceof ShoalError && error.code === "not-found";
   return new RpcError(
-    known ? (codeOf[error.code] ?? codes.unknown) : codes.unknown,
+    isNotFound ? (grpcCodes[error.code] ?? codes.unknown) : codes.unknown,
     clientMessage(error),
   );
 }
 
-/** A call that we make. */
+/** An outgoing call. */
 export interface OpenCall {
   send(message: Uint8Array): Promise<void>;
-  /** Says that no more messages follow. */
+  /** Signals that no more messages will be sent. */
   end(): void;
-  /** Ends with the call; throws its RpcError. Leaving earlier ends the call. */
+  /**
+   * The response messages. Throws an RpcError if the call fails. Ending the iteration early cancels
+   * the call.
+   */
   readonly messages: AsyncIterable<Buffer>;
 }
 
-/** Calls methods of a client on its own connection. */
+/** Calls gRPC methods that a build client serves over a connection that it opened. */
 export class RpcClient {
   readonly #session: ClientHttp2Session;
 
@@ -182,7 +201,7 @@ export class RpcClient {
       maxSendHeaderBlockLength: headerBytesMax,
     });
     this.#session.on("error", () => {});
-    endWithClient(connection);
+    closeOnClientEnd(connection);
     this.#session.on("connect", () => this.#session.setLocalWindowSize(windowBytes));
   }
 
@@ -195,7 +214,7 @@ export class RpcClient {
   }
 
   open(path: string, headers: OutgoingHttpHeaders = {}): OpenCall {
-    if (this.#session.destroyed || this.#session.closed) throw gone(path);
+    if (this.#session.destroyed || this.#session.closed) throw disconnectedError(path);
     const stream = this.#session.request({
       ":method": "POST",
       ":path": path,
@@ -207,63 +226,63 @@ export class RpcClient {
     return {
       send: (message) => write(stream, message),
       end: () => void stream.end(),
-      messages: answersOf(stream, path),
+      messages: readResponses(stream, path),
     };
   }
 
-  /** Calls a method with one message each way. */
-  async ask<Request extends MessageName, Response extends MessageName>(
+  /** Calls a unary method. */
+  async callUnary<Request extends MessageName, Response extends MessageName>(
     path: string,
-    [request, value]: readonly [Request, EncodableOf<Request>],
+    [request, value]: readonly [Request, Encodable<Request>],
     response: Response,
     headers: OutgoingHttpHeaders = {},
-  ): Promise<DecodedOf<Response>> {
+  ): Promise<Decoded<Response>> {
     const call = this.open(path, headers);
     await call.send(encode(request, value));
     call.end();
-    let answered: Uint8Array = new Uint8Array();
-    // To the end: the status comes after the message.
-    for await (const message of call.messages) answered = message;
-    return decode(response, answered);
+    let lastMessage: Uint8Array = new Uint8Array();
+    // Read to the end of the stream, because the status follows the message.
+    for await (const message of call.messages) lastMessage = message;
+    return decode(response, lastMessage);
   }
 }
 
-function gone(path: string): RpcError {
-  return new RpcError(codes.canceled, `${path}: the client has gone`);
+function disconnectedError(path: string): RpcError {
+  return new RpcError(codes.canceled, `${path}: the client disconnected`);
 }
 
-/** The messages of an answer; its status ends them. */
-async function* answersOf(stream: ClientHttp2Stream, path: string): AsyncGenerator<Buffer> {
+/** Yields the response messages, then throws if the call's status is not OK. */
+async function* readResponses(stream: ClientHttp2Stream, path: string): AsyncGenerator<Buffer> {
   let status: IncomingHttpHeaders | null = null;
-  const hear = (headers: IncomingHttpHeaders) => {
+  const captureStatus = (headers: IncomingHttpHeaders) => {
     if (headers["grpc-status"] !== undefined) status = headers;
   };
-  stream.on("response", hear);
-  stream.on("trailers", hear);
+  stream.on("response", captureStatus);
+  stream.on("trailers", captureStatus);
   const closed = new Promise<void>((resolve) => stream.once("close", resolve));
-  let isWhole = false;
+  let isComplete = false;
   try {
-    yield* messagesOf(stream);
-    isWhole = true;
+    yield* readMessages(stream);
+    isComplete = true;
   } catch (error) {
     if (status === null) throw error;
   } finally {
-    // A reader that leaves earlier ends the call.
-    if (!isWhole) stream.close();
+    // Cancel the call if the consumer stopped reading early.
+    if (!isComplete) stream.close();
   }
   if (!stream.writableEnded) stream.end();
   await closed;
-  // Assigned by a listener, which the compiler does not see.
-  const said = status as IncomingHttpHeaders | null;
-  if (said === null) throw gone(path);
-  const code = Number(said["grpc-status"]);
+  // The cast is needed because the compiler does not see the assignment in the listener.
+  const finalStatus = status as IncomingHttpHeaders | null;
+  if (finalStatus === null) throw disconnectedError(path);
+  const code = Number(finalStatus["grpc-status"]);
   if (code === codes.ok) return;
-  const more = Buffer.from(String(said["grpc-status-details-bin"] ?? ""), "base64");
-  const { details } = decode("RpcStatus", more);
-  throw new RpcError(code, decoded(String(said["grpc-message"] ?? "")), details);
+  const encodedStatus = Buffer.from(String(finalStatus["grpc-status-details-bin"] ?? ""), "base64");
+  const { details } = decode("RpcStatus", encodedStatus);
+  throw new RpcError(code, tryDecodeUri(String(finalStatus["grpc-message"] ?? "")), details);
 }
 
-function decoded(text: string): string {
+function tryDecodeUri(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -271,33 +290,39 @@ function decoded(text: string): string {
   }
 }
 
-/** Each message has a byte that says whether it is packed, and its length. */
-async function* messagesOf(stream: Duplex): AsyncGenerator<Buffer> {
+/**
+ * Splits a stream into messages. Each message is prefixed with a compression flag byte and a 4-byte
+ * length.
+ */
+async function* readMessages(stream: Duplex): AsyncGenerator<Buffer> {
   let chunks: Buffer[] = [];
-  let held = 0;
-  let wanted = prefixBytes;
-  // Not destroyed at its end: the status of an answer comes after it.
-  const all: AsyncIterable<Buffer> = stream.iterator({ destroyOnReturn: false });
-  for await (const chunk of all) {
+  let bufferedBytes = 0;
+  let neededBytes = prefixBytes;
+  // Keep the stream open after the last message, because the response status follows it.
+  const source: AsyncIterable<Buffer> = stream.iterator({ destroyOnReturn: false });
+  for await (const chunk of source) {
     chunks.push(chunk);
-    held += chunk.byteLength;
-    while (held >= wanted) {
+    bufferedBytes += chunk.byteLength;
+    while (bufferedBytes >= neededBytes) {
       const bytes = chunks.length === 1 && chunks[0] ? chunks[0] : Buffer.concat(chunks);
       const length = bytes.readUInt32BE(1);
       if (bytes[0] !== 0 || length > messageBytesMax) {
-        throw new RpcError(codes.unknown, `a message of ${length} bytes cannot be read`);
+        throw new RpcError(
+          codes.unknown,
+          `cannot read a message of ${length} bytes: it is compressed or too large`,
+        );
       }
       const end = prefixBytes + length;
-      if (held < end) {
+      if (bufferedBytes < end) {
         chunks = [bytes];
-        wanted = end;
+        neededBytes = end;
         break;
       }
       yield bytes.subarray(prefixBytes, end);
       const rest = bytes.subarray(end);
       chunks = rest.byteLength === 0 ? [] : [rest];
-      held = rest.byteLength;
-      wanted = prefixBytes;
+      bufferedBytes = rest.byteLength;
+      neededBytes = prefixBytes;
     }
   }
 }
@@ -307,7 +332,7 @@ function write(stream: Duplex, message: Uint8Array): Promise<void> {
   prefix.writeUInt32BE(message.byteLength, 1);
   return new Promise((resolve) => {
     if (stream.destroyed || stream.writableEnded) return resolve();
-    // A stream that ends never drains; its reader tells why it ended.
+    // A closed stream never drains, so also resolve on close. The reader reports the cause.
     const done = () => {
       stream.off("drain", done).off("close", done);
       resolve();
@@ -318,12 +343,15 @@ function write(stream: Duplex, message: Uint8Array): Promise<void> {
   });
 }
 
-/** A connection inside a call: clients open one where they have no other way to us. */
-export function connectionOf(
+/**
+ * Wraps a streaming call as a connection. Clients tunnel a session this way when they cannot open a
+ * separate connection.
+ */
+export function tunnelConnection(
   call: Pick<Call, "messages" | "send">,
   end: () => void = () => {},
 ): Duplex {
-  const chunks = bytesOf(call.messages);
+  const chunks = readPayloads(call.messages);
   return new Duplex({
     read() {
       chunks.next().then(
@@ -341,8 +369,10 @@ export function connectionOf(
   });
 }
 
-/** The bytes that messages carry; empty ones say nothing. */
-export async function* bytesOf(messages: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+/** Yields the payloads of `Data` messages and skips empty ones. */
+export async function* readPayloads(
+  messages: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
   for await (const message of messages) {
     const { data } = decode("Data", message);
     if (data.byteLength > 0) yield data;

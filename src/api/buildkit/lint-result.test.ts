@@ -1,10 +1,10 @@
-/** Goal: clients find the advice on a Dockerfile in the form in which BuildKit gives it. */
+/** Tests that Dockerfile lint results have the same format as BuildKit's. */
 import { expect, test } from "vitest";
 import { lintResult } from "./lint-result.ts";
 
 const read = (bytes: Uint8Array | undefined) => Buffer.from(bytes ?? []).toString();
 
-test("a rule has its page, its lines and the code 1", () => {
+test("a warning includes its documentation URL and lines, and sets status code 1", () => {
   const text = "FROM a\nCMD b\n";
   const one = { rule: "JSONArgsRecommended", description: "d", detail: "e", first: 2, last: 2 };
   const result = lintResult({ file: "Dockerfile", text, advice: [one], error: null });
@@ -23,7 +23,7 @@ test("a rule has its page, its lines and the code 1", () => {
   });
 });
 
-test("a Dockerfile without a fault has the code 0, one that cannot be built has 1", () => {
+test("the status code is 0 for a clean Dockerfile and 1 for one that cannot be built", () => {
   const clean = { file: "f", text: "", advice: [], error: null };
   expect(read(lintResult(clean)["result.statuscode"])).toBe("0");
   const broken = lintResult({ ...clean, error: { message: "m", line: 1 } });

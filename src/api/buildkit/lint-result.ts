@@ -1,8 +1,11 @@
-/** The answer to `docker build --check`, which clients print (BuildKit frontend/subrequests/lint). */
+/**
+ * Formats the result of `docker build --check`, which clients print. See BuildKit's
+ * frontend/subrequests/lint.
+ */
 import type { CheckedDockerfile } from "../../backend/builds.ts";
 
-const rulePages = "https://docs.docker.com/go/dockerfile/rule";
-/** Of the form of the answer. */
+const ruleDocsUrl = "https://docs.docker.com/go/dockerfile/rule";
+/** The version of the result format. */
 const version = "1.0.0";
 
 export function lintResult({
@@ -11,22 +14,22 @@ export function lintResult({
   advice,
   error,
 }: CheckedDockerfile): Readonly<Record<string, Uint8Array>> {
-  const at = (first: number, last: number) => ({
+  const toLocation = (first: number, last: number) => ({
     ranges: [{ start: { line: first }, end: { line: last } }],
   });
   const result = {
     warnings: advice.map(({ rule, description, detail, first, last }) => ({
       ruleName: rule,
       description,
-      url: `${rulePages}/${pageOf(rule)}/`,
+      url: `${ruleDocsUrl}/${toSlug(rule)}/`,
       detail,
-      location: at(first, last),
+      location: toLocation(first, last),
     })),
     sources: [
       { filename: file, language: "Dockerfile", data: Buffer.from(text).toString("base64") },
     ],
     ...(error && {
-      buildError: { message: error.message, location: at(error.line, error.line) },
+      buildError: { message: error.message, location: toLocation(error.line, error.line) },
     }),
   };
   const hasFindings = advice.length > 0 || error !== null;
@@ -40,8 +43,11 @@ export function lintResult({
   };
 }
 
-/** `JSONArgsRecommended` has the page `json-args-recommended`. */
-function pageOf(rule: string): string {
+/**
+ * Converts a rule name to its documentation slug, for example `JSONArgsRecommended` to
+ * `json-args-recommended`.
+ */
+function toSlug(rule: string): string {
   const words = rule.replace(/([a-z])([A-Z])/g, "$1-$2").replace(/([A-Z])([A-Z][a-z])/g, "$1-$2");
   return words.toLowerCase();
 }

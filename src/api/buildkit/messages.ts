@@ -1,6 +1,12 @@
-/** The messages of BuildKit's services that builds use, by their fields' numbers (moby/buildkit api/services/control, frontend/gateway/pb, session). */
+/**
+ * Protobuf schemas for the BuildKit messages that builds use. See api/services/control,
+ * frontend/gateway/pb and session in moby/buildkit.
+ */
 
-/** Kinds: `X[]` is a list, `{X}` a map from texts. */
+/**
+ * Each field is `[number, type]`. The type `X[]` is a list of X, and `{X}` is a map from strings to
+ * X.
+ */
 export const messages = {
   Empty: {},
   Time: { seconds: [1, "number"], nanos: [2, "number"] },
@@ -15,7 +21,7 @@ export const messages = {
   Workers: { records: [1, "Worker[]"] },
   Info: { version: [1, "Version"] },
 
-  // Results of a build travel as definitions, whose operations are opaque to clients.
+  // Build results are sent as definitions, whose operations are opaque to clients.
   Input: { digest: [1, "text"], index: [2, "number"] },
   Source: { identifier: [1, "text"], attributes: [2, "{text}"] },
   Operation: { inputs: [1, "Input[]"], source: [3, "Source"] },
@@ -131,7 +137,7 @@ export const messages = {
   FrontendResponse: { result: [3, "Result"] },
   ReturnRequest: { result: [1, "Result"], error: [2, "RpcStatus"] },
 
-  // Services of the client.
+  // Messages of the services that the client provides.
   Data: { data: [1, "bytes"] },
   FileStatus: {
     path: [1, "text"],

@@ -1,4 +1,4 @@
-/** Goal: clients print the targets and arguments of a Dockerfile as BuildKit gives them. */
+/** Tests that the targets and the outline of a Dockerfile have the same format as BuildKit's. */
 import { expect, test } from "vitest";
 import { outlineResult, targetsResult } from "./outline-result.ts";
 
@@ -16,7 +16,7 @@ const described = { text, targets: [{ ...target, ...lines }], outline };
 const location = { ranges: [{ start: { line: 1 }, end: { line: 1 } }] };
 const read = (bytes: Uint8Array | undefined) => Buffer.from(bytes ?? []).toString();
 
-test("targets", () => {
+test("formats the list of targets", () => {
   const result = targetsResult(described);
   expect(read(result["result.txt"])).toBe("TARGET        DESCRIPTION\nb (default)   the tools\n");
   expect(JSON.parse(read(result["result.json"]))).toEqual({
@@ -25,7 +25,7 @@ test("targets", () => {
   });
 });
 
-test("an outline", () => {
+test("formats the outline of a target", () => {
   const result = outlineResult(described);
   expect(read(result["result.txt"])).toBe(
     "TARGET:        b\nDESCRIPTION:   the tools\n\nBUILD ARG   VALUE   DESCRIPTION\nKIND        big     what is made\n\nSECRET   REQUIRED\nkey      true\n\n",

@@ -1,15 +1,18 @@
-/** The answers to `docker build --call=outline` and `--call=targets`, which clients print (BuildKit frontend/subrequests). */
+/**
+ * Formats the results of `docker build --call=outline` and `--call=targets`, which clients print.
+ * See BuildKit's frontend/subrequests.
+ */
 import type { DescribedDockerfile } from "../../backend/builds.ts";
 
-/** Of the form of both answers. */
+/** The format version of both results. */
 const version = "1.0.0";
 
-type Answer = Readonly<Record<string, Uint8Array>>;
+type ResultFiles = Readonly<Record<string, Uint8Array>>;
 
-export function targetsResult({ text, targets }: DescribedDockerfile): Answer {
+export function targetsResult({ text, targets }: DescribedDockerfile): ResultFiles {
   const rows = targets.map(({ name, isDefault, description }) => {
-    const mark = name === "" ? "(default)" : `${name} (default)`;
-    return [isDefault ? mark : name, description];
+    const defaultLabel = name === "" ? "(default)" : `${name} (default)`;
+    return [isDefault ? defaultLabel : name, description];
   });
   const list = targets.map(({ name, isDefault, description, base, platform, ...lines }) => ({
     ...(name && { name }),
@@ -17,19 +20,19 @@ export function targetsResult({ text, targets }: DescribedDockerfile): Answer {
     ...(description && { description }),
     ...(base && { base }),
     ...(platform && { platform }),
-    location: locationOf(lines),
+    location: toLocation(lines),
   }));
-  const value = { targets: list, sources: [sourceOf(text)] };
-  return resultOf(value, table([["TARGET", "DESCRIPTION"], ...rows]));
+  const value = { targets: list, sources: [encodeSource(text)] };
+  return toResultFiles(value, formatTable([["TARGET", "DESCRIPTION"], ...rows]));
 }
 
-export function outlineResult({ text, outline }: DescribedDockerfile): Answer {
+export function outlineResult({ text, outline }: DescribedDockerfile): ResultFiles {
   const { name, description, args, secrets, agents } = outline;
-  const lent = (found: typeof secrets) =>
-    found.map(({ name, isRequired, ...lines }) => ({
+  const toMountEntries = (mounts: typeof secrets) =>
+    mounts.map(({ name, isRequired, ...lines }) => ({
       name,
       ...(isRequired && { required: true }),
-      location: locationOf(lines),
+      location: toLocation(lines),
     }));
   const value = {
     ...(name && { name }),
@@ -38,14 +41,14 @@ export function outlineResult({ text, outline }: DescribedDockerfile): Answer {
       name,
       ...(description && { description }),
       ...(value && { value }),
-      location: locationOf(lines),
+      location: toLocation(lines),
     })),
-    secrets: lent(secrets),
-    ssh: lent(agents),
-    sources: [sourceOf(text)],
+    secrets: toMountEntries(secrets),
+    ssh: toMountEntries(agents),
+    sources: [encodeSource(text)],
   };
-  const rowsOf = (found: typeof secrets) =>
-    found.map(({ name, isRequired }) => [name, isRequired ? "true" : ""]);
+  const toRows = (mounts: typeof secrets) =>
+    mounts.map(({ name, isRequired }) => [name, isRequired ? "true" : ""]);
   const tables = [
     (name || description) && [
       ["TARGET:", name || "(default)"],
@@ -55,13 +58,16 @@ export function outlineResult({ text, outline }: DescribedDockerfile): Answer {
       ["BUILD ARG", "VALUE", "DESCRIPTION"],
       ...args.map(({ name, value, description }) => [name, value ?? "", description]),
     ],
-    secrets.length > 0 && [["SECRET", "REQUIRED"], ...rowsOf(secrets)],
-    agents.length > 0 && [["SSH", "REQUIRED"], ...rowsOf(agents)],
+    secrets.length > 0 && [["SECRET", "REQUIRED"], ...toRows(secrets)],
+    agents.length > 0 && [["SSH", "REQUIRED"], ...toRows(agents)],
   ];
-  return resultOf(value, tables.map((rows) => (rows ? `${table(rows)}\n` : "")).join(""));
+  return toResultFiles(
+    value,
+    tables.map((rows) => (rows ? `${formatTable(rows)}\n` : "")).join(""),
+  );
 }
 
-function resultOf(value: object, text: string): Answer {
+function toResultFiles(value: object, text: string): ResultFiles {
   return {
     "result.json": Buffer.from(JSON.stringify(value, null, 2)),
     "result.txt": Buffer.from(text),
@@ -69,19 +75,19 @@ function resultOf(value: object, text: string): Answer {
   };
 }
 
-function locationOf({ first, last }: { readonly first: number; readonly last: number }) {
+function toLocation({ first, last }: { readonly first: number; readonly last: number }) {
   return { ranges: [{ start: { line: first }, end: { line: last } }] };
 }
 
-function sourceOf(text: string): string {
+function encodeSource(text: string): string {
   return Buffer.from(text).toString("base64");
 }
 
-function table(rows: readonly (readonly string[])[]): string {
-  const widths = (rows[0] ?? []).map((_, at) =>
-    Math.max(...rows.map((row) => (row[at] ?? "").length)),
+function formatTable(rows: readonly (readonly string[])[]): string {
+  const widths = (rows[0] ?? []).map((_, column) =>
+    Math.max(...rows.map((row) => (row[column] ?? "").length)),
   );
-  const lineOf = (row: readonly string[]) =>
-    row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join("   ");
-  return rows.map((row) => `${lineOf(row).trimEnd()}\n`).join("");
+  const formatRow = (row: readonly string[]) =>
+    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("   ");
+  return rows.map((row) => `${formatRow(row).trimEnd()}\n`).join("");
 }

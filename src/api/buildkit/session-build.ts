@@ -1,21 +1,24 @@
-/** `POST /build?version=2`: a build whose client lends its files over a session, and reads BuildKit's progress in the answer (docker's command from 18.09 to 20.10, Testcontainers). */
+/**
+ * Implements `POST /build?version=2`. The client provides its files over a session and reads
+ * BuildKit progress from the response. Used by Docker CLI 18.09 to 20.10 and by Testcontainers.
+ */
 
 import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { ApiContext } from "../context.ts";
 import type { Query } from "../request.ts";
-import { checkOutputs, makeOutputs, type Output, requireSession } from "./exports.ts";
+import { checkOutputs, exportOutputs, type Output, requireSession } from "./exports.ts";
 import { BuildProgress } from "./progress.ts";
 import type { Sessions } from "./session.ts";
 
-/** How long a build waits for the archive that its client sends by another request, in milliseconds. */
+/** How long a build waits for the context archive that its client sends in a separate request. */
 const uploadWaitMs = 10_000;
 const uploadPrefix = "upload-request:";
-/** An address that means that archive. */
+/** A placeholder URL that refers to the uploaded context archive. */
 const uploadAddress = "http://buildkit-session/upload";
 
-/** A request that carries the archive of a build. */
+/** A request that carries the context archive of a build. */
 interface Upload {
   readonly body: AsyncIterable<Uint8Array>;
   readonly done: () => void;
@@ -25,7 +28,10 @@ export class SessionBuilds {
   readonly #context: ApiContext;
   readonly #sessions: Sessions;
   readonly #running = new Map<string, AbortController>();
-  /** By the build's id: its archive, or who waits for it. */
+  /**
+   * Uploaded archives, keyed by build ID. `#waiting` holds the builds whose archive has not arrived
+   * yet.
+   */
   readonly #uploads = new Map<string, Upload>();
   readonly #waiting = new Map<string, (upload: Upload) => void>();
 
@@ -34,12 +40,15 @@ export class SessionBuilds {
     this.#sessions = sessions;
   }
 
-  /** Ends a build by its id. */
+  /** Cancels the build with the given ID. */
   cancel(id: string): void {
     this.#running.get(id)?.abort();
   }
 
-  /** Takes a request that only carries an archive, until its build has read it. False: it is another request. */
+  /**
+   * Handles a request that only uploads a context archive, and resolves when the build is done with
+   * it. Returns false for any other request.
+   */
   async upload(query: Query, body: AsyncIterable<Uint8Array>): Promise<boolean> {
     const id = query.get("buildid");
     if (!id.startsWith(uploadPrefix)) return false;
@@ -53,19 +62,19 @@ export class SessionBuilds {
     return true;
   }
 
-  /** Builds, and writes lines of JSON. Rejects with the reason of a failure. */
+  /** Runs a build and writes its progress as JSON lines. Rejects if the build fails. */
   async build(
     query: Query,
-    asked: Omit<BuildRequest, "signal">,
+    options: Omit<BuildRequest, "signal">,
     signal: AbortSignal,
     write: (line: object) => Promise<void>,
   ): Promise<void> {
     const id = query.get("buildid");
-    const ended = new AbortController();
-    const end = () => ended.abort();
-    signal.addEventListener("abort", end, { once: true });
-    if (signal.aborted) end();
-    this.#running.set(id, ended);
+    const controller = new AbortController();
+    const abort = () => controller.abort();
+    signal.addEventListener("abort", abort, { once: true });
+    if (signal.aborted) abort();
+    this.#running.set(id, controller);
     const { backend, clock } = this.#context;
     const progress = new BuildProgress(id, () => clock.now());
     await progress.listen(async (message) => {
@@ -73,57 +82,58 @@ export class SessionBuilds {
       await write({ id: "moby.buildkit.trace", aux: Buffer.from(message).toString("base64") });
     });
     try {
-      const outputs = readOutputs(query, asked.tags);
+      const outputs = readOutputs(query, options.tags);
       checkOutputs(outputs);
       const name = query.get("session");
       const session = name === "" ? null : await this.#sessions.get(name);
-      session?.signal.addEventListener("abort", end, { once: true });
-      const isOwn = asked.remote === "client-session";
-      if (session === null && (isOwn || outputs.some(({ type }) => type !== "moby"))) {
+      session?.signal.addEventListener("abort", abort, { once: true });
+      const usesSessionContext = options.remote === "client-session";
+      if (session === null && (usesSessionContext || outputs.some(({ type }) => type !== "moby"))) {
         throw failure("invalid", "a build that exchanges files with its client requires a session");
       }
-      // The context comes in a second request, in the body of this one, or from elsewhere.
+      // The context comes from a second request, from the body of this request, or from a session
+      // or URL.
       const upload =
-        asked.remote === "upload-request"
-          ? await this.#uploaded(id)
-          : asked.remote === ""
-            ? asked.context
+        options.remote === "upload-request"
+          ? await this.#waitForUpload(id)
+          : options.remote === ""
+            ? options.context
             : null;
       const request: BuildRequest = {
-        ...asked,
-        context: nothing(),
-        client: clientOf(session, upload),
-        remote: upload !== null ? uploadAddress : isOwn ? "" : asked.remote,
-        sendsDockerfile: isOwn,
+        ...options,
+        context: emptyStream(),
+        client: createBuildClient(session, upload),
+        remote: upload !== null ? uploadAddress : usesSessionContext ? "" : options.remote,
+        sendsDockerfile: usesSessionContext,
         tags: [],
-        signal: ended.signal,
+        signal: controller.signal,
         async take(image) {
-          const parts = { image, session, backend, progress, signal: ended.signal };
-          await makeOutputs(outputs, parts);
+          const exportContext = { image, session, backend, progress, signal: controller.signal };
+          await exportOutputs(outputs, exportContext);
           await write({ id: "moby.image.id", aux: { ID: image.id } });
         },
       };
-      const outcome = await backend.builds.build(request, (line) => progress.tell(line));
+      const outcome = await backend.builds.build(request, (line) => progress.report(line));
       if ("message" in outcome) throw failure("invalid", outcome.reason);
       if (query.flag("q")) await write({ stream: `${outcome.imageId}\n` });
     } finally {
-      signal.removeEventListener("abort", end);
+      signal.removeEventListener("abort", abort);
       this.#running.delete(id);
       this.#uploads.get(id)?.done();
       this.#uploads.delete(id);
     }
   }
 
-  async #uploaded(id: string): Promise<AsyncIterable<Uint8Array>> {
-    const known = this.#uploads.get(id);
-    if (known !== undefined) return known.body;
+  async #waitForUpload(id: string): Promise<AsyncIterable<Uint8Array>> {
+    const existing = this.#uploads.get(id);
+    if (existing !== undefined) return existing.body;
     return await new Promise((resolve, reject) => {
-      const late = setTimeout(() => {
+      const timer = setTimeout(() => {
         this.#waiting.delete(id);
         reject(failure("invalid", "the client did not send the archive of its context"));
       }, uploadWaitMs);
       this.#waiting.set(id, (upload) => {
-        clearTimeout(late);
+        clearTimeout(timer);
         this.#waiting.delete(id);
         this.#uploads.set(id, upload);
         resolve(upload.body);
@@ -132,10 +142,13 @@ export class SessionBuilds {
   }
 }
 
-async function* nothing(): AsyncGenerator<Uint8Array> {}
+async function* emptyStream(): AsyncGenerator<Uint8Array> {}
 
-/** Without a session, the client has no secrets, SSH agents or credentials to offer. */
-function clientOf(
+/**
+ * Creates the build's interface to its client. Without a session, no secrets, SSH agents or
+ * credentials are available.
+ */
+function createBuildClient(
   session: BuildClient | null,
   upload: AsyncIterable<Uint8Array> | null,
 ): BuildClient {
@@ -149,19 +162,21 @@ function clientOf(
   };
 }
 
-/** `outputs=[{"Type":"tar","Attrs":{}}]`; without it the image, by its names. */
+/**
+ * Parses `outputs=[{"Type":"tar","Attrs":{}}]`. The default output is an image with the given tags.
+ */
 function readOutputs(query: Query, tags: readonly string[]): readonly Output[] {
   const image = { type: "moby", attributes: { name: tags.join(",") } };
   const text = query.get("outputs");
   checkJsonLimits(text, "the parameter outputs");
-  let given: unknown;
+  let parsed: unknown;
   try {
-    given = text === "" ? null : JSON.parse(text);
+    parsed = text === "" ? null : JSON.parse(text);
   } catch (error) {
-    throw failure("invalid", `outputs=${text} is no JSON`, error);
+    throw failure("invalid", `outputs=${text} is not valid JSON`, error);
   }
-  if (!Array.isArray(given) || given.length === 0) return [image];
-  return given.map(({ Type, Attrs }: { readonly Type?: string; readonly Attrs?: object }) => {
+  if (!Array.isArray(parsed) || parsed.length === 0) return [image];
+  return parsed.map(({ Type, Attrs }: { readonly Type?: string; readonly Attrs?: object }) => {
     const type = String(Type ?? "");
     if (type === "docker" || type === "image" || type === "moby") {
       return { ...image, attributes: { ...image.attributes, ...Attrs } };

@@ -5,8 +5,8 @@ import type { BlobDirectory, BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { clientDirectory } from "./client-directory.ts";
-import { receivedFiles, sendFiles } from "./file-sync.ts";
-import { bytesOf, connectionOf, RpcClient, RpcError } from "./grpc.ts";
+import { receiveFiles, sendFiles } from "./file-sync.ts";
+import { RpcClient, RpcError, readPayloads, tunnelConnection } from "./grpc.ts";
 import { encode } from "./protobuf.ts";
 
 /** How long a build waits for the session that it names, in milliseconds. */
@@ -40,7 +40,7 @@ export class ClientSession {
       ...headerOf("followpaths", paths),
       ...headerOf("exclude-patterns", ignored),
     });
-    yield* receivedFiles(call);
+    yield* receiveFiles(call);
   }
 
   /** The archive that the user pipes into the command. */
@@ -50,20 +50,20 @@ export class ClientSession {
       urlpath: pathname,
       urlhost: host,
     });
-    yield* bytesOf(call.messages);
+    yield* readPayloads(call.messages);
   }
 
   /** Null: the user gave none of that name. */
   async secret(id: string): Promise<Uint8Array | null> {
     const path = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
-    const found = await known(this.#caller.ask(path, ["SecretRequest", { id }], "Secret"));
+    const found = await known(this.#caller.callUnary(path, ["SecretRequest", { id }], "Secret"));
     return found?.data ?? null;
   }
 
   /** Whether the user lends the SSH agent of that name. */
   async hasAgent(id: string): Promise<boolean> {
     const path = "/moby.sshforward.v1.SSH/CheckAgent";
-    return (await known(this.#caller.ask(path, ["AgentRequest", { id }], "Empty"))) !== null;
+    return (await known(this.#caller.callUnary(path, ["AgentRequest", { id }], "Empty"))) !== null;
   }
 
   /** A new connection to the user's SSH agent. */
@@ -71,7 +71,7 @@ export class ClientSession {
     const call = this.#caller.open("/moby.sshforward.v1.SSH/ForwardAgent", {
       "buildkit.ssh.id": id,
     });
-    return connectionOf(call, () => call.end());
+    return tunnelConnection(call, () => call.end());
   }
 
   /** A directory of blobs: `local:PATH` for a cache, `export` for an output. */
@@ -82,7 +82,7 @@ export class ClientSession {
   async credentials(host: string): Promise<RegistryCredentials | null> {
     const path = "/moby.filesync.v1.Auth/Credentials";
     const found = await known(
-      this.#caller.ask(path, ["CredentialsRequest", { host }], "Credentials"),
+      this.#caller.callUnary(path, ["CredentialsRequest", { host }], "Credentials"),
     );
     if (found === null || found.secret === "") return null;
     // A secret without a name is the token that a login got.

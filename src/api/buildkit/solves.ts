@@ -9,14 +9,14 @@ import {
   checkCacheExports,
   checkOutputs,
   exportCache,
-  makeOutputs,
+  exportOutputs,
   type Output,
 } from "./exports.ts";
-import { type Call, RpcError, rpcErrorOf } from "./grpc.ts";
+import { type Call, RpcError, toRpcError } from "./grpc.ts";
 import { lintResult } from "./lint-result.ts";
 import { outlineResult, targetsResult } from "./outline-result.ts";
 import { BuildProgress } from "./progress.ts";
-import { type DecodedOf, decode, type EncodableOf, encode } from "./protobuf.ts";
+import { type Decoded, decode, type Encodable, encode } from "./protobuf.ts";
 import type { ClientSession, Sessions } from "./session.ts";
 import { localCaches, readSolveOptions } from "./solve-options.ts";
 
@@ -33,7 +33,7 @@ const builtScheme = "shoal://image/";
 const remoteContextRef = "remote-context";
 const sourceDetail = "github.com/moby/buildkit/errdefs.Source+json";
 
-type Returned = DecodedOf<"ReturnRequest">;
+type Returned = Decoded<"ReturnRequest">;
 type FrontendOptions = Readonly<Record<string, string>>;
 
 /** An image that stays until its build is finished with. */
@@ -55,7 +55,7 @@ class Solve {
   readonly returned: Promise<Returned>;
   return: (value: Returned) => void = () => {};
 
-  constructor(request: DecodedOf<"SolveRequest">) {
+  constructor(request: Decoded<"SolveRequest">) {
     const { exporter, exporterAttributes, exporters, session } = request;
     const old = exporter === "" ? [] : [{ type: exporter, attributes: exporterAttributes }];
     this.outputs = exporters.length > 0 ? exporters : old;
@@ -82,10 +82,7 @@ export class Solves {
   }
 
   /** Runs from the begin of a build until its outputs are made. */
-  async solve(
-    request: DecodedOf<"SolveRequest">,
-    call: Call,
-  ): Promise<EncodableOf<"SolveResponse">> {
+  async solve(request: Decoded<"SolveRequest">, call: Call): Promise<Encodable<"SolveResponse">> {
     const { ref, frontend, options, inputs } = request;
     const progress = this.progress(ref);
     const solve = new Solve(request);
@@ -110,7 +107,7 @@ export class Solves {
       const { backend } = this.#context;
       const { signal } = solve.ended;
       const parts = { image: built.image, session, backend, progress, signal };
-      const values = await makeOutputs(solve.outputs, parts);
+      const values = await exportOutputs(solve.outputs, parts);
       return { values: { ...values, ...(await exportCache(solve.cacheExports, parts)) } };
     } finally {
       call.signal.removeEventListener("abort", end);
@@ -125,8 +122,8 @@ export class Solves {
   /** Carries out a Dockerfile for an open build. */
   async frontend(
     ref: string,
-    { frontend, options, inputs, definition }: DecodedOf<"FrontendRequest">,
-  ): Promise<EncodableOf<"FrontendResponse">> {
+    { frontend, options, inputs, definition }: Decoded<"FrontendRequest">,
+  ): Promise<Encodable<"FrontendResponse">> {
     const solve = await this.#get(ref);
     if (frontend === "") {
       if (definition !== null && isRemoteContext(definition)) {
@@ -145,7 +142,7 @@ export class Solves {
   }
 
   /** Buildx looks for a policy file before it builds a remote context. This builder evaluates no policies, so it reports none. */
-  statFile({ ref, path }: DecodedOf<"StatFileRequest">): never {
+  statFile({ ref, path }: Decoded<"StatFileRequest">): never {
     if (ref !== remoteContextRef) throw onlyDockerfiles("reading a file of a result");
     throw failure("not-found", `${path} not found: build policies are not supported`);
   }
@@ -178,7 +175,7 @@ export class Solves {
     progress: BuildProgress,
     frontend: string,
     options: FrontendOptions,
-    inputs: Readonly<Record<string, DecodedOf<"Definition">>>,
+    inputs: Readonly<Record<string, Decoded<"Definition">>>,
   ): Promise<string> {
     // The gateway frontend runs the image that `source` names, which the builder checks.
     const isGateway = frontend === "gateway.v0" && options["source"] !== undefined;
@@ -216,7 +213,7 @@ export class Solves {
       const context = nothing();
       const request = { ...asked, cacheDirectories, tellsSteps, context, client, take, signal };
       const running = backend.builds
-        .build(request, (line) => progress.tell(line))
+        .build(request, (line) => progress.report(line))
         .then((outcome) => {
           if ("message" in outcome) throw failure("invalid", outcome.reason);
         })
@@ -237,7 +234,7 @@ export class Solves {
     const client = await this.#client(solve, options);
     const { signal } = solve.ended;
     const request = { ...asked, context: nothing(), client, take: null, signal };
-    const tell = (line: BuildLine) => progress.tell(line);
+    const tell = (line: BuildLine) => progress.report(line);
     if (requestid === "frontend.lint") {
       return lintResult(await backend.builds.check(request, tell));
     }
@@ -294,7 +291,7 @@ export class Solves {
 
 async function* nothing(): AsyncGenerator<Uint8Array> {}
 
-function refuseUnsupported(request: DecodedOf<"SolveRequest">): void {
+function refuseUnsupported(request: Decoded<"SolveRequest">): void {
   if (request.definition !== null) throw onlyDockerfiles("a definition");
   for (const [name, isSet] of [
     ["a source policy", (request.sourcePolicy?.rules.length ?? 0) > 0],
@@ -305,7 +302,7 @@ function refuseUnsupported(request: DecodedOf<"SolveRequest">): void {
   }
 }
 
-function isRemoteContext({ operations }: DecodedOf<"Definition">): boolean {
+function isRemoteContext({ operations }: Decoded<"Definition">): boolean {
   return operations.some((bytes) =>
     /^(git|https?):/.test(decode("Operation", bytes).source?.identifier ?? ""),
   );
@@ -331,7 +328,7 @@ async function unlessEnded<T>(value: Promise<T>, signal: AbortSignal): Promise<T
 
 /** The failure with the lines that it is about, which clients show. */
 function placed(error: unknown, place: BuildPlace | null): RpcError {
-  const { code, message, details } = rpcErrorOf(error);
+  const { code, message, details } = toRpcError(error);
   if (place === null) return new RpcError(code, message, details);
   const { file, first, last } = place;
   const source = {
@@ -356,7 +353,7 @@ function excerptOf({ text, first, last }: BuildPlace): string {
 }
 
 /** A built image in the form in which clients hand results on: an operation, and one that names it as the end. */
-function definitionOf(image: string): EncodableOf<"Definition"> {
+function definitionOf(image: string): Encodable<"Definition"> {
   const source = encode("Operation", { source: { identifier: `${builtScheme}${image}` } });
   const digest = `sha256:${createHash("sha256").update(source).digest("hex")}`;
   const end = encode("Operation", { inputs: [{ digest, index: 0 }] });
@@ -364,7 +361,7 @@ function definitionOf(image: string): EncodableOf<"Definition"> {
 }
 
 /** The id of the image that a definition of ours means; null: it is another's. */
-function imageIn({ operations }: DecodedOf<"Definition">): string | null {
+function imageIn({ operations }: Decoded<"Definition">): string | null {
   for (const bytes of operations) {
     const identifier = decode("Operation", bytes).source?.identifier ?? "";
     if (identifier.startsWith(builtScheme)) return identifier.slice(builtScheme.length);

@@ -91,7 +91,7 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
   const operation = { action: "create", resource: "build" } as const;
   http2Route(routes, "/grpc", operation, (connection) => opened().serve(connection));
   http2Route(routes, "/session", operation, (connection, headers) =>
-    opened().lend(connection, headers),
+    opened().addSession(connection, headers),
   );
 
   routes.post("/build/cancel", { action: "control", resource: "build" }, async (request, reply) => {

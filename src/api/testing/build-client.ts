@@ -6,14 +6,14 @@ import type { BuildFile } from "../../backend/builds.ts";
 import { sendFiles } from "../buildkit/file-sync.ts";
 import {
   type Call,
-  connectionOf,
   type Methods,
   RpcClient,
   RpcError,
   serveCalls,
+  tunnelConnection,
   unary,
 } from "../buildkit/grpc.ts";
-import { type DecodedOf, decode, type EncodableOf, encode } from "../buildkit/protobuf.ts";
+import { type Decoded, decode, type Encodable, encode } from "../buildkit/protobuf.ts";
 
 export interface ClientBuild {
   /** By their path in the context. */
@@ -27,9 +27,9 @@ export interface ClientBuild {
   /** The session has no connection of its own. */
   readonly lendsInCall?: boolean;
   /** Results of other builds, by the name that the options have for them. */
-  readonly inputs?: Readonly<Record<string, EncodableOf<"Definition">>>;
+  readonly inputs?: Readonly<Record<string, Encodable<"Definition">>>;
   /** `--cache-to`. */
-  readonly cacheTo?: readonly EncodableOf<"CacheEntry">[];
+  readonly cacheTo?: readonly Encodable<"CacheEntry">[];
   /** The client goes away when it hears this line. */
   readonly leavesAt?: string;
 }
@@ -42,7 +42,7 @@ export interface ClientOutcome {
   /** Bytes that came for an output. */
   readonly received: Buffer;
   /** Stands for the image in other builds. */
-  readonly definition: EncodableOf<"Definition"> | null;
+  readonly definition: Encodable<"Definition"> | null;
 }
 
 /** A connection that speaks HTTP/2 from now on. */
@@ -77,7 +77,7 @@ export async function buildOver(socketPath: string, build: ClientBuild): Promise
   const lent =
     call === null
       ? await hijack(socketPath, "/v1.50/session", named)
-      : connectionOf(call, () => call.end());
+      : tunnelConnection(call, () => call.end());
   const serving = serveCalls(lent, services(build, received));
   const ref = randomUUID();
   const lines: string[] = [];
@@ -95,20 +95,20 @@ export async function buildOver(socketPath: string, build: ClientBuild): Promise
   let definition: ClientOutcome["definition"] = null;
   const outputs = build.outputs ?? [{ type: "moby", attributes: {} }];
   const cache = { exports: build.cacheTo ?? [] };
-  const solved = control.ask(
+  const solved = control.callUnary(
     "/moby.buildkit.v1.Control/Solve",
     ["SolveRequest", { ref, session, exporters: outputs, cache }],
     "SolveResponse",
   );
   solved.catch(() => {});
   try {
-    await control.ask(bridge("Ping"), ["Empty", {}], "Pong", headers);
+    await control.callUnary(bridge("Ping"), ["Empty", {}], "Pong", headers);
     const options = { filename: "Dockerfile", ...build.options };
     const asked = { frontend: "dockerfile.v0", options, inputs: build.inputs ?? {} };
     const back = (value: Parameters<typeof encode<"ReturnRequest">>[1]) =>
-      control.ask(bridge("Return"), ["ReturnRequest", value], "Empty", headers);
+      control.callUnary(bridge("Return"), ["ReturnRequest", value], "Empty", headers);
     try {
-      const { result } = await control.ask(
+      const { result } = await control.callUnary(
         bridge("Solve"),
         ["FrontendRequest", asked],
         "FrontendResponse",
@@ -149,7 +149,7 @@ async function listen(
   }
 }
 
-function linesOf({ vertexes, statuses, logs }: DecodedOf<"Status">): readonly string[] {
+function linesOf({ vertexes, statuses, logs }: Decoded<"Status">): readonly string[] {
   return [
     ...vertexes.flatMap(({ name, started, completed, cached, error }) => {
       if (started === null) return [];
