@@ -51,8 +51,8 @@ export const coreMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "oci/src/store.rs",
-        find: "        check_id(id)?;\n        let taken = || {",
-        replace: "        let taken = || {",
+        find: "        check_id(id)?;\n        let already_exists = || {",
+        replace: "        let already_exists = || {",
       },
       { file: "oci/src/create.rs", find: "    check_id(&request.id)?;\n", replace: "" },
     ],

@@ -94,7 +94,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "    prove(calls, host.as_fd(), node.kind, node.major, node.minor)?;\n",
+        find: "    verify_device(calls, host.as_fd(), node.kind, node.major, node.minor)?;\n",
         replace: "",
       },
     ],
@@ -133,8 +133,8 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/copy_up.rs",
-        find: "    let there = file::openat(from, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;",
-        replace: "    let there = file::openat(from, name, libc::O_PATH, 0)?;",
+        find: "    let source = file::openat(from, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;",
+        replace: "    let source = file::openat(from, name, libc::O_PATH, 0)?;",
       },
       {
         file: "runtime/src/mounts/copy_up.rs",

@@ -31,8 +31,8 @@ const root: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/filesystem/no_pivot.rs",
-        find: 'let wanted = matches!(mount.kind.as_str(), "proc" | "sysfs");',
-        replace: 'let wanted = mount.kind == "procfs";',
+        find: 'let is_kernel_fs = matches!(mount.kind.as_str(), "proc" | "sysfs");',
+        replace: 'let is_kernel_fs = mount.kind == "procfs";',
       },
     ],
     test: containers("no_namespace_has_a_procfs_without_masks"),
@@ -152,8 +152,8 @@ const masks: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/cgroup.rs",
-        find: "        view.protect(tmpfs.as_fd(), own)?;\n",
-        replace: "        let _ = own;\n",
+        find: "        view.protect(tmpfs.as_fd(), attributes)?;\n",
+        replace: "        let _ = attributes;\n",
       },
     ],
     test: around("a_container_sees_only_its_own_cgroups_read_only"),
@@ -217,9 +217,9 @@ const masks: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "let right = found.is(kind) && (found.major, found.minor) == (major, minor);",
+        find: "let is_expected = found.is(kind) && (found.major, found.minor) == (major, minor);",
         replace:
-          "let right = found.is(kind) || (found.major, found.minor) == (major, minor) || true;",
+          "let is_expected = found.is(kind) || (found.major, found.minor) == (major, minor) || true;",
       },
     ],
     test: runtime("filesystem::tests::a_fake_dev_null_is_not_used_for_masking"),
@@ -231,13 +231,13 @@ const masks: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/masks.rs",
-        find: '    draft.set("size", "0")?;\n    draft.set("nr_inodes", "1")?;\n',
+        find: '    context.set("size", "0")?;\n    context.set("nr_inodes", "1")?;\n',
         replace: "",
       },
       {
         file: "runtime/src/masks.rs",
-        find: "libc::MOUNT_ATTR_RDONLY | INERT",
-        replace: "INERT",
+        find: "libc::MOUNT_ATTR_RDONLY | NOSUID_NODEV_NOEXEC",
+        replace: "NOSUID_NODEV_NOEXEC",
       },
     ],
     because: "it is read-only, and has room for itself alone",
@@ -481,7 +481,7 @@ const links: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/mod.rs",
-        find: "            self.expect_real(planned)?;\n",
+        find: "            self.check_trusted_dir(planned)?;\n",
         replace: "",
       },
     ],
@@ -534,7 +534,7 @@ const links: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
-        find: '    if named(path).any(|part| part == "..") {',
+        find: '    if path_components(path).any(|part| part == "..") {',
         replace: "    if false {",
       },
     ],

@@ -52,9 +52,9 @@ export const filterMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: "fn release(program: &Program<'_>) -> Result<(), Failure> {\n",
+        find: "fn clean_up(program: &Program<'_>) -> Result<(), Failure> {\n",
         replace:
-          "fn release(program: &Program<'_>) -> Result<(), Failure> {\n    if let Some(filter) = program.seccomp { drop(shoal_seccomp::load(filter)); }\n",
+          "fn clean_up(program: &Program<'_>) -> Result<(), Failure> {\n    if let Some(filter) = program.seccomp { drop(shoal_seccomp::load(filter)); }\n",
       },
     ],
     test: containers("a_filter_is_loaded_last"),
@@ -80,8 +80,8 @@ export const filterMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "seccomp/src/compile.rs",
-        find: "Some(newest) if number > newest => Treatment::Always(ret::ERRNO | ENOSYS),",
-        replace: "Some(newest) if number > newest => Treatment::Always(profile.default),",
+        find: "Some(newest) if number > newest => Outcome::Always(ret::ERRNO | ENOSYS),",
+        replace: "Some(newest) if number > newest => Outcome::Always(profile.default),",
       },
     ],
     test: seccomp("the_kernel_accepts_the_default_profile_and_behaves_as_with_docker"),
@@ -106,8 +106,8 @@ export const filterMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "seccomp/src/compile.rs",
-        find: "(X32_BIT, Treatment::Always(ret::KILL_THREAD)),",
-        replace: "(X32_BIT, Treatment::Always(profile.default)),",
+        find: "(X32_BIT, Outcome::Always(ret::KILL_THREAD)),",
+        replace: "(X32_BIT, Outcome::Always(profile.default)),",
       },
     ],
     test: seccomp("a_call_from_an_unlisted_architecture_kills_the_process"),

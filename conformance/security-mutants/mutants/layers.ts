@@ -40,8 +40,8 @@ export const layerMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "layers/src/sys.rs",
-        find: "    let as_it_is = AtFlags::empty();",
-        replace: "    let as_it_is = AtFlags::SYMLINK_FOLLOW;",
+        find: "    let no_follow = AtFlags::empty();",
+        replace: "    let no_follow = AtFlags::SYMLINK_FOLLOW;",
       },
     ],
     test: links,
@@ -111,8 +111,8 @@ export const layerMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "layers/src/attributes.rs",
-        find: '        _ => on_user_data && key.starts_with(b"user.") && !key.starts_with(b"user.overlay."),',
-        replace: "        _ => on_user_data,",
+        find: '        _ => allows_user_xattrs && key.starts_with(b"user.") && !key.starts_with(b"user.overlay."),',
+        replace: "        _ => allows_user_xattrs,",
       },
     ],
     test: unpack("every_entry_type_is_unpacked_correctly"),
@@ -150,8 +150,8 @@ export const layerMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "layers/src/lib.rs",
-        find: ".as_ref().filter(|wanted| *",
-        replace: ".as_ref().filter(|wanted| false && *",
+        find: ".as_ref().filter(|expected| *",
+        replace: ".as_ref().filter(|expected| false && *",
       },
     ],
     test: unpack("invalid_calls_return_descriptive_errors"),

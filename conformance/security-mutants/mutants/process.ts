@@ -29,8 +29,8 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/caps.rs",
-        find: "inheritable: set_of(masks.inheritable & ours),",
-        replace: "inheritable: set_of(ours),",
+        find: "inheritable: to_set(masks.inheritable & available),",
+        replace: "inheritable: to_set(available),",
       },
     ],
     test: hostile("the_container_inherits_no_privileges_from_the_caller"),
@@ -108,8 +108,8 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/user.rs",
-        find: "let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());",
-        replace: "let digits = !text.is_empty();",
+        find: "let is_numeric = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());",
+        replace: "let is_numeric = !text.is_empty();",
       },
     ],
     test: runtime("user::tests::find_rejects_unknown_users_and_never_falls_back_to_root"),
@@ -121,8 +121,9 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/user.rs",
-        find: '(None, None) => return Err(refuse(wanted, "is no user of the container\'s /etc/passwd")),',
-        replace: "(None, None) => (0, 0),",
+        find: "        (None, Some(uid)) => (uid, 0),\n        (None, None) => {",
+        replace:
+          "        (None, Some(uid)) => (uid, 0),\n        (None, None) if number.is_none() => (0, 0),\n        (None, None) => {",
       },
     ],
     test: runtime("user::tests::find_rejects_unknown_users_and_never_falls_back_to_root"),
@@ -163,8 +164,8 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "oci/src/cloned_binary.rs",
-        find: "    if file::is_read_only(own.as_fd())? {",
-        replace: "    if file::is_read_only(own.as_fd())? || true {",
+        find: "    if file::is_read_only(binary.as_fd())? {",
+        replace: "    if file::is_read_only(binary.as_fd())? || true {",
       },
     ],
     test: oci("the_runtime_binary_cannot_be_overwritten_from_a_container"),
@@ -215,7 +216,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/init.rs",
-        find: '    process::set_undumpable().doing("hiding init from the container")?;\n    rustix::process::setsid()',
+        find: '    process::set_undumpable().doing("making init non-dumpable")?;\n    rustix::process::setsid()',
         replace: "    rustix::process::setsid()",
       },
     ],
@@ -228,7 +229,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/exec.rs",
-        find: '    process::set_undumpable().doing("hiding the process from the container")?;\n    let pid = args.options.pid;',
+        find: '    process::set_undumpable().doing("making the process non-dumpable")?;\n    let pid = args.options.pid;',
         replace: "    let pid = args.options.pid;",
       },
     ],
@@ -357,8 +358,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/rlimits.rs",
-        find: "            set(soft.min(ours.rlim_max), hard.min(ours.rlim_max))",
-        replace: "            set(ours.rlim_cur, ours.rlim_max)",
+        find: "            set(soft.min(current.rlim_max), hard.min(current.rlim_max))",
+        replace: "            set(current.rlim_cur, current.rlim_max)",
       },
     ],
     test: hostile("a_hard_limit_above_the_hosts_is_capped"),
@@ -410,8 +411,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "namespace_of(&name).filter(|_| clean)",
-        replace: "namespace_of(&name).filter(|_| clean || true)",
+        find: "find_namespace(&name).filter(|_| clean)",
+        replace: "find_namespace(&name).filter(|_| clean || true)",
       },
     ],
     test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
@@ -436,7 +437,7 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/labels.rs",
-        find: 'written.doing(format_args!("setting {}", wish.label))?;',
+        find: 'written.doing(format_args!("setting {}", attr.label))?;',
         replace: "drop(written);",
       },
     ],
