@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { isNativeError } from "../engine/native-core.ts";
-import { readChecked, writeCheckedQuickly } from "../io/files/checked-json.ts";
+import { readChecked, writeCheckedUnsynced } from "../io/files/checked-json.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
@@ -25,7 +25,7 @@ export type DaemonPaths = Pick<Config, "execRoot" | "dataRoot" | "coreBinary" | 
 /** Records the daemon's paths, because the command does not see the flags that the daemon was started with. */
 export async function saveDaemonPaths(config: DaemonPaths): Promise<void> {
   const { execRoot, dataRoot, coreBinary, cgroupParent } = config;
-  await writeCheckedQuickly(join(execRoot, "paths.json"), { dataRoot, coreBinary, cgroupParent });
+  await writeCheckedUnsynced(join(execRoot, "paths.json"), { dataRoot, coreBinary, cgroupParent });
 }
 
 /** Resolves when no container is running. */

@@ -6,7 +6,7 @@ import type { BuildBackend } from "../backend/builds.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
-import { diskRoom, hostLoad } from "../io/host/load.ts";
+import { diskSpace, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
 import { present } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -142,7 +142,7 @@ export class NodeMetrics {
       backend.images.list(),
       backend.volumes.list(),
       backend.system.diskUsage(),
-      diskRoom(config.dataRoot),
+      diskSpace(config.dataRoot),
     ]);
     const measured = await this.#measure(containers);
     const { user, system } = process.cpuUsage();

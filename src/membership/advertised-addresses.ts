@@ -1,7 +1,7 @@
 /** Where others reach this node, worked out anew for each session: machines get other addresses while they are in a swarm. */
 import { isIPv4 } from "node:net";
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
-import { addressTowards, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
+import { findSourceAddress, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
 import { onlyAddress } from "./addresses.ts";
 import type { AskedAddresses, SwarmState } from "./swarm-state.ts";
 
@@ -27,7 +27,7 @@ export interface HostAddresses {
   towards(host: string): Promise<string | null>;
 }
 
-export const thisHost: HostAddresses = { interfaces: ipv4Interfaces, towards: addressTowards };
+export const thisHost: HostAddresses = { interfaces: ipv4Interfaces, towards: findSourceAddress };
 
 /** The addresses that `docker swarm init` or `join` named; `here`: the advertised one is one of this machine. */
 export function askedOf(

@@ -12,7 +12,7 @@ import type { ImageStore } from "../../image/format/image-store.ts";
 import { computeChanges, type LayerEntry } from "../../image/store/layers/layer-changes.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { bytesBelow } from "../files/bytes-below.ts";
+import { directorySize } from "../files/bytes-below.ts";
 import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { packed, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
@@ -140,7 +140,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     },
     async sizes(reference) {
       const container = await get(reference);
-      const written = await bytesBelow(`${getLayout(container).root}/upper`);
+      const written = await directorySize(`${getLayout(container).root}/upper`);
       return { written, root: written + (options.images.find(container.imageId)?.sizeBytes ?? 0) };
     },
     async changes(reference) {

@@ -13,11 +13,11 @@ import type { Container } from "../../model/container.ts";
 import { withDirectory } from "../files/atomic-files.ts";
 import {
   readChecked,
-  recordError,
+  toWriteError,
   writeChecked,
-  writeCheckedQuickly,
+  writeCheckedUnsynced,
 } from "../files/checked-json.ts";
-import { entriesOf, ownEntries } from "../files/own-files.ts";
+import { listDirectory, ownEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { createBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
@@ -61,7 +61,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await linkMountIds(dataRoot);
       const found: Container[] = [];
       for (const name of await ownEntries(root, "containers")) {
-        const entries = await entriesOf(containerDirectory(name));
+        const entries = await listDirectory(containerDirectory(name));
         const isRemoved = name.endsWith(".removing");
         if (!isRemoved && entries.includes("config.json")) {
           found.push(checkContainer(await readChecked(configPath(name)), configPath(name)));
@@ -78,7 +78,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       const path = configPath(container.id);
       if (durable) return await writeChecked(path, container);
       await withDirectory(containerDirectory(container.id), () =>
-        writeCheckedQuickly(path, container),
+        writeCheckedUnsynced(path, container),
       );
     },
     async writeFiles(containerId, files) {
@@ -88,7 +88,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
         const path = join(directory, name);
         const write = () => writeFile(path, text, { mode: 0o644 });
         await withDirectory(directory, write, 0o710).catch((error: unknown) => {
-          throw recordError(error, path);
+          throw toWriteError(error, path);
         });
         paths[name] = path;
       }
@@ -98,7 +98,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     async editFile(containerId, name, edit) {
       const path = join(containerDirectory(containerId), name);
       await editInPlace(path, edit).catch((error: unknown) => {
-        throw recordError(error, path);
+        throw toWriteError(error, path);
       });
     },
     writeInMemory: (containerId, files) => memory.write(containerId, files),

@@ -9,10 +9,10 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
-import { bytesBelow } from "../files/bytes-below.ts";
+import { directorySize } from "../files/bytes-below.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { unmountAllBelow } from "../files/mount.ts";
-import { entriesOf, isPresent } from "../files/own-files.ts";
+import { isPresent, listDirectory } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
@@ -41,7 +41,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
   async function read(name: string): Promise<Volume | null> {
     if (!isVolumeName(name)) return null;
     const directory = join(root, name);
-    const entries = await entriesOf(directory);
+    const entries = await listDirectory(directory);
     const location = { name, mountpoint: getMountpoint(name) };
     if (entries.includes(recordName)) {
       const record = (await readChecked(join(directory, recordName))) as Omit<
@@ -61,7 +61,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       await unmountAllBelow(path);
       await removeTree(path);
     } else if (name.startsWith(removedPrefix)) {
-      const entries = await entriesOf(path);
+      const entries = await listDirectory(path);
       if (entries.every((entry) => entry === "_data" || metadataFile.test(entry))) {
         await removeTree(path);
       }
@@ -76,10 +76,10 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       await mkdir(root, { recursive: true, mode: 0o701 });
       // A leftover that cannot be removed must not stop the daemon. It is reported as foreign
       // below.
-      for (const name of await entriesOf(root)) await cleanUp(name).catch(() => {});
+      for (const name of await listDirectory(root)) await cleanUp(name).catch(() => {});
       const volumes: Volume[] = [];
       const foreign: string[] = [];
-      for (const name of await entriesOf(root)) {
+      for (const name of await listDirectory(root)) {
         const volume = await read(name);
         if (volume === null) foreign.push(join(root, name));
         else volumes.push(volume);
@@ -125,7 +125,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     unmount: (volume) => mounts.unmount(volume),
     fill: (volume, request) => fillVolume(root, volume.name, request),
     pathWithin: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
-    bytes: ({ mountpoint }) => bytesBelow(mountpoint),
+    bytes: ({ mountpoint }) => directorySize(mountpoint),
   };
 }
 
@@ -179,7 +179,7 @@ async function adopt(
  */
 async function removeContent(directory: string): Promise<void> {
   await removeTree(join(directory, "_data"));
-  for (const name of await entriesOf(directory)) {
+  for (const name of await listDirectory(directory)) {
     if (metadataFile.test(name)) await rm(join(directory, name), { recursive: true });
   }
   await rm(join(directory, removalName));

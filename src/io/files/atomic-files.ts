@@ -1,10 +1,13 @@
-/** Files that are either the old or the new one, never half: temp file, fsync, rename, fsync of the directory. */
+/**
+ * Writes files atomically, so that readers see either the old or the new content: write a temporary
+ * file, fsync it, rename it, and fsync the directory.
+ */
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { removeTree } from "./remove-tree.ts";
 
-/** Makes `path` hold `content`, durably, with `mode`; parent directories are made. */
+/** Writes `content` to `path` atomically and durably, creating parent directories if needed. */
 export async function writeFileAtomic(
   path: string,
   content: string | Uint8Array,
@@ -22,14 +25,17 @@ export async function writeFileAtomic(
     }
     await rename(temporary, path);
   } catch (error) {
-    // On a full disk even a piece is missed.
+    // Remove the partial file, because its space matters on a full disk.
     await rm(temporary, { force: true });
     throw error;
   }
   await syncDirectory(directory);
 }
 
-/** Does what needs the directory, which is made only where it is missing: most often it is there. */
+/**
+ * Runs `work`, and if it fails with ENOENT, creates the directory and retries. This avoids a mkdir
+ * in the common case.
+ */
 export async function withDirectory<T>(
   directory: string,
   work: () => Promise<T>,
@@ -54,7 +60,10 @@ export async function syncDirectory(directory: string): Promise<void> {
   }
 }
 
-/** The JSON of `path`; null when there is no such file. Throws naming the file when it is no JSON. */
+/**
+ * Reads and parses a JSON file. Returns null if it does not exist, and throws an error that names
+ * the file if it is not valid JSON.
+ */
 export async function readJson(path: string): Promise<unknown> {
   let text: string;
   try {
@@ -68,13 +77,13 @@ export async function readJson(path: string): Promise<unknown> {
   } catch (error) {
     throw failure(
       "internal",
-      `reading ${path}: it is damaged (${String(error)}); restore it from a backup, or remove it to start anew`,
+      `reading ${path}: it is damaged (${String(error)}); restore it from a backup, or remove it to start over`,
       error,
     );
   }
 }
 
-/** Removes a file or a tree, durably; nothing there is fine. */
+/** Durably removes a file or a directory tree, if it exists. */
 export async function removeDurably(path: string): Promise<void> {
   await removeTree(path);
   await syncDirectory(dirname(path)).catch((error: NodeJS.ErrnoException) => {

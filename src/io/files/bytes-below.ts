@@ -1,16 +1,22 @@
-/** The size of a directory as docker counts it: the lengths of its files, each once. */
+/**
+ * Computes the size of a directory as Docker does, by adding the lengths of its files and counting
+ * hard links once.
+ */
 import { lstat, type Stats } from "node:fs";
 import { readdir } from "node:fs/promises";
 
-/** Files that are examined at once. Other work gets its turn in the thread pool between batches. */
+/** The number of files to stat concurrently. Other work can use the thread pool between batches. */
 const batchFilesMax = 256;
-/** Directories that are read at once. */
+/** The number of directories to read concurrently. */
 const batchDirectoriesMax = 16;
 
-/** Follows no symbolic link. A file that is removed during the walk does not count. */
-export async function bytesBelow(root: string): Promise<number> {
+/**
+ * Returns the total size of the files below `root`. Symlinks are not followed, and files that are
+ * removed during the walk are ignored.
+ */
+export async function directorySize(root: string): Promise<number> {
   const pending = [root];
-  const linked = new Set<string>();
+  const seenInodes = new Set<string>();
   let bytes = 0;
   while (pending.length > 0) {
     const files: string[] = [];
@@ -21,11 +27,13 @@ export async function bytesBelow(root: string): Promise<number> {
       }
     });
     await Promise.all(reads);
-    for (let at = 0; at < files.length; at += batchFilesMax) {
-      for (const { dev, ino, nlink, size } of await statAll(files.slice(at, at + batchFilesMax))) {
-        // Hard links to one file use its space once.
-        if (nlink > 1 && linked.has(`${dev} ${ino}`)) continue;
-        if (nlink > 1) linked.add(`${dev} ${ino}`);
+    for (let offset = 0; offset < files.length; offset += batchFilesMax) {
+      for (const { dev, ino, nlink, size } of await statAll(
+        files.slice(offset, offset + batchFilesMax),
+      )) {
+        // Count a file with several hard links only once.
+        if (nlink > 1 && seenInodes.has(`${dev} ${ino}`)) continue;
+        if (nlink > 1) seenInodes.add(`${dev} ${ino}`);
         bytes += size;
       }
     }
@@ -33,15 +41,15 @@ export async function bytesBelow(root: string): Promise<number> {
   return bytes;
 }
 
-/** Uses callbacks, which take a third of the time that one promise for each file takes. */
+/** Stats the files with callbacks, which takes a third of the time of one promise per file. */
 function statAll(paths: readonly string[]): Promise<readonly Stats[]> {
   return new Promise((resolve) => {
     const found: Stats[] = [];
-    let left = paths.length;
+    let remaining = paths.length;
     for (const path of paths) {
       lstat(path, (error, stats) => {
         if (error === null) found.push(stats);
-        if (--left === 0) resolve(found);
+        if (--remaining === 0) resolve(found);
       });
     }
   });

@@ -1,4 +1,7 @@
-/** JSON records on disk that notice a flipped bit: the value with the SHA-256 of its text, written atomically. */
+/**
+ * Stores JSON records atomically together with their SHA-256 checksum, so that corruption is
+ * detected.
+ */
 import { createHash } from "node:crypto";
 import { rename, rm, writeFile } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
@@ -8,50 +11,56 @@ import { isDiskFull } from "./disk-full.ts";
 /** Writes `value` to `path`, durably and atomically. */
 export async function writeChecked(path: string, value: unknown): Promise<void> {
   try {
-    await writeFileAtomic(path, textOf(value));
+    await writeFileAtomic(path, serializeRecord(value));
   } catch (error) {
-    throw recordError(error, path);
+    throw toWriteError(error, path);
   }
 }
 
-/** As writeChecked, but unsynced: it survives this process, not the machine. Its directory must exist. */
-export async function writeCheckedQuickly(path: string, value: unknown): Promise<void> {
+/**
+ * Like `writeChecked`, but without fsync, so the record survives a process crash but not
+ * necessarily a host crash. The directory must exist.
+ */
+export async function writeCheckedUnsynced(path: string, value: unknown): Promise<void> {
   const temporary = `${path}.tmp-${process.pid}`;
   try {
-    await writeFile(temporary, textOf(value), { mode: 0o600 });
+    await writeFile(temporary, serializeRecord(value), { mode: 0o600 });
     await rename(temporary, path);
   } catch (error) {
     await rm(temporary, { force: true });
-    throw recordError(error, path);
+    throw toWriteError(error, path);
   }
 }
 
-/** The value of `path`; null when there is no such file. Throws naming the file when it is damaged. */
+/**
+ * Reads a record. Returns null if the file does not exist, and throws an error that names the file
+ * if it is corrupt.
+ */
 export async function readChecked(path: string): Promise<unknown> {
   const outer = await readJson(path);
   if (outer === null) return null;
   const record = typeof outer === "object" ? (outer as { sha256?: unknown; value?: unknown }) : {};
-  if (record.value === undefined || record.sha256 !== sumOf(JSON.stringify(record.value))) {
+  if (record.value === undefined || record.sha256 !== checksum(JSON.stringify(record.value))) {
     throw failure(
       "internal",
-      `reading ${path}: it is damaged (its checksum does not match); restore it from a backup, or remove it to start anew`,
+      `reading ${path}: it is damaged (its checksum does not match); restore it from a backup, or remove it to start over`,
     );
   }
   return record.value;
 }
 
-/** The error, in words for a user whose disk is full. */
-export function recordError(error: unknown, path: string): unknown {
+/** Converts a disk-full error into a message for the user. Other errors are returned unchanged. */
+export function toWriteError(error: unknown, path: string): unknown {
   if (!isDiskFull(error)) return error;
-  const why = `writing ${path}: no space left on device; free some space, and try again`;
-  return failure("internal", why, error);
+  const message = `writing ${path}: no space left on device; free some space, and try again`;
+  return failure("internal", message, error);
 }
 
-function textOf(value: unknown): string {
+function serializeRecord(value: unknown): string {
   const text = JSON.stringify(value);
-  return `{"sha256":"${sumOf(text)}","value":${text}}\n`;
+  return `{"sha256":"${checksum(text)}","value":${text}}\n`;
 }
 
-function sumOf(text: string): string {
+function checksum(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }

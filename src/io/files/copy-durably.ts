@@ -1,38 +1,41 @@
-/** A copy of a folder that is whole and durable, or not there. */
+/** Copies a directory atomically and durably. */
 import { constants, cp, open, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { syncDirectory } from "./atomic-files.ts";
 
-/** The end of the name of a copy that is not finished. */
+/** The name suffix of an incomplete copy. */
 export const partSuffix = ".part";
 
-/** Copies `from` to `to`, which must not be there, without the paths that `takes` refuses. Throws naming both when it cannot. */
+/**
+ * Copies `from` to `to`, which must not exist, skipping the paths for which `shouldCopy` returns
+ * false. Errors name both directories.
+ */
 export async function copyDurably(
   from: string,
   to: string,
-  takes: (path: string) => boolean,
+  shouldCopy: (path: string) => boolean,
 ): Promise<void> {
-  const part = `${to}${partSuffix}`;
+  const partialPath = `${to}${partSuffix}`;
   try {
-    await rm(part, { recursive: true, force: true });
-    await cp(from, part, {
+    await rm(partialPath, { recursive: true, force: true });
+    await cp(from, partialPath, {
       recursive: true,
-      filter: takes,
-      // Shares the blocks where the file system can.
+      filter: shouldCopy,
+      // Use reflinks if the file system supports them.
       mode: constants.COPYFILE_FICLONE,
       preserveTimestamps: true,
     });
-    for (const entry of await readdir(part, { recursive: true, withFileTypes: true })) {
+    for (const entry of await readdir(partialPath, { recursive: true, withFileTypes: true })) {
       const path = join(entry.parentPath, entry.name);
       if (entry.isDirectory()) await syncDirectory(path);
       else if (entry.isFile()) await syncFile(path);
     }
-    await syncDirectory(part);
-    await rename(part, to);
+    await syncDirectory(partialPath);
+    await rename(partialPath, to);
     await syncDirectory(dirname(to));
   } catch (error) {
-    await rm(part, { recursive: true, force: true });
+    await rm(partialPath, { recursive: true, force: true });
     throw failure("unavailable", `copying ${from} to ${to}: ${errorMessage(error)}`, error);
   }
 }

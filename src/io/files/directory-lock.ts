@@ -1,60 +1,71 @@
-/** A directory that one process at a time owns, even after that process died without letting go. */
+/**
+ * Locks a directory for one process at a time. A lock is recovered if its owner dies without
+ * releasing it.
+ */
 import { link, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 
-const NAME = "lock";
+const lockFileName = "lock";
 
 /**
- * Takes `directory` for this process. The returned function lets go.
- * Throws ShoalError("conflict") naming the owner when a living process has it; what a dead one left is taken over.
+ * Locks `directory` and returns a function that releases the lock. Throws ShoalError("conflict")
+ * with the owner's PID if a running process holds it. A stale lock is taken over.
  */
 export async function lockDirectory(directory: string): Promise<() => Promise<void>> {
-  const path = join(directory, NAME);
-  const mine = JSON.stringify({ pid: process.pid, started: await startOf(process.pid) });
-  const draft = join(directory, `${NAME}.${process.pid}`);
+  const path = join(directory, lockFileName);
+  const ownerRecord = JSON.stringify({
+    pid: process.pid,
+    started: await processStartTime(process.pid),
+  });
+  const temporary = join(directory, `${lockFileName}.${process.pid}`);
   try {
-    await writeFile(draft, mine).catch(async (error: NodeJS.ErrnoException) => {
+    await writeFile(temporary, ownerRecord).catch(async (error: NodeJS.ErrnoException) => {
       if (error.code !== "ENOSPC") throw error;
-      // On a full disk the lock of a dead process makes room for ours.
+      // On a full disk, removing a stale lock frees space for the new one.
       await removeStale(directory, path);
-      await writeFile(draft, mine);
+      await writeFile(temporary, ownerRecord);
     });
-    // A link is made whole or not at all, and fails when the name is taken: nobody reads half a lock.
-    if (await linked(draft, path)) return () => rm(path, { force: true });
+    // link() is atomic and fails if the name exists, so no process can read a partially written
+    // lock.
+    if (await tryLink(temporary, path)) return () => rm(path, { force: true });
     await removeStale(directory, path);
-    if (await linked(draft, path)) return () => rm(path, { force: true });
+    if (await tryLink(temporary, path)) return () => rm(path, { force: true });
   } finally {
-    await rm(draft, { force: true });
+    await rm(temporary, { force: true });
   }
   throw failure(
     "conflict",
-    `opening ${directory}: another process has just taken it; stop that one first`,
+    `opening ${directory}: another process has just locked it; stop that process first`,
   );
 }
 
-/** Removes the lock of a dead process. Throws ShoalError("conflict") naming a living one. */
+/** Removes a stale lock. Throws ShoalError("conflict") if its owner is still running. */
 async function removeStale(directory: string, path: string): Promise<void> {
-  const found = await readFile(path, "utf8").catch(absent);
+  const found = await readFile(path, "utf8").catch(nullIfMissing);
   if (found === null) return;
-  await refuseLiving(directory, found);
-  // Two processes may both find it dead. A rename moves one file once: who moved a fresh lock gives it back.
-  const aside = join(directory, `${NAME}.stale.${process.pid}`);
-  await rename(path, aside).catch(absent);
-  const moved = await readFile(aside, "utf8").catch(absent);
-  if (moved !== null && moved !== found) await linked(aside, path);
-  await rm(aside, { force: true });
+  await refuseIfOwnerRuns(directory, found);
+  // Two processes may both find the lock stale, but only one can rename it. If this process moved a
+  // new lock by mistake, it restores that lock.
+  const stalePath = join(directory, `${lockFileName}.stale.${process.pid}`);
+  await rename(path, stalePath).catch(nullIfMissing);
+  const moved = await readFile(stalePath, "utf8").catch(nullIfMissing);
+  if (moved !== null && moved !== found) await tryLink(stalePath, path);
+  await rm(stalePath, { force: true });
 }
 
-/** Writes nothing. Throws ShoalError("conflict") naming the owner when a living process has `directory`. */
+/**
+ * Throws ShoalError("conflict") with the owner's PID if a running process holds the lock. Does not
+ * write anything.
+ */
 export async function refuseIfLocked(directory: string): Promise<void> {
-  const owner = await readFile(join(directory, NAME), "utf8").catch(absent);
-  if (owner !== null) await refuseLiving(directory, owner);
+  const owner = await readFile(join(directory, lockFileName), "utf8").catch(nullIfMissing);
+  if (owner !== null) await refuseIfOwnerRuns(directory, owner);
 }
 
-async function refuseLiving(directory: string, owner: string): Promise<void> {
+async function refuseIfOwnerRuns(directory: string, owner: string): Promise<void> {
   const { pid, started } = parseOwner(owner);
-  if (pid === null || (await startOf(pid)) !== started) return;
+  if (pid === null || (await processStartTime(pid)) !== started) return;
   throw failure(
     "conflict",
     `opening ${directory}: process ${pid} is using it; stop that process first, or give a second daemon its own --data-root`,
@@ -67,22 +78,25 @@ function parseOwner(text: string): { pid: number | null; started: string | null 
     if (typeof pid !== "number" || typeof started !== "string") return { pid: null, started: null };
     return { pid, started };
   } catch {
-    // Locks are made whole: one that does not parse was damaged, and its owner cannot be found out.
+    // Locks are written atomically, so one that does not parse is corrupt and its owner is unknown.
     return { pid: null, started: null };
   }
 }
 
-/** When `pid` started, in clock ticks since boot (proc(5), stat field 22), or null when there is no such process. */
-async function startOf(pid: number): Promise<string | null> {
-  const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(absent);
+/**
+ * Returns the start time of `pid` in clock ticks since boot (proc(5), stat field 22), or null if
+ * there is no such process.
+ */
+async function processStartTime(pid: number): Promise<string | null> {
+  const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(nullIfMissing);
   if (stat === null) return null;
-  // Field 2 may hold spaces and brackets; what follows its last bracket does not.
+  // Field 2 may contain spaces and parentheses, so split only after its closing parenthesis.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  // A zombie holds nothing open any more.
+  // A zombie no longer holds any files open.
   return fields[0] === "Z" ? null : (fields[19] ?? null);
 }
 
-async function linked(from: string, to: string): Promise<boolean> {
+async function tryLink(from: string, to: string): Promise<boolean> {
   try {
     await link(from, to);
     return true;
@@ -92,8 +106,11 @@ async function linked(from: string, to: string): Promise<boolean> {
   }
 }
 
-/** Turns "it is not there (any more)" into null; everything else stays an error. */
-function absent(error: NodeJS.ErrnoException): null {
+/**
+ * Returns null for an error that means that the file or process does not exist, and rethrows any
+ * other error.
+ */
+function nullIfMissing(error: NodeJS.ErrnoException): null {
   if (error.code === "ENOENT" || error.code === "ESRCH") return null;
   throw error;
 }

@@ -1,8 +1,8 @@
-/** A disk without room, told as such. */
+/** Detects and reports disk-full errors. */
 import { isNativeError } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
 
-/** True when the error, or what caused it, is a disk without room. */
+/** Returns true if the error, or any error in its chain of causes, indicates a full disk. */
 export function isDiskFull(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { code } = error as NodeJS.ErrnoException;
@@ -14,9 +14,12 @@ export function isDiskFull(error: unknown): boolean {
   );
 }
 
-/** The error, or of a full disk what it means for `doing`. */
-export function diskError(error: unknown, doing: string): unknown {
+/**
+ * Converts a disk-full error into an "unavailable" error for `operation`. Other errors are returned
+ * unchanged.
+ */
+export function diskError(error: unknown, operation: string): unknown {
   return isDiskFull(error)
-    ? failure("unavailable", `${doing}: no space left on device`, error)
+    ? failure("unavailable", `${operation}: no space left on device`, error)
     : error;
 }

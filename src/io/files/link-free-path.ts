@@ -1,48 +1,57 @@
-/** Paths in a tree that others wrote: links are followed as if the tree were the root, so that none leads out of it. */
+/**
+ * Resolves paths in an untrusted directory tree. Symlinks are followed as if the tree were the
+ * root, so they cannot escape it.
+ */
 import { lstat, readlink } from "node:fs/promises";
 import { join } from "node:path";
 
-/** Links that one path may lead through, as in the kernel. */
+/** The maximum number of symlinks in one path, the same as in the kernel. */
 const linksMax = 40;
 
-/** The path, free of links, that `path` leads to below `root`; null when there is nothing. */
+/** Resolves `path` below `root` to a path without symlinks. Returns null if it does not exist. */
 export async function resolveWithin(root: string, path: string): Promise<string | null> {
   const { resolved, exists } = await followWithin(root, path);
   return exists ? resolved : null;
 }
 
-/** Follows the links of `path` below `root` as far as it exists, and appends the rest. */
+/**
+ * Resolves the symlinks in the existing part of `path` below `root`, and appends the remainder
+ * unchanged.
+ */
 export async function followWithin(
   root: string,
   path: string,
 ): Promise<{ readonly resolved: string; readonly exists: boolean }> {
-  const open = partsOf(path);
-  let found: string[] = [];
+  const remaining = splitPath(path);
+  let resolvedParts: string[] = [];
   let links = 0;
-  for (let part = open.shift(); part !== undefined; part = open.shift()) {
+  for (let part = remaining.shift(); part !== undefined; part = remaining.shift()) {
     if (part === "..") {
-      found.pop();
+      resolvedParts.pop();
       continue;
     }
-    const next = join(root, ...found, part);
-    const kind = await lstat(next).catch((error: NodeJS.ErrnoException) => {
+    const next = join(root, ...resolvedParts, part);
+    const stats = await lstat(next).catch((error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
       throw error;
     });
-    if (kind === null || (kind.isSymbolicLink() && ++links > linksMax)) {
-      return { resolved: join(root, join("/", ...found, part, ...open)), exists: false };
+    if (stats === null || (stats.isSymbolicLink() && ++links > linksMax)) {
+      return {
+        resolved: join(root, join("/", ...resolvedParts, part, ...remaining)),
+        exists: false,
+      };
     }
-    if (!kind.isSymbolicLink()) {
-      found.push(part);
+    if (!stats.isSymbolicLink()) {
+      resolvedParts.push(part);
       continue;
     }
     const target = await readlink(next);
-    if (target.startsWith("/")) found = [];
-    open.unshift(...partsOf(target));
+    if (target.startsWith("/")) resolvedParts = [];
+    remaining.unshift(...splitPath(target));
   }
-  return { resolved: join(root, ...found), exists: true };
+  return { resolved: join(root, ...resolvedParts), exists: true };
 }
 
-function partsOf(path: string): string[] {
+function splitPath(path: string): string[] {
   return path.split("/").filter((part) => part !== "" && part !== ".");
 }

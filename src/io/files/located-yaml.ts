@@ -1,32 +1,35 @@
-/** YAML with the line of every value. */
+/** Parses YAML and records the line number of every value. */
 import { isMap, isScalar, isSeq, LineCounter, parseDocument } from "yaml";
 import { failure } from "../../lib/errors.ts";
 import type { Located } from "../../lib/located.ts";
 import { normalizeLineEndings } from "../../lib/yaml-text.ts";
 
-/** Throws `invalid` with file and line. Aliases are refused: few lines of them can stand for gigabytes. */
+/**
+ * Parses the text, and throws "invalid" with the file and line on error. Aliases are rejected,
+ * because a few lines of them can expand to gigabytes.
+ */
 export function readLocatedYaml(text: string, file: string): Located {
   const lines = new LineCounter();
   const document = parseDocument(normalizeLineEndings(text), { lineCounter: lines });
   const lineAt = (offset: number | undefined): number => lines.linePos(offset ?? 0).line;
   const [error] = document.errors;
   if (error !== undefined) {
-    const [why] = error.message.split(/ at line \d+|\n/);
-    throw failure("invalid", `${file}:${lineAt(error.pos[0])}: ${why}`);
+    const [reason] = error.message.split(/ at line \d+|\n/);
+    throw failure("invalid", `${file}:${lineAt(error.pos[0])}: ${reason}`);
   }
   const locate = (node: unknown, line: number): Located => {
     if (node === null) return { line, value: null };
     if (isMap(node)) {
       const entries = node.items.map(({ key, value }): [string, Located] => {
-        const at = lineAt(isScalar(key) ? key.range?.[0] : undefined);
-        if (!isScalar(key)) throw failure("invalid", `${file}:${at}: a key is a word`);
-        return [String(key.value), locate(value, at)];
+        const keyLine = lineAt(isScalar(key) ? key.range?.[0] : undefined);
+        if (!isScalar(key)) throw failure("invalid", `${file}:${keyLine}: a key must be a scalar`);
+        return [String(key.value), locate(value, keyLine)];
       });
       return { line, value: new Map(entries) };
     }
     if (isSeq(node)) {
       const items = node.items.map((item) =>
-        locate(item, lineAt(rangeOf(item) ?? node.range?.[0])),
+        locate(item, lineAt(startOffset(item) ?? node.range?.[0])),
       );
       return { line, value: items };
     }
@@ -38,6 +41,6 @@ export function readLocatedYaml(text: string, file: string): Located {
   return locate(document.contents, 1);
 }
 
-function rangeOf(node: unknown): number | undefined {
+function startOffset(node: unknown): number | undefined {
   return (node as { range?: readonly number[] } | null)?.range?.[0];
 }

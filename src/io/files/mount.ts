@@ -1,4 +1,4 @@
-/** Mounts of the host, by the programs that every distribution has for them. */
+/** Mounts and unmounts file systems on the host with the standard `mount` and `umount` programs. */
 import { execFile } from "node:child_process";
 import { readFile, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
@@ -6,9 +6,9 @@ import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
 
 const run = promisify(execFile);
-/** How long a mount may take, in milliseconds: a file server that is away lets it hang. */
+/** The timeout for a mount, which can hang if a file server is unreachable. */
 const mountTimeoutMs = 30_000;
-/** How long a disk may take for all that waits, in milliseconds. */
+/** The timeout for flushing a file system to disk. */
 const syncTimeoutMs = 600_000;
 
 export interface HostMount {
@@ -18,23 +18,27 @@ export interface HostMount {
   readonly options: readonly string[];
 }
 
-/** Mounts; paths in the options may be relative to `directory`. Throws ShoalError("invalid") with what mount says. */
+/**
+ * Mounts a file system. Paths in the options may be relative to `directory`. Throws
+ * ShoalError("invalid") with the error from `mount`.
+ */
 export async function mountFileSystem(
   { type, source, target, options }: HostMount,
   directory = "/",
 ): Promise<void> {
-  const given = options.length === 0 ? [] : ["-o", options.join(",")];
-  // Without helpers (-i): the kernel gets the options as they are, as from dockerd.
-  const args = ["-i", "-t", type, ...given, "--", source, target];
+  const optionArgs = options.length === 0 ? [] : ["-o", options.join(",")];
+  // Disable mount helpers (-i), so that the kernel receives the options unchanged, as it does from
+  // dockerd.
+  const args = ["-i", "-t", type, ...optionArgs, "--", source, target];
   await runProgram("mount", args, mountTimeoutMs, directory);
 }
 
-/** Throws ShoalError("invalid") with what umount says. */
+/** Unmounts a file system. Throws ShoalError("invalid") with the error from `umount`. */
 export async function unmountFileSystem(target: string): Promise<void> {
   await runProgram("umount", ["--", target], mountTimeoutMs);
 }
 
-/** Has the disk take all that was written to the file system of `path`. */
+/** Flushes all pending writes of the file system that contains `path`. */
 export async function syncFileSystem(path: string): Promise<void> {
   await runProgram("sync", ["-f", path], syncTimeoutMs);
 }
@@ -47,41 +51,48 @@ export interface MountEntry {
   readonly source: string;
 }
 
-/** Returns the uppermost mount at `path` itself; null when it is not a mount point. */
+/** Returns the topmost mount at `path`, or null if it is not a mount point. */
 export async function mountAt(path: string): Promise<MountEntry | null> {
   const real = await realpath(path);
   return (await mountsBelow(real)).findLast(({ point }) => point === real) ?? null;
 }
 
-/** Unmounts everything at `path` and below it. Use it only where Shoal alone mounts. */
+/**
+ * Unmounts everything at or below `path`. Use it only for directories in which nothing but Shoal
+ * creates mounts.
+ */
 export async function unmountAllBelow(path: string): Promise<void> {
   for (const point of await topMounts(path)) await unmountTree(point, "--recursive");
 }
 
-/** As `unmountAllBelow`, but a file system that is in use is detached now and released later. */
+/** Like `unmountAllBelow`, but a busy file system is detached now and released later. */
 export async function detachAllBelow(path: string): Promise<void> {
   for (const point of await topMounts(path)) await unmountTree(point, "--lazy");
 }
 
-/** Unmounts the uppermost mount at `point` with its submounts. */
-export async function unmountTree(point: string, how: "--recursive" | "--lazy"): Promise<void> {
-  // In a bind of a shared mount, unmounting a submount would also unmount its original on the host.
+/** Unmounts the topmost mount at `point` with its submounts. */
+export async function unmountTree(point: string, mode: "--recursive" | "--lazy"): Promise<void> {
+  // Make the mounts private first. In a bind mount of a shared mount, unmounting a submount would
+  // also unmount its original on the host.
   await runProgram("mount", ["--make-rprivate", "--", point], mountTimeoutMs);
-  await runProgram("umount", [how, "--", point], mountTimeoutMs);
+  await runProgram("umount", [mode, "--", point], mountTimeoutMs);
 }
 
-/** The mount points at or below `path` that are not inside another of them. */
+/** Returns the outermost mount points at or below `path`. */
 async function topMounts(path: string): Promise<readonly string[]> {
   const points = (await mountsBelow(path)).map(({ point }) => point);
   return points.filter((point) => !points.some((other) => point.startsWith(`${other}/`)));
 }
 
-/** Lists the mounts at `path` and below it, oldest first. `followsLink` applies to the last part of the path. */
+/**
+ * Lists the mounts at or below `path`, oldest first. `followsLink` controls whether a symlink in
+ * the last path component is followed.
+ */
 export async function mountsBelow(
   path: string,
   { followsLink }: { readonly followsLink: boolean } = { followsLink: true },
 ): Promise<readonly MountEntry[]> {
-  // The kernel lists paths without links.
+  // The kernel lists paths with symlinks resolved.
   const resolved = await realpath(followsLink ? path : dirname(path)).catch(
     (error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT") return null;
@@ -112,7 +123,10 @@ function parseMounts(table: string, path: string): readonly MountEntry[] {
     });
 }
 
-/** The output of the program. Throws ShoalError("invalid") with its error text. */
+/**
+ * Runs a program and returns its output. Throws ShoalError("invalid") with its error output if it
+ * fails.
+ */
 export async function runProgram(
   program: string,
   args: readonly string[],
@@ -124,12 +138,12 @@ export async function runProgram(
     return stdout;
   } catch (error) {
     const { stderr, code, killed } = error as { stderr?: string; code?: unknown; killed?: boolean };
-    const why =
+    const reason =
       code === "ENOENT"
         ? "it is not installed (packages mount and coreutils)"
         : killed === true
-          ? `no answer in ${timeoutMs} ms`
+          ? `timed out after ${timeoutMs} ms`
           : (stderr ?? "").trim() || String(error);
-    throw failure("invalid", `${program}: ${why.replace(`${program}: `, "")}`, error);
+    throw failure("invalid", `${program}: ${reason.replace(`${program}: `, "")}`, error);
   }
 }

@@ -1,11 +1,13 @@
-/** Goal: a tree is removed whole, and nothing that its links point to. */
+/**
+ * Tests that a tree is removed completely, without removing anything that its symlinks point to.
+ */
 import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { removeRecursively } from "./remove-tree.ts";
 
-test("wide directories, names that are not UTF-8, links and missing paths", async () => {
+test("handles large directories, non-UTF-8 names, symlinks and missing paths", async () => {
   const root = await mkdtemp(join(tmpdir(), "shoal-remove-"));
   onTestFinished(() => rm(root, { recursive: true }));
   const [tree, kept] = [join(root, "tree"), join(root, "kept")];

@@ -1,11 +1,11 @@
-/** Removal of directory trees that never descends into a mounted file system. */
+/** Removes directory trees without descending into mounted file systems. */
 import { lstat, opendir, rmdir, unlink } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { mountsBelow } from "./mount.ts";
 
-/** Directories of one tree that are removed at the same time. */
+/** The maximum number of directories in one tree that are removed concurrently. */
 const removersMax = 4;
-/** Files of one directory that are removed at the same time. */
+/** The maximum number of files in one directory that are removed concurrently. */
 const batchFilesMax = 16;
 const slash = Buffer.from("/");
 
@@ -26,17 +26,21 @@ export async function removeTree(path: string): Promise<void> {
 }
 
 /**
- * Removes a file or a tree, if it exists, without following symbolic links. The caller ensures that it contains no mount.
- * `fs.rm` starts on all files at once: for a large tree, that holds the event loop and makes Raft's writes wait in the thread pool.
+ * Removes a file or a tree, if it exists, without following symlinks. The caller must ensure that
+ * it contains no mount. This replaces `fs.rm`, which starts on all files at once. For a large tree,
+ * that blocks the event loop and delays Raft's writes in the thread pool.
  */
 export async function removeRecursively(path: string): Promise<void> {
-  const status = await lstat(path).catch(unlessMissing);
+  const status = await lstat(path).catch(ignoreIfMissing);
   if (status === undefined) return;
   if (status.isDirectory()) await removeDirectory(Buffer.from(path), { free: removersMax - 1 });
-  else await unlink(path).catch(unlessMissing);
+  else await unlink(path).catch(ignoreIfMissing);
 }
 
-/** Paths are bytes, because a file name need not be UTF-8. `parallel` counts the directories that may still be started. */
+/**
+ * Removes a directory recursively. Paths are Buffers because file names need not be UTF-8.
+ * `parallel.free` is the number of additional workers that may be started.
+ */
 async function removeDirectory(path: Buffer, parallel: { free: number }): Promise<void> {
   const directories = await removeFiles(path);
   const work = async () => {
@@ -44,13 +48,15 @@ async function removeDirectory(path: Buffer, parallel: { free: number }): Promis
       await removeDirectory(next, parallel);
     }
   };
-  const taken = Math.max(0, Math.min(parallel.free, directories.length - 1));
-  parallel.free -= taken;
-  const others = Array.from({ length: taken }, () => work().finally(() => parallel.free++));
-  for (const result of await Promise.allSettled([work(), ...others])) {
+  const extraWorkerCount = Math.max(0, Math.min(parallel.free, directories.length - 1));
+  parallel.free -= extraWorkerCount;
+  const extraWorkers = Array.from({ length: extraWorkerCount }, () =>
+    work().finally(() => parallel.free++),
+  );
+  for (const result of await Promise.allSettled([work(), ...extraWorkers])) {
     if (result.status === "rejected") throw result.reason;
   }
-  await rmdir(path).catch(unlessMissing);
+  await rmdir(path).catch(ignoreIfMissing);
 }
 
 /** Removes all entries of a directory except its subdirectories, which it returns. */
@@ -58,8 +64,8 @@ async function removeFiles(path: Buffer): Promise<Buffer[]> {
   const directories: Buffer[] = [];
   const options = { encoding: "buffer" as BufferEncoding, bufferSize: 256 };
   let batch: Buffer[] = [];
-  const flush = () => Promise.all(batch.map((file) => unlink(file).catch(unlessMissing)));
-  for await (const entry of (await opendir(path, options).catch(unlessMissing)) ?? []) {
+  const flush = () => Promise.all(batch.map((file) => unlink(file).catch(ignoreIfMissing)));
+  for await (const entry of (await opendir(path, options).catch(ignoreIfMissing)) ?? []) {
     const child = Buffer.concat([path, slash, Buffer.from(entry.name)]);
     (entry.isDirectory() ? directories : batch).push(child);
     if (batch.length < batchFilesMax) continue;
@@ -70,11 +76,11 @@ async function removeFiles(path: Buffer): Promise<Buffer[]> {
   return directories;
 }
 
-function unlessMissing(error: NodeJS.ErrnoException): undefined {
+function ignoreIfMissing(error: NodeJS.ErrnoException): undefined {
   if (error.code !== "ENOENT") throw error;
 }
 
-/** Removes a directory unless it has entries, is a mount point, or is a link. */
+/** Removes a directory unless it is not empty, is a mount point, or is a symlink. */
 export async function removeIfEmpty(directory: string): Promise<void> {
   await rmdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (!["ENOENT", "ENOTEMPTY", "EBUSY", "ENOTDIR"].includes(error.code ?? "")) throw error;

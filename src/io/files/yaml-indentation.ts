@@ -4,14 +4,19 @@
  */
 import { CST, Lexer } from "yaml";
 
-/** Most text that is scanned for one file, in characters. Each repair scans the file again. */
+/**
+ * The maximum total number of characters to scan for one file. Each repair scans the file again.
+ */
 const scannedMax = 4_000_000;
-/** Most that one repair may add, in characters. */
+/** The maximum number of characters that one repair may add. */
 const addedMax = 1_000_000;
 
-/** Returns an equivalent text with the same line numbers. What cannot be repaired is left to the parser. */
-export function indentContinuationLines(given: string): string {
-  let text = given;
+/**
+ * Returns equivalent text with the same line numbers. Anything that cannot be repaired is left for
+ * the parser to report.
+ */
+export function indentContinuationLines(source: string): string {
+  let text = source;
   let repaired = -1;
   for (let scanned = 0; scanned < scannedMax; scanned += text.length) {
     const start = findUnclosed(text);
@@ -47,24 +52,24 @@ function findUnclosed(text: string): number {
 /** Returns the offset after the quoted string or flow collection at `start`, or -1 if it is never closed. */
 function findEnd(text: string, start: number): number {
   let depth = 0;
-  for (let at = start; at < text.length; at += 1) {
-    const char = text[at] ?? "";
-    const beginsToken = at === start || /[\s,:[{]/.test(text[at - 1] ?? "");
-    if (beginsToken && (char === '"' || char === "'")) at = closingQuote(text, at);
-    else if (beginsToken && char === "#") at = text.indexOf("\n", at);
+  for (let index = start; index < text.length; index += 1) {
+    const char = text[index] ?? "";
+    const beginsToken = index === start || /[\s,:[{]/.test(text[index - 1] ?? "");
+    if (beginsToken && (char === '"' || char === "'")) index = closingQuote(text, index);
+    else if (beginsToken && char === "#") index = text.indexOf("\n", index);
     else if (char === "[" || char === "{") depth += 1;
     else if (char === "]" || char === "}") depth -= 1;
-    if (at < 0) return -1;
-    if (depth === 0) return at + 1;
+    if (index < 0) return -1;
+    if (depth === 0) return index + 1;
   }
   return -1;
 }
 
 function closingQuote(text: string, start: number): number {
   const quote = text[start];
-  for (let at = start + 1; at < text.length; at += 1) {
-    if (quote === '"' ? text[at] === "\\" : text.startsWith("''", at)) at += 1;
-    else if (text[at] === quote) return at;
+  for (let index = start + 1; index < text.length; index += 1) {
+    if (quote === '"' ? text[index] === "\\" : text.startsWith("''", index)) index += 1;
+    else if (text[index] === quote) return index;
   }
   return -1;
 }

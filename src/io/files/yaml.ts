@@ -18,37 +18,40 @@ import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
 import { normalizeLineEndings } from "../../lib/yaml-text.ts";
 import { indentContinuationLines } from "./yaml-indentation.ts";
 
-/** Largest size of a document with all aliases expanded, in bytes. */
+/** The maximum size of a document with all aliases expanded. */
 const expandedBytesMax = 16 * 1024 * 1024;
-/** Deepest nesting of mappings and sequences, with all aliases expanded. */
+/** The maximum nesting depth of mappings and sequences, with all aliases expanded. */
 const depthMax = 100;
 const tooDeep = `the document is nested more than ${depthMax} levels deep`;
-/** The size of a value in addition to its text, in bytes. */
-const valueBytes = 32;
+/** The size that is counted for each value in addition to its text. */
+const valueOverheadBytes = 32;
 const standardTag = "tag:yaml.org,2002:";
 
 /**
- * Returns the first document. Scalars have the types of lib/yaml-scalars.ts.
- * Throws `invalid` with the line of the error.
+ * Parses the first document. Scalars have the types defined in lib/yaml-scalars.ts. Throws
+ * "invalid" with the line number on error.
  */
 export function readYaml(text: string, warn: (message: string) => void = () => {}): unknown {
   const source = indentContinuationLines(normalizeLineEndings(text));
   const lines = new LineCounter();
   const reader = new DocumentReader(lines);
   const composer = new Composer({ schema: "failsafe", resolveKnownTags: false, uniqueKeys: false });
-  const [document, ...others] = composer.compose(tokensOf(source, lines, reader));
+  const [document, ...others] = composer.compose(parseTokens(source, lines, reader));
   if (document === undefined) return null;
   // The Docker CLI accepts a comment that directly follows a quote or a bracket.
   const error = document.errors.find(({ message }) => !message.startsWith("Comments must be"));
-  if (error !== undefined) throw reader.refusal(error.pos[0], error.message);
+  if (error !== undefined) throw reader.errorAt(error.pos[0], error.message);
   if (others.some(({ contents }) => !isScalar(contents) || contents.value)) {
     warn("Ignoring all YAML documents after the first; pass each one with its own --compose-file");
   }
   return reader.read(document.contents);
 }
 
-/** Parses the syntax, and stops at excessive nesting before the recursive composer could overflow the stack. */
-function* tokensOf(
+/**
+ * Yields the syntax tokens. Rejects excessive nesting before the recursive composer can overflow
+ * the stack.
+ */
+function* parseTokens(
   source: string,
   lines: LineCounter,
   reader: DocumentReader,
@@ -58,7 +61,7 @@ function* tokensOf(
   for (const lexeme of new Lexer().lex(source)) {
     yield* parser.next(lexeme);
     // The stack also holds the document and the current scalar.
-    if (parser.stack.length > depthMax + 2) throw reader.refusal(parser.offset, tooDeep);
+    if (parser.stack.length > depthMax + 2) throw reader.errorAt(parser.offset, tooDeep);
   }
   yield* parser.end();
 }
@@ -76,31 +79,31 @@ class DocumentReader {
     this.#lines = lines;
   }
 
-  refusal(at: unknown, problem: string): Error {
-    return failure("invalid", `yaml: line ${this.#lineOf(at)}: ${problem}`);
+  errorAt(location: unknown, problem: string): Error {
+    return failure("invalid", `yaml: line ${this.#lineNumber(location)}: ${problem}`);
   }
 
   read(node: unknown): unknown {
     if (isAlias(node)) {
       const anchor = this.#anchors.get(node.source);
       if (anchor === undefined)
-        throw this.refusal(node, `unknown anchor '${node.source}' referenced`);
+        throw this.errorAt(node, `unknown anchor '${node.source}' referenced`);
       if (anchor === null)
-        throw this.refusal(node, `anchor '${node.source}' value contains itself`);
-      this.#count(node, anchor.bytes);
-      this.#reach(node, this.#depth + anchor.height);
+        throw this.errorAt(node, `anchor '${node.source}' value contains itself`);
+      this.#countBytes(node, anchor.bytes);
+      this.#trackDepth(node, this.#depth + anchor.height);
       return anchor.value;
     }
     if (!isScalar(node) && !isSeq(node) && !isMap(node)) return null;
     const before = this.#bytes;
     if (node.anchor !== undefined) this.#anchors.set(node.anchor, null);
-    this.#count(node, valueBytes + (isScalar(node) ? (node.source?.length ?? 0) : 0));
+    this.#countBytes(node, valueOverheadBytes + (isScalar(node) ? (node.source?.length ?? 0) : 0));
     const deepestBefore = this.#deepest;
     this.#deepest = this.#depth;
     let value: unknown;
     if (isScalar(node)) value = this.#scalar(node);
     else {
-      this.#reach(node, ++this.#depth);
+      this.#trackDepth(node, ++this.#depth);
       value = isMap(node) ? this.#mapping(node) : node.items.map((item) => this.read(item));
       this.#depth -= 1;
     }
@@ -112,20 +115,21 @@ class DocumentReader {
     return value;
   }
 
-  #lineOf(at: unknown): number {
-    return this.#lines.linePos(typeof at === "number" ? at : ((at as Node | null)?.range?.[0] ?? 0))
-      .line;
+  #lineNumber(location: unknown): number {
+    return this.#lines.linePos(
+      typeof location === "number" ? location : ((location as Node | null)?.range?.[0] ?? 0),
+    ).line;
   }
 
-  #reach(node: Node, depth: number): void {
-    if (depth > depthMax) throw this.refusal(node, tooDeep);
+  #trackDepth(node: Node, depth: number): void {
+    if (depth > depthMax) throw this.errorAt(node, tooDeep);
     this.#deepest = Math.max(this.#deepest, depth);
   }
 
-  #count(node: Node, bytes: number): void {
+  #countBytes(node: Node, bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes <= expandedBytesMax) return;
-    throw this.refusal(
+    throw this.errorAt(
       node,
       `document contains excessive aliasing: it expands to more than ${expandedBytesMax / 2 ** 20} MiB`,
     );
@@ -139,15 +143,15 @@ class DocumentReader {
     const tag = node.tag.replace(standardTag, "");
     if (tag === "binary") return Buffer.from(text, "base64").toString("utf8");
     const value = resolvePlainScalar(text);
-    const fits = new Map([
+    const matchesTag = new Map([
       ["int", typeof value === "bigint"],
       ["float", typeof value === "bigint" || typeof value === "number"],
       ["bool", typeof value === "boolean"],
       ["null", value === null],
       ["timestamp", value instanceof YamlTimestamp],
     ]).get(tag);
-    if (fits === undefined) return text;
-    if (!fits) throw this.refusal(node, `cannot decode \`${text}\` as a !!${tag}`);
+    if (matchesTag === undefined) return text;
+    if (!matchesTag) throw this.errorAt(node, `cannot decode \`${text}\` as a !!${tag}`);
     return tag === "float" ? Number(value) : value;
   }
 
@@ -159,14 +163,14 @@ class DocumentReader {
       const key = this.read(keyNode);
       if (typeof key !== "string") {
         const shown = isScalar(keyNode) ? ` ${keyNode.source}` : "";
-        throw this.refusal(
+        throw this.errorAt(
           keyNode ?? node,
           `mapping key${shown} is not a string; put it in quotes`,
         );
       }
       if (keyNodes.has(key)) {
-        const line = this.#lineOf(keyNodes.get(key));
-        throw this.refusal(keyNode, `mapping key "${key}" already defined at line ${line}`);
+        const line = this.#lineNumber(keyNodes.get(key));
+        throw this.errorAt(keyNode, `mapping key "${key}" already defined at line ${line}`);
       }
       keyNodes.set(key, keyNode);
       const value = this.read(valueNode);
@@ -174,10 +178,10 @@ class DocumentReader {
         merged = isSeq(valueNode) ? (value as unknown[]) : [value];
       } else entries.set(key, value);
     }
-    // The mapping's own keys take precedence, then those of the earlier merged mapping.
+    // The mapping's own keys take precedence, followed by the merged mappings in order.
     for (const source of merged) {
       if (source === null || Object.getPrototypeOf(source) !== Object.prototype) {
-        throw this.refusal(
+        throw this.errorAt(
           keyNodes.get("<<"),
           "map merge requires map or sequence of maps as the value",
         );

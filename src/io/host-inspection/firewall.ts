@@ -23,15 +23,15 @@ export async function readFirewall(kernel: KernelFacts, isRoot: boolean): Promis
   if (["loadable", "missing"].includes(moduleState(kernel, "nf_tables", "NF_TABLES"))) {
     return rulesets;
   }
-  const compatible = await iptables("nft");
-  if (compatible !== null) rulesets.push(compatible);
-  return [...rulesets, ...(await readNftTables(compatible !== null))];
+  const iptablesNft = await iptables("nft");
+  if (iptablesNft !== null) rulesets.push(iptablesNft);
+  return [...rulesets, ...(await readNftTables(iptablesNft !== null))];
 }
 
-/** Lists the tables of other programs that filter IPv4 packets. */
+/** Lists other programs' nftables tables that filter IPv4 packets. */
 async function readNftTables(hasIptables: boolean): Promise<Rulesets> {
-  const list = async (...what: string[]) => {
-    const output = await toolOutput("nft", "-j", "list", ...what);
+  const list = async (...args: string[]) => {
+    const output = await toolOutput("nft", "-j", "list", ...args);
     return output ? (JSON.parse(output) as NftListing) : null;
   };
   const chains = await list("chains");
@@ -41,7 +41,7 @@ async function readNftTables(hasIptables: boolean): Promise<Rulesets> {
     .flatMap(({ chain }) => chain ?? [])
     .filter(({ family, table }) => ["ip", "inet"].includes(family) && table !== "shoal")
     .filter(({ hook }) => hook === "input" || hook === "forward")
-    // iptables-nft has listed its own chains, including the matches that nft cannot show.
+    // iptables-nft has already listed its own chains, including the matches that nft cannot show.
     .filter(
       ({ family, name, table }) =>
         !(hasIptables && /^ip filter (INPUT|FORWARD)$/.test(`${family} ${table} ${name}`)),

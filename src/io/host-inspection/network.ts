@@ -6,7 +6,7 @@ import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
 import { forwardsIpv4, littleEndianAddress } from "../host/info.ts";
 import { readTable, readText, toolOutput } from "./read.ts";
 
-/** The second file has the servers behind the stub resolver of systemd-resolved. */
+/** The second file lists the upstream servers of systemd-resolved's stub resolver. */
 const resolverFiles = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 
 interface Link {
@@ -16,7 +16,7 @@ interface Link {
   readonly master?: string;
 }
 
-/** Returns the host's name servers and the configured ones. */
+/** Returns the host's name servers together with those in `configured`. */
 export function readNameServers(configured: readonly string[]): readonly string[] {
   const servers = resolverFiles.flatMap(
     (path) => parseResolvConf(readText(path) ?? "").nameservers,
@@ -41,12 +41,12 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
     ({ device }) =>
       device !== "*" && !device.startsWith(uplinkPrefix) && !namedDevices.includes(device),
   );
-  const main = foreign.find(({ destination }) => destination === "0.0.0.0/0") ?? foreign[0];
+  const mainRoute = foreign.find(({ destination }) => destination === "0.0.0.0/0") ?? foreign[0];
   return {
     routes,
     nameServers: readNameServers(configuredServers),
-    uplink: main?.device ?? null,
-    uplinkMtu: links.find(({ ifname }) => ifname === main?.device)?.mtu ?? null,
+    uplink: mainRoute?.device ?? null,
+    uplinkMtu: links.find(({ ifname }) => ifname === mainRoute?.device)?.mtu ?? null,
     namedDevices,
     ownDevices: links
       .filter(({ group, master }) => group === String(deviceGroup) && master === undefined)

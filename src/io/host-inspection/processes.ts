@@ -17,26 +17,32 @@ function processIds(): readonly number[] {
   return readNames("/proc").map(Number).filter(Number.isInteger);
 }
 
-/** Returns the shoald of this network namespace, or null. */
+/** Returns the shoald process in this network namespace, or null. */
 export function findDaemon(): Daemon | null {
   // Each network namespace has its own inode for this file, and every user can read it.
-  const namespaceOf = (pid: number | "self") => attempt(() => statSync(`/proc/${pid}/net/dev`).ino);
+  const networkNamespaceId = (pid: number | "self") =>
+    attempt(() => statSync(`/proc/${pid}/net/dev`).ino);
   for (const pid of processIds()) {
     const [program = "", ...words] = (readText(`/proc/${pid}/cmdline`) ?? "")
       .split("\0")
       .slice(0, -1);
-    const at = words.findIndex((word) => !word.startsWith("-"));
-    const isDaemon = basename(program).startsWith("node") && basename(words[at] ?? "") === "shoald";
-    // The daemon's arguments select the files that are inspected, so only a process of root is trusted.
+    const scriptIndex = words.findIndex((word) => !word.startsWith("-"));
+    const isDaemon =
+      basename(program).startsWith("node") && basename(words[scriptIndex] ?? "") === "shoald";
+    // The daemon's arguments select the files that are inspected, so only a process that runs as
+    // root is trusted.
     const isRoot = () => /^Uid:\s+0\s/m.test(readText(`/proc/${pid}/status`) ?? "");
-    if (isDaemon && isRoot() && namespaceOf(pid) === namespaceOf("self")) {
-      return { pid, args: words.slice(at + 1) };
+    if (isDaemon && isRoot() && networkNamespaceId(pid) === networkNamespaceId("self")) {
+      return { pid, args: words.slice(scriptIndex + 1) };
     }
   }
   return null;
 }
 
-/** `api` has the paths and TCP ports of the API. */
+/**
+ * Finds the listeners on the swarm's ports and the API's addresses. `api` lists the API's socket
+ * paths and TCP ports.
+ */
 export function readSockets(
   { clusterPort, dataPathPort }: Settings,
   api: readonly (string | number)[],
@@ -44,7 +50,7 @@ export function readSockets(
 ): HostFacts["sockets"] {
   if (readText("/proc/net/tcp") === null) return { unavailable: "/proc/net is not readable." };
   const owners = socketOwners(daemonPid);
-  const listenerOf = (inode: string | undefined): Listener | null => {
+  const findListener = (inode: string | undefined): Listener | null => {
     if (inode === undefined) return null;
     const pid = owners.get(`socket:[${inode}]`);
     if (pid === undefined) return { owner: null };
@@ -57,7 +63,7 @@ export function readSockets(
       ([, local = "", , actual]) =>
         actual === state && Number.parseInt(local.slice(-4), 16) === port,
     );
-    return listenerOf(row?.[9]);
+    return findListener(row?.[9]);
   };
   const resolved = (path: string) => attempt(() => realpathSync(path)) ?? path;
   const onPath = (path: string) => {
@@ -65,25 +71,28 @@ export function readSockets(
       ([, , , flags, , , , bound = ""]) =>
         flags === unixListening && resolved(bound) === resolved(path),
     );
-    return listenerOf(row?.[6]);
+    return findListener(row?.[6]);
   };
   const dockerPath = "/var/run/docker.sock";
-  const isOurLink = api.some(
-    (one) => typeof one === "string" && resolved(one) === resolved(dockerPath),
+  const pointsToShoal = api.some(
+    (address) => typeof address === "string" && resolved(address) === resolved(dockerPath),
   );
   return {
     cluster: onPort("tcp", clusterPort),
     dataPath: onPort("udp", dataPathPort),
-    api: api.map((one) =>
-      typeof one === "string"
-        ? { address: one, listener: onPath(one) }
-        : { address: `tcp ${one}`, listener: onPort("tcp", one) },
+    api: api.map((address) =>
+      typeof address === "string"
+        ? { address: address, listener: onPath(address) }
+        : { address: `tcp ${address}`, listener: onPort("tcp", address) },
     ),
-    docker: isOurLink ? "shoal" : onPath(dockerPath),
+    docker: pointsToShoal ? "shoal" : onPath(dockerPath),
   };
 }
 
-/** Maps descriptor targets to processes. For a shared socket, the daemon takes precedence, and init comes last. */
+/**
+ * Maps socket descriptors to the PIDs that hold them. For a shared socket, the daemon takes
+ * precedence and init has the lowest priority.
+ */
 function socketOwners(daemonPid: number | null): ReadonlyMap<string, number> {
   const owners = new Map<string, number>();
   const pids = [

@@ -1,11 +1,14 @@
-/** Reads files and the output of tools that a host may not have. */
+/** Reads files and runs tools that may be missing on a host. */
 import { execFile } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 
 const toolTimeoutMs = 10_000;
 const toolOutputBytesMax = 64 * 1024 * 1024;
 
-/** Returns the result of `read`, or null if a system call fails, as for a missing file or a process that has exited. */
+/**
+ * Returns the result of `read`, or null if a system call fails, for example because a file is
+ * missing or a process has exited.
+ */
 export function attempt<T>(read: () => T): T | null {
   try {
     return read();

@@ -33,7 +33,8 @@ export async function readStorage(dataRoot: string): Promise<HostFacts["storage"
   let existing = dataRoot;
   while (!existsSync(existing)) {
     existing = dirname(existing);
-    // The trailing dot needs search permission. Without it, a missing entry proves nothing.
+    // The trailing dot requires search permission. Without that permission, an entry can appear to
+    // be missing although it exists.
     if (existsSync(existing) && !existsSync(`${existing}/.`)) return unreadable;
   }
   const path = attempt(() => realpathSync(existing));
@@ -62,7 +63,10 @@ export async function readStorage(dataRoot: string): Promise<HostFacts["storage"
   };
 }
 
-/** Both tools report the kernel's own state, from adjtimex(2), and send no network request. */
+/**
+ * Reads whether the clock is synchronized. Both tools report the kernel's state from adjtimex(2)
+ * and send no network requests.
+ */
 export async function readClock(): Promise<HostFacts["clock"]> {
   const state = await toolOutput("timedatectl", "show", "--property=NTPSynchronized");
   if (state?.includes("=")) return { synchronized: state.includes("=yes") };

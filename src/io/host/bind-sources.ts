@@ -1,28 +1,39 @@
-/** Sources of bind mounts: the paths that tools expect on a Docker host, and directories that `-v` creates. */
+/**
+ * Resolves the sources of bind mounts: maps the paths that tools expect on a Docker host, and
+ * creates the directories for `-v`.
+ */
 import { mkdir, stat } from "node:fs/promises";
 import { connect } from "node:net";
 import { join, posix } from "node:path";
 import { failure } from "../../lib/errors.ts";
 
-/** Where tools that manage containers expect the Engine API. */
+/** The socket paths at which container management tools expect the Engine API. */
 const dockerSockets = ["/var/run/docker.sock", "/run/docker.sock"];
-/** The data root of dockerd, and the directories in it that have the same layout in Shoal's. */
+/**
+ * Matches dockerd's data root, and its subdirectories that have the same layout in Shoal's data
+ * root.
+ */
 const dockerDataPath = /^(\/var\/lib\/docker(?:\/volumes|\/containers|$))(?:\/|$)/;
 
 export interface EnginePaths {
-  /** Null: the API has no Unix socket. */
+  /** The path of the API's Unix socket, or null if it has none. */
   readonly apiSocket: string | null;
   readonly dataRoot: string;
 }
 
-/** Maps a path of dockerd that does not exist on this host to this engine's equivalent. Returns any other path unchanged. */
+/**
+ * Maps a dockerd path that does not exist on this host to this engine's equivalent. Returns any
+ * other path unchanged.
+ */
 export async function resolveBindSource(engine: EnginePaths, source: string): Promise<string> {
   const { apiSocket, dataRoot } = engine;
   const path = posix.resolve("/", source);
   if (apiSocket !== null && (path === apiSocket || dockerSockets.includes(path))) {
-    const [found, own] = await Promise.all([statOrNull(path), statOrNull(apiSocket)]);
-    if (found !== null && (found.ino !== own?.ino || found.dev !== own.dev)) return source;
-    // Restart policies run before the API listens. The container must not get a stale socket, or a directory in its place.
+    const [found, apiSocketStats] = await Promise.all([statOrNull(path), statOrNull(apiSocket)]);
+    if (found !== null && (found.ino !== apiSocketStats?.ino || found.dev !== apiSocketStats.dev))
+      return source;
+    // Restart policies run before the API listens. The container must not get a stale socket, or a
+    // directory instead of the socket.
     if (await isListening(apiSocket)) return apiSocket;
     throw failure("unavailable", `waiting for this engine's own socket ${apiSocket} to open`);
   }
@@ -31,7 +42,10 @@ export async function resolveBindSource(engine: EnginePaths, source: string): Pr
   return join(dataRoot, posix.relative("/var/lib/docker", path));
 }
 
-/** Creates a directory at `path` unless something of any type is there. Throws in dockerd's words. */
+/**
+ * Creates a directory at `path` unless the path already exists as any type of file. Throws
+ * dockerd's error on failure.
+ */
 export async function createBindSource(path: string): Promise<void> {
   if ((await statOrNull(path)) !== null) return;
   try {
@@ -39,8 +53,8 @@ export async function createBindSource(path: string): Promise<void> {
   } catch (error) {
     const { message, path: failed = path } = error as NodeJS.ErrnoException;
     const reason = /^[A-Z]+: ([^,]+),/.exec(message)?.[1] ?? message;
-    const why = `error while creating mount source path '${path}': mkdir ${failed}: ${reason}`;
-    throw failure("internal", why, error);
+    const description = `error while creating mount source path '${path}': mkdir ${failed}: ${reason}`;
+    throw failure("internal", description, error);
   }
 }
 

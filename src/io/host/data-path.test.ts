@@ -8,7 +8,7 @@ const host: DataPathHost = {
       [ethernet, 1460],
       [tunnel, 1420],
     ]),
-  towards: async (peer) => {
+  sourceAddressFor: async (peer) => {
     if (peer === "198.51.100.99") return null;
     return peer.startsWith("10.8.") ? tunnel : ethernet;
   },

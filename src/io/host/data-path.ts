@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
-import { addressTowards } from "./info.ts";
+import { findSourceAddress } from "./info.ts";
 
 const ipTimeoutMs = 2_000;
 /** Routes are looked up for at most this many peers. */
@@ -11,37 +11,44 @@ const peersMax = 64;
 const defaultMtu = 1500;
 
 export interface DataPath {
-  /** No interface has the data path address, as behind 1:1 NAT. */
+  /** True if no local interface has the data path address, for example behind 1:1 NAT. */
   readonly isExternal: boolean;
-  /** The smallest MTU of the interface that has the address and of the interfaces that lead to the peers. */
+  /**
+   * The smallest MTU among the interface that has the address and the interfaces that route to the
+   * peers.
+   */
   readonly mtu: number;
 }
 export interface DataPathHost {
   /** Returns the host's IPv4 addresses, each with the MTU of its interface. */
   addresses(): Promise<ReadonlyMap<string, number>>;
   /** Returns the source address of the route to a host, or null if there is no route. */
-  towards(host: string): Promise<string | null>;
+  sourceAddressFor(host: string): Promise<string | null>;
 }
 
-/** `address` is the node's data path address, and `peers` are those of the other nodes. */
+/**
+ * Inspects the data path. `address` is this node's data path address, and `peers` lists the other
+ * nodes' addresses.
+ */
 export async function inspectDataPath(
   address: string,
   peers: readonly string[],
-  host: DataPathHost = { addresses: readAddresses, towards: addressTowards },
+  host: DataPathHost = { addresses: readAddresses, sourceAddressFor: findSourceAddress },
 ): Promise<DataPath> {
   const addresses = await host.addresses();
   const isExternal = !addresses.has(address) && !address.startsWith("127.");
   const targets = peers.filter(isIPv4).sort().slice(0, peersMax);
-  // Until peers are known, the route to the external address stands in for the routes to them.
+  // Until peers are known, use the route to the external address as an approximation.
   if (isExternal && targets.length === 0) targets.push(address);
-  const sources = await Promise.all(targets.map((target) => host.towards(target)));
+  const sources = await Promise.all(targets.map((target) => host.sourceAddressFor(target)));
   const mtus = [address, ...sources].flatMap((source) => addresses.get(source ?? "") ?? []);
   return { isExternal, mtu: mtus.length === 0 ? defaultMtu : Math.min(...mtus) };
 }
 
 /**
- * Uses `ip`, because /sys can show another network namespace, and because Node.js omits interfaces
- * without a carrier. The result is not cached, so that a lowered MTU is noticed.
+ * Reads the addresses and MTUs with `ip`, because /sys can show another network namespace and
+ * Node.js omits interfaces without a carrier. The result is not cached, so that a lowered MTU is
+ * detected.
  */
 async function readAddresses(): Promise<ReadonlyMap<string, number>> {
   const text = await new Promise<string>((resolve) => {

@@ -1,4 +1,7 @@
-/** Facts of the host that containers depend on: its resolver, its paths, its processes. */
+/**
+ * Provides the host information that containers depend on, such as its resolver settings, paths and
+ * processes.
+ */
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -13,16 +16,19 @@ import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-so
 import { deviceFiles } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
 
-/** How long `ps` may take. */
+/** The timeout for `ps`. */
 const psTimeoutMs = 5_000;
-/** Most output of `ps`, in bytes. */
+/** The maximum size of the output of `ps`. */
 const psBytesMax: number = 16 * 1024 * 1024;
 
-/** The value that stands for no limit: the kernel's greatest number of open files (fs.nr_open). */
+/**
+ * The value used when the limit is "unlimited": the kernel's default maximum number of open files
+ * (fs.nr_open).
+ */
 const openFilesUnlimited = 1_048_576;
 
-/** Where the kernel has a directory for each processor. */
-const processorsDirectory = "/sys/devices/system/cpu";
+/** The directory in which the kernel has a subdirectory for each CPU. */
+const cpuDirectory = "/sys/devices/system/cpu";
 
 const run = promisify(execFile);
 
@@ -32,10 +38,13 @@ export function createHostFacts(engine: EnginePaths): StaticFacts {
   return { ...hostFacts, bindSource: (path) => resolveBindSource(engine, path) };
 }
 
-/** Looked for once, as dockerd does: it is one question to the kernel for each processor. */
-let heatPaths: Promise<readonly string[]> | null = null;
+/** The paths are looked up only once, as in dockerd, because that takes one system call per CPU. */
+let cachedThrottlePaths: Promise<readonly string[]> | null = null;
 
-/** Small files that each container's start needs are read at once: four trips to the thread pool cost more than the read. */
+/**
+ * The small files that every container start needs are read synchronously, because four round trips
+ * to the thread pool cost more than the read.
+ */
 export const hostFacts: StaticFacts = {
   async resolvConf() {
     try {
@@ -64,8 +73,8 @@ export const hostFacts: StaticFacts = {
   },
   cgroupSupport,
   thermalThrottlePaths() {
-    heatPaths ??= heatPathsBelow(processorsDirectory);
-    return heatPaths;
+    cachedThrottlePaths ??= findThermalThrottlePaths(cpuDirectory);
+    return cachedThrottlePaths;
   },
   devices: devicesAt,
   deviceFiles: () => deviceFiles(),
@@ -81,18 +90,21 @@ export const hostFacts: StaticFacts = {
     } catch (error) {
       const { stderr = "", code } = error as { stderr?: string; code?: unknown };
       const [reason = ""] = stderr.trim().split("\n");
-      const why = code === "ENOENT" ? "it is not installed (package procps)" : reason;
-      throw failure("invalid", `ps: ${why || `exit status ${String(code)}`}`, error);
+      const detail = code === "ENOENT" ? "it is not installed (package procps)" : reason;
+      throw failure("invalid", `ps: ${detail || `exit status ${String(code)}`}`, error);
     }
   },
 };
 
-/** `thermal_throttle` of each processor in `directory` that has one; many virtual machines have none. */
-export async function heatPathsBelow(directory: string): Promise<readonly string[]> {
+/**
+ * Returns the `thermal_throttle` path of each CPU in `directory` that has one. Many virtual
+ * machines have none.
+ */
+export async function findThermalThrottlePaths(directory: string): Promise<readonly string[]> {
   const names = await readdir(directory).catch(() => []);
   const paths = names
     .filter((name) => /^cpu\d+$/.test(name))
     .map((name) => `${directory}/${name}/thermal_throttle`);
-  const there = await Promise.all(paths.map((path) => hostFacts.exists(path)));
-  return paths.filter((_, index) => there[index]);
+  const exists = await Promise.all(paths.map((path) => hostFacts.exists(path)));
+  return paths.filter((_, index) => exists[index]);
 }

@@ -1,4 +1,4 @@
-/** Facts about this machine, read from the kernel: for `docker info` and for placement. */
+/** Reads information about the host from the kernel, for `docker info` and for task placement. */
 
 import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
@@ -9,11 +9,11 @@ import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
 
-/** How long `ip` may take. */
+/** The timeout for `ip`. */
 const ipTimeoutMs = 2_000;
-/** How long its answer holds while addresses stay the same. */
-const linksFreshMs = 60_000;
-/** A connected UDP socket has a port, though nothing is sent to it. */
+/** How long the output of `ip` is cached, provided that the host's addresses do not change. */
+const linksCacheMs = 60_000;
+/** An arbitrary port. Connecting a UDP socket requires one, although nothing is sent. */
 const anyPort = 9;
 
 /** The device group of the interfaces that the core creates, as `ip` prints it. */
@@ -21,22 +21,22 @@ const deviceGroup = String(0x73686f61);
 
 export interface HostInfo {
   readonly kernelVersion: string;
-  /** As `uname -m`. */
+  /** The architecture as `uname -m` prints it. */
   readonly architecture: string;
   readonly operatingSystem: string;
   readonly osVersion: string;
   readonly cpus: number;
-  /** Numbers of the processors and of the memory's nodes, as the kernel lists them: `0-3,8`. */
+  /** The online CPUs and NUMA nodes in the kernel's list format, such as `0-3,8`. */
   readonly processors: string;
   readonly memoryNodes: string;
-  /** The file system of the data root, in docker's word: `extfs`. */
+  /** The type of the data root's file system as Docker names it, such as `extfs`. */
   readonly fileSystem: string;
   readonly memoryBytes: number;
   readonly cgroups: CgroupSupport;
   readonly storage: StorageCheck;
 }
 
-/** Facts that do not change while the daemon runs. */
+/** Returns the host information that does not change while the daemon runs. */
 export async function hostInfo(dataRoot: string, coreBinary: string): Promise<HostInfo> {
   const osRelease = await readFile("/etc/os-release", "utf8").catch(() => "");
   const field = (name: string) =>
@@ -47,26 +47,26 @@ export async function hostInfo(dataRoot: string, coreBinary: string): Promise<Ho
     operatingSystem: field("PRETTY_NAME") || "Linux",
     osVersion: field("VERSION_ID"),
     cpus: availableParallelism(),
-    processors: await online("cpu", `0-${availableParallelism() - 1}`),
-    memoryNodes: await online("node", "0"),
-    fileSystem: await fileSystemOf(dataRoot),
+    processors: await readOnlineList("cpu", `0-${availableParallelism() - 1}`),
+    memoryNodes: await readOnlineList("node", "0"),
+    fileSystem: await detectFileSystem(dataRoot),
     memoryBytes: totalmem(),
     cgroups: cgroupSupport(),
     storage: await checkStorage(coreBinary, dataRoot),
   };
 }
 
-/** Whether this network namespace forwards IPv4 packets at the moment. */
+/** Returns true if IPv4 forwarding is currently enabled in this network namespace. */
 export function forwardsIpv4(): boolean {
   return readFileSync("/proc/sys/net/ipv4/ip_forward", "utf8").trim() !== "0";
 }
 
-async function online(kind: "cpu" | "node", otherwise: string): Promise<string> {
+async function readOnlineList(kind: "cpu" | "node", fallback: string): Promise<string> {
   const text = await readFile(`/sys/devices/system/${kind}/online`, "utf8").catch(() => "");
-  return text.trim() || otherwise;
+  return text.trim() || fallback;
 }
 
-/** Docker's words for the numbers that statfs(2) tells. */
+/** Docker's names for the file system types that statfs(2) returns. */
 const fileSystems: ReadonlyMap<number, string> = new Map([
   [0xef53, "extfs"],
   [0x58465342, "xfs"],
@@ -78,12 +78,15 @@ const fileSystems: ReadonlyMap<number, string> = new Map([
   [0x6969, "nfs"],
 ]);
 
-async function fileSystemOf(path: string): Promise<string> {
+async function detectFileSystem(path: string): Promise<string> {
   const { type } = await statfs(path);
   return fileSystems.get(type) ?? "<unknown>";
 }
 
-/** Destinations of this namespace's IPv4 routes as CIDR (proc(5), /proc/net/route), without the default route and those through our own devices. */
+/**
+ * Returns the destinations of this namespace's IPv4 routes in CIDR notation (proc(5),
+ * /proc/net/route). The default route and routes through Shoal's devices are omitted.
+ */
 export async function ipv4Routes(
   isOwnDevice: (device: string) => boolean,
 ): Promise<readonly string[]> {
@@ -102,7 +105,9 @@ export async function ipv4Routes(
   return [...new Set(routes)];
 }
 
-/** Returns the IPv4 addresses of the other interfaces with their prefix lengths. */
+/**
+ * Returns the IPv4 addresses, with prefix lengths, of all interfaces that do not belong to Shoal.
+ */
 export function connectedNetworks(isOwnDevice: (device: string) => boolean): readonly string[] {
   return Object.entries(networkInterfaces()).flatMap(([name, entries = []]) =>
     isOwnDevice(name)
@@ -111,10 +116,10 @@ export function connectedNetworks(isOwnDevice: (device: string) => boolean): rea
   );
 }
 
-/** Names of this machine's interfaces, also of those without an address. */
+/** Returns the names of all host interfaces, including those without an address. */
 export async function interfaceNames(): Promise<readonly string[]> {
   const table = await readFile("/proc/self/net/dev", "utf8");
-  // Two lines of heading, then `NAME: COUNTERS`.
+  // The file has two header lines, followed by `NAME: COUNTERS` lines.
   return table
     .split("\n")
     .slice(2)
@@ -124,20 +129,31 @@ export async function interfaceNames(): Promise<readonly string[]> {
 interface Link {
   readonly kind: string;
 }
-let known: { readonly addresses: string; readonly at: number; readonly links: Links } | null = null;
+let linksCache: { readonly addresses: string; readonly at: number; readonly links: Links } | null =
+  null;
 type Links = Promise<ReadonlyMap<string, Link>>;
 
-/** Starting a process costs a daemon more than all else it does for a container: `ip` is asked again when addresses changed, or after a minute. */
+/**
+ * Returns the cached links. `ip` runs again only if the addresses have changed or after a minute,
+ * because spawning it costs more than all the daemon's other work for a container.
+ */
 function currentLinks(): Links {
   const addresses = JSON.stringify(networkInterfaces());
   const now = performance.now();
-  if (known === null || known.addresses !== addresses || now - known.at > linksFreshMs) {
-    known = { addresses, at: now, links: readLinks() };
+  if (
+    linksCache === null ||
+    linksCache.addresses !== addresses ||
+    now - linksCache.at > linksCacheMs
+  ) {
+    linksCache = { addresses, at: now, links: readLinks() };
   }
-  return known.links;
+  return linksCache.links;
 }
 
-/** By `ip`, because /sys may show another network namespace's interfaces. Empty when it fails. */
+/**
+ * Reads the links with `ip`, because /sys may show another network namespace. Returns an empty map
+ * if `ip` fails.
+ */
 async function readLinks(): Links {
   const out = await new Promise<string>((resolve) => {
     const args = ["-j", "-d", "link", "show"];
@@ -159,13 +175,16 @@ async function readLinks(): Links {
 
 export interface HostInterface {
   readonly name: string;
-  /** As the kernel says: "device" for a network card, else bridge, veth, vxlan, … For a bridge of Shoal it is "shoal". */
+  /**
+   * The link type from the kernel, such as "bridge", "veth" or "vxlan". It is "device" for a
+   * network card and "shoal" for one of Shoal's bridges.
+   */
   readonly kind: string;
-  /** IPv4, dotted. */
+  /** The IPv4 addresses in dotted notation. */
   readonly addresses: readonly string[];
 }
 
-/** Interfaces of this namespace that have an IPv4 address, without the loopback. */
+/** Returns the interfaces in this namespace that have an IPv4 address, except the loopback. */
 export async function ipv4Interfaces(): Promise<readonly HostInterface[]> {
   const links = await currentLinks();
   return Object.entries(networkInterfaces()).flatMap(([name, entries]) => {
@@ -178,8 +197,11 @@ export async function ipv4Interfaces(): Promise<readonly HostInterface[]> {
   });
 }
 
-/** The address of this machine from which `host` is reached; null when there is no way to it. Sends nothing. */
-export async function addressTowards(host: string): Promise<string | null> {
+/**
+ * Returns the source address of the route to `host`, or null if there is no route. No packet is
+ * sent.
+ */
+export async function findSourceAddress(host: string): Promise<string | null> {
   const socket = createSocket("udp4");
   try {
     return await new Promise((resolve) => {

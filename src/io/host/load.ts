@@ -1,17 +1,17 @@
-/** How busy this machine is, as its kernel counts. */
+/** Measures the host's CPU, memory and disk usage. */
 import { statfs } from "node:fs/promises";
 import { availableParallelism, cpus, freemem, loadavg, totalmem } from "node:os";
 import type { Clock } from "../../lib/clock.ts";
 import type { NodeLoad } from "../../model/node.ts";
 
-/** Between two answers of a load meter. */
+/** The minimum time between two readings of a load meter. */
 const meterSeconds = 3;
 
 export interface HostLoad {
-  /** Processor time since the machine's start, without idle time. */
+  /** The non-idle CPU time since boot. */
   readonly cpuSeconds: number;
   readonly memoryBytes: number;
-  /** Memory that programs could still have. */
+  /** The memory that is still available to processes. */
   readonly memoryAvailableBytes: number;
   readonly load1: number;
 }
@@ -27,7 +27,10 @@ export function hostLoad(): HostLoad {
   };
 }
 
-/** A function that tells the load since its last answer; null until some time has passed. */
+/**
+ * Creates a function that returns the load since its previous reading. It returns null until
+ * `meterSeconds` have passed.
+ */
 export function createLoadMeter(clock: Pick<Clock, "now">): () => NodeLoad | null {
   let before = { at: clock.now(), cpuSeconds: hostLoad().cpuSeconds };
   return () => {
@@ -37,17 +40,23 @@ export function createLoadMeter(clock: Pick<Clock, "now">): () => NodeLoad | nul
     const { cpuSeconds, memoryBytes, memoryAvailableBytes } = hostLoad();
     const busy = (cpuSeconds - before.cpuSeconds) / Math.max(seconds, 1) / availableParallelism();
     before = { at: now, cpuSeconds };
-    return { cpuShare: share(busy), memoryShare: share(1 - memoryAvailableBytes / memoryBytes) };
+    return {
+      cpuShare: roundFraction(busy),
+      memoryShare: roundFraction(1 - memoryAvailableBytes / memoryBytes),
+    };
   };
 }
 
-/** In hundredths, so that small changes are none. */
-function share(value: number): number {
+/**
+ * Clamps a fraction to the range 0 to 1 and rounds it to hundredths, so that small fluctuations do
+ * not count as changes.
+ */
+function roundFraction(value: number): number {
   return Math.round(Math.min(1, Math.max(0, value)) * 100) / 100;
 }
 
-/** Size and free bytes of the file system that has `path`. */
-export async function diskRoom(
+/** Returns the size and available space of the file system that contains `path`. */
+export async function diskSpace(
   path: string,
 ): Promise<{ readonly sizeBytes: number; readonly availableBytes: number }> {
   const { bsize, blocks, bavail } = await statfs(path);

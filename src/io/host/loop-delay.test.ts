@@ -6,7 +6,7 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-test("a stall is reported at once, is counted, and expires with the window", () => {
+test("a stall is reported immediately, is counted, and expires with the window", () => {
   let now = 0;
   vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
   vi.spyOn(performance, "now").mockImplementation(() => now);

@@ -1,4 +1,7 @@
-/** Measures how late the event loop runs its timers. Every request and every Raft message waits that long. */
+/**
+ * Measures how late the event loop runs its timers. Every request and every Raft message is delayed
+ * by the same amount.
+ */
 import { Histogram } from "../../lib/histogram.ts";
 
 const sampleEveryMs = 100;

@@ -1,10 +1,13 @@
-/** The log of a daemon: JSON lines on stderr by pino, written at once so that a crash loses none. */
+/**
+ * The daemon's logger, which writes JSON lines to stderr with pino. Writes are synchronous, so a
+ * crash loses no lines.
+ */
 import { destination, type Logger, pino, stdSerializers } from "pino";
 import type { Log } from "../../lib/log.ts";
 
-/** A Log that writes to the file descriptor `fd` from `level` up. */
+/** Creates a Log that writes messages at `level` or above to the file descriptor `fd`. */
 export function createLog(level: "debug" | "info" | "warn" | "error", fd = 2): Log {
-  // JSON has no form for an Error: without a serializer it is logged as `{}`.
+  // Without a serializer, an Error is logged as `{}`.
   const serializers = { error: stdSerializers.err };
   return wrap(pino({ level, base: null, serializers }, destination({ fd, sync: true })));
 }

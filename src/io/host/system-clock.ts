@@ -1,14 +1,14 @@
-/** Time from the system: the wall clock for what people read, a monotonic one for what we wait for. */
+/** The system's clocks: the wall clock for timestamps, and a monotonic clock for timeouts. */
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 
-/** Longest delay that setTimeout takes, in milliseconds. */
+/** The longest delay that setTimeout accepts. */
 const timeoutMsMax = 2 ** 31 - 1;
 
-function clockOf(read: () => number): Clock {
+function createClock(read: () => number): Clock {
   return {
     now: () => read() as InstantMs,
-    wakeAt(at, callback) {
-      const timer = setTimeout(callback, Math.min(Math.max(at - read(), 0), timeoutMsMax));
+    wakeAt(deadline, callback) {
+      const timer = setTimeout(callback, Math.min(Math.max(deadline - read(), 0), timeoutMsMax));
       return () => clearTimeout(timer);
     },
   };
@@ -17,6 +17,6 @@ function clockOf(read: () => number): Clock {
 const { timeOrigin } = performance;
 
 export const systemClock: Clock = {
-  ...clockOf(() => Date.now()),
-  monotonic: clockOf(() => Math.floor(timeOrigin + performance.now())),
+  ...createClock(() => Date.now()),
+  monotonic: createClock(() => Math.floor(timeOrigin + performance.now())),
 };

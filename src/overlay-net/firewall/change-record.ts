@@ -4,7 +4,7 @@
  */
 import { readFile, readlink } from "node:fs/promises";
 import { join } from "node:path";
-import { readChecked, writeCheckedQuickly } from "../../io/files/checked-json.ts";
+import { readChecked, writeCheckedUnsynced } from "../../io/files/checked-json.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
@@ -57,7 +57,7 @@ export class ChangeRecord {
     this.#changes = { ...this.#changes, [kind]: unique };
     try {
       await this.#writes.run(() =>
-        writeCheckedQuickly(this.#path, { scope: this.#scope, changes: this.#changes }),
+        writeCheckedUnsynced(this.#path, { scope: this.#scope, changes: this.#changes }),
       );
     } catch (error) {
       // A full disk must not prevent containers from getting network access.

@@ -59,9 +59,9 @@ export async function* readJsonFileLog(
   try {
     const files = await existingFiles(path);
     const open = async (file: string) => (await openAt(file, 0))?.handle ?? null;
-    const timeOf = (line: Uint8Array) =>
+    const parseLineTime = (line: Uint8Array) =>
       parseTimestampNs(decodeLine(Buffer.from(line).toString(), path)?.time ?? "");
-    const search = { files, open, timeOf, lineBytesMax };
+    const search = { files, open, parseLineTime, lineBytesMax };
     const start = await findLogStart(search, query.tail, query.sinceNs);
     for (const [fileIndex, file] of files.entries()) {
       if (fileIndex < start.file) continue;

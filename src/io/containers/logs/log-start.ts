@@ -22,7 +22,7 @@ export interface LogSearch {
    * Returns a line's timestamp in nanoseconds since the Unix epoch, or null if it is not a valid
    * record.
    */
-  readonly timeOf: (line: Uint8Array) => bigint | null;
+  readonly parseLineTime: (line: Uint8Array) => bigint | null;
   /** The maximum length of a line. */
   readonly lineBytesMax: number;
 }
@@ -139,14 +139,14 @@ async function lineBefore(
  * file.
  */
 function firstLine(
-  { timeOf }: LogSearch,
+  { parseLineTime }: LogSearch,
   data: Uint8Array,
   offset: number,
 ): { readonly offset: number; readonly timeNs: bigint } | null {
   for (let start = offset === 0 ? 0 : data.indexOf(newline) + 1; ; ) {
     const end = data.indexOf(newline, start);
     if (end < 0) return null;
-    const timeNs = timeOf(data.subarray(start, end));
+    const timeNs = parseLineTime(data.subarray(start, end));
     if (timeNs !== null) return { offset: offset + start, timeNs };
     start = end + 1;
   }
