@@ -7,7 +7,7 @@ import { isJob, type Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { isDirty } from "./dirty.ts";
-import { slotsOf } from "./slots.ts";
+import { serviceSlots } from "./slots.ts";
 
 /** Returns the reason why the service's tasks must not start yet, or null if they can start. */
 export function dependencyWaitReason(service: Service, view: View): string | null {
@@ -91,7 +91,7 @@ function hasCompleted(service: Service, view: View): boolean {
   const { mode } = service.spec;
   const done = new Set<string>();
   const unfinished = new Set<string>();
-  for (const { key, tasks, newest } of slotsOf(view, service.id).values()) {
+  for (const { key, tasks, newest } of serviceSlots(view, service.id).values()) {
     for (const task of tasks) {
       // Changing labels or replicas creates a new spec version without rerunning any task.
       const isCurrent = isJob(service.spec)

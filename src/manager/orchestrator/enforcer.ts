@@ -13,7 +13,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { meetsConstraints } from "./constraints.ts";
-import { changesFitness } from "./service-keys.ts";
+import { affectsEligibility } from "./service-keys.ts";
 import { byAge, isLive } from "./slots.ts";
 
 /** The controller's keys are node IDs. */
@@ -21,7 +21,7 @@ export const enforcerController: Controller = {
   name: "enforcer",
   *keysForChange(change) {
     if (change.table !== "nodes" || change.after === null) return;
-    if (changesFitness(change.before, change.after)) yield change.after.id;
+    if (affectsEligibility(change.before, change.after)) yield change.after.id;
   },
   *keysAtStart(view) {
     for (const node of view.table("nodes").all()) yield node.id;

@@ -9,17 +9,17 @@ import type { ReconcileContext } from "./context.ts";
 import { isDirty } from "./dirty.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { stepSlots } from "./replicated.ts";
-import { isFinished, successor } from "./restart.ts";
-import { DecisionBuilder, desire } from "./rows.ts";
-import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
-import { type Slot, slotsOf } from "./slots.ts";
+import { createSuccessor, isFinished } from "./restart.ts";
+import { DecisionBuilder, setDesiredState } from "./rows.ts";
+import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
+import { type Slot, serviceSlots } from "./slots.ts";
 import { stopOrSuspend } from "./suspension.ts";
 
 /** The controller's keys are service IDs. */
 export const globalController: Controller = {
   name: "global",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "global"),
-  keysAtStart: (view) => servicesOf(view, "global"),
+  keysAtStart: (view) => serviceIdsByMode(view, "global"),
   ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "global") return noChange;
@@ -31,7 +31,7 @@ export const globalController: Controller = {
       out: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
-    const slots = slotsOf(view, service.id);
+    const slots = serviceSlots(view, service.id);
     const wanted = new Map<string, Node>();
     for (const node of view.table("nodes").all()) {
       if (isEligibleForGlobalTask(node, service)) wanted.set(node.id, node);
@@ -74,11 +74,11 @@ function createMissingTasks(
       kept.push(slot);
     } else if (node.spec.availability === "active") {
       if (created === createsPerDecisionMax) {
-        context.out.lookAt(context.now);
+        context.out.requeueAt(context.now);
         break;
       }
       created += 1;
-      const task = successor(context, slot, { slot: 0, nodeId: node.id }, [], null);
+      const task = createSuccessor(context, slot, { slot: 0, nodeId: node.id }, [], null);
       context.out.add([checkRow("services", context.service), task]);
     }
   }
@@ -93,7 +93,7 @@ export function vacateNode({ view, now, out }: ReconcileContext, slot: Slot): vo
   const node = view.table("nodes").get(slot.key);
   if (node === undefined) {
     const remaining = slot.tasks.filter((task) => task.desired !== "remove");
-    out.add(remaining.map((task) => desire(task, "remove", now)));
+    out.add(remaining.map((task) => setDesiredState(task, "remove", now)));
     return;
   }
   const affected = node.state === "down" ? slot.live : [...slot.live, ...slot.suspended];

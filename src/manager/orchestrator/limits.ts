@@ -1,28 +1,52 @@
-/** Limits of the orchestrator, each with its unit. */
+/** Limits and timeouts of the orchestrator. */
 
-/** Time beyond its stop grace after which a stopping task's successor starts anyway: a node that hangs must not block the slot. */
+/**
+ * How long after its stop grace period a task's successor starts anyway, so that a hung node cannot
+ * block the slot.
+ */
 export const stopMarginMs = 60_000;
-/** Time after which a slot of an update that neither runs nor fails counts as failed: else the update would never end. */
+/**
+ * During an update, a slot that neither runs nor fails within this time counts as failed, so that
+ * the update can end.
+ */
 export const progressDeadlineMs = 600_000;
-/** Tasks of one service that one decision may create; the rest follow in the next one. */
+/**
+ * Maximum number of tasks that one reconciliation creates for a service. The next one creates the
+ * rest.
+ */
 export const createsPerDecisionMax = 1_000;
-/** Each decision reads all tasks of its service, so a large service grows by larger steps. */
+/**
+ * Returns the batch size for creating tasks. Each reconciliation reads all tasks of the service, so
+ * a large service grows in larger batches.
+ */
 export function createsPerDecision(existingSlots: number): number {
   return Math.max(createsPerDecisionMax, Math.floor(existingSlots / 8));
 }
-/** The highest slot whose data location is kept while it is scaled away. The locations are part of the service's row. */
+/**
+ * The highest slot whose data location is kept after scaling down. It is limited because the
+ * locations are stored in the service's row.
+ */
 export const rememberedSlotsMax = 1_000;
-/** Failures that a slot's next task is told of: more than placement needs to prefer another node. */
+/**
+ * Maximum number of past failures that a slot's next task inherits. It is more than placement needs
+ * to prefer another node.
+ */
 export const pastFailuresMax = 10;
-/** Time after which a job's scheduled run counts as missed: enough for a new leader. */
+/** A scheduled run counts as missed after this time, which is long enough to elect a new leader. */
 export const lateRunMsMax = 60_000;
-/** How far ahead a schedule is worked out; then it is looked at again. */
+/** How far ahead a schedule is evaluated at a time. */
 export const scheduleAheadMs = 86_400_000;
-/** History of a slot when there is no cluster row to say. */
+/** The task history limit per slot if there is no cluster row. */
 export const defaultTaskHistoryLimit = 5;
-/** Longest wait of a schedule before it looks at the wall clock again, which may have been set meanwhile. */
-export const scheduleLookMs = 60_000;
-/** A clock that is set back by less repeats no scheduled run; by more, the new time counts at once. As in cron. */
+/** The maximum time until a schedule checks the wall clock again, in case the clock was set. */
+export const scheduleCheckMs = 60_000;
+/**
+ * As in cron, setting the clock back by less than this repeats no scheduled run. After a larger
+ * change, the new time applies immediately.
+ */
 export const clockCorrectionMsMin = 10_800_000;
-/** Most that managers' clocks are taken to differ. A row's time that lies further ahead comes from a clock that was wrong. */
+/**
+ * The maximum assumed skew between managers' clocks. A timestamp further in the future came from an
+ * incorrect clock.
+ */
 export const clockSkewMsMax = 10_000;

@@ -1,4 +1,7 @@
-/** Orphans the tasks of nodes that are gone or long down: nobody will report them any more. */
+/**
+ * Marks tasks as orphaned if their node was removed or has been down for a long time, because no
+ * status will be reported for them.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
@@ -8,7 +11,7 @@ import { type Controller, type Decision, noChange } from "../controller.ts";
 import { mayGiveUp, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
 
-/** Keys are ids of nodes, also of those that are gone. */
+/** The controller's keys are node IDs, including those of removed nodes. */
 export const orphanController: Controller = {
   name: "orphans",
   *keysForChange(change, view) {
@@ -29,7 +32,7 @@ export const orphanController: Controller = {
     const node = view.table("nodes").get(key);
     if (!isLost(node)) return noChange;
     const tasks = [...view.table("tasks").by("node", key)].filter(isOnNode);
-    return orphan(node === undefined ? tasks : tasks.filter((task) => !isAwaited(task)), now);
+    return orphan(node === undefined ? tasks : tasks.filter((task) => !canResume(task)), now);
   },
 };
 
@@ -37,12 +40,15 @@ function isLost(node: Node | undefined): boolean {
   return node === undefined || mayGiveUp(node, orphanAfterMs);
 }
 
-/** A task that was never replaced continues however long its node was silent. */
-function isAwaited(task: Task): boolean {
+/**
+ * Returns whether the task is suspended and was never replaced. It can resume however long its node
+ * was silent.
+ */
+function canResume(task: Task): boolean {
   return isSuspended(task) && task.suspension?.isOverdue !== true;
 }
 
-/** Orphans the tasks of a node that will not report any more, which frees their resources. */
+/** Marks tasks as orphaned, which releases their resources. */
 function orphan(tasks: readonly Task[], now: InstantMs): Decision {
   const groups: ActionGroup[] = [];
   for (const task of tasks) {

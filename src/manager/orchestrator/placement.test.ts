@@ -1,4 +1,5 @@
-// Goal: orchestrator and placement get a service on where fewer of its tasks fit than are wanted, and off nodes where it fails.
+// Checks that a service makes progress when not all of its tasks fit, and that it moves off nodes
+// where it fails.
 import { expect, test } from "vitest";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -27,7 +28,7 @@ function worldOf(...nodes: readonly string[]): World {
   return world;
 }
 
-test("an update reaches every task that runs, though one more is wanted than fits", async () => {
+test("an update reaches every running task, even if one replica does not fit", async () => {
   const world = worldOf("n1", "n2");
   const wanted = {
     mode: { kind: "replicated", replicas: 3 },
@@ -90,7 +91,7 @@ test("an update whose tasks fit nowhere stops one slot and waits", async () => {
   expect(world.running("web")).toHaveLength(2);
 });
 
-test("a service that fails five times on a node goes elsewhere, and the next version tries again", async () => {
+test("a service that fails five times on a node moves elsewhere, and its next version tries the node again", async () => {
   const world = worldOf("n1", "n2");
   world.createService("other", specOf(0, { name: "other" }));
   await world.clock.advance(second);

@@ -30,7 +30,7 @@ describe("history of a slot", () => {
     expect(world.tasks("web").length).toBeGreaterThan(10);
   });
 
-  test("is cut when the limit falls", async () => {
+  test("is trimmed when the limit is lowered", async () => {
     const world = await crashing(5, null);
     const [cluster] = world.store.view().table("clusters").all();
     if (cluster === undefined) throw new Error("no cluster row");
@@ -55,7 +55,7 @@ describe("history of a slot", () => {
   });
 });
 
-test("a new leader does not look at slots without history", async () => {
+test("a new leader skips slots without history", async () => {
   const world = await crashing(5, null);
   world.plan = healthy;
   world.createService("well", testServiceSpec({ name: "well" }));

@@ -1,4 +1,7 @@
-/** Controller of task history: keeps the last few tasks of each slot, and deletes what is to be removed and has ended. */
+/**
+ * The task reaper keeps the most recent tasks of each slot, and deletes tasks that are marked for
+ * removal and have ended.
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Service } from "../../model/service.ts";
@@ -9,20 +12,20 @@ import type { Action, Change, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { defaultTaskHistoryLimit } from "./limits.ts";
 import { countsAsAttempt } from "./restart.ts";
-import { desire } from "./rows.ts";
-import { isLive, type Slot, slotOf } from "./slots.ts";
+import { setDesiredState } from "./rows.ts";
+import { buildSlot, isLive, type Slot } from "./slots.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
-/** Keys are slots, `serviceId/slotKey`. */
+/** The controller's keys are slots, in the form `serviceId/slotKey`. */
 export const reaperController: Controller = {
   name: "reaper",
   keysForChange,
   *keysAtStart(view) {
     const keys = new Set<string>();
     for (const task of view.table("tasks").all()) {
-      // Live tasks of a service are never deleted, and most slots have no others.
+      // Skip a service's live tasks. They are never deleted, and most slots have no other tasks.
       if (!isLive(task) || view.table("services").get(task.serviceId) === undefined)
-        keys.add(keyOf(task));
+        keys.add(slotIndexKey(task));
     }
     yield* keys;
   },
@@ -31,7 +34,7 @@ export const reaperController: Controller = {
     const first = rows[0];
     if (first === undefined) return noChange;
     const service = view.table("services").get(first.serviceId);
-    const slot = slotOf(slotKey(first), rows);
+    const slot = buildSlot(slotKey(first), rows);
     const groups = (
       service === undefined ? removeSlot(slot, view, now) : trim(slot, service, view)
     ).map((action) => [action]);
@@ -41,90 +44,107 @@ export const reaperController: Controller = {
 
 function* keysForChange(change: Change, view: View): Iterable<string> {
   if (change.table === "tasks") {
-    if (change.after !== null && matters(change.before, change.after)) yield keyOf(change.after);
+    if (change.after !== null && isRelevantChange(change.before, change.after))
+      yield slotIndexKey(change.after);
   } else if (change.table === "services" && change.after === null && change.before !== null) {
-    for (const task of view.table("tasks").by("service", change.before.id)) yield keyOf(task);
+    for (const task of view.table("tasks").by("service", change.before.id))
+      yield slotIndexKey(task);
   } else if (change.table === "nodes" && change.after === null && change.before !== null) {
-    for (const task of view.table("tasks").by("node", change.before.id)) yield keyOf(task);
+    for (const task of view.table("tasks").by("node", change.before.id)) yield slotIndexKey(task);
   } else if (change.table === "clusters" || change.table === "services") {
-    const limitBefore = limitIn(change);
-    if (limitBefore) yield* concerned(change, view);
+    const limitChanged = affectsHistoryLimit(change);
+    if (limitChanged) yield* affectedSlotKeys(change, view);
   }
 }
 
-/** Whether the change moves how much history is kept. */
-function limitIn(change: Change): boolean {
+/** Returns whether the change affects how much history is kept. */
+function affectsHistoryLimit(change: Change): boolean {
   if (change.table === "clusters") {
     return change.before?.spec.taskHistoryLimit !== change.after?.spec.taskHistoryLimit;
   }
   if (change.table !== "services" || change.before === null || change.after === null) return false;
   return (
-    attemptsOf(change.before) !== attemptsOf(change.after) ||
+    maxRestartAttempts(change.before) !== maxRestartAttempts(change.after) ||
     change.before.updateStatus?.state !== change.after.updateStatus?.state
   );
 }
 
-function* concerned(change: Change, view: View): Iterable<string> {
+function* affectedSlotKeys(change: Change, view: View): Iterable<string> {
   const rows =
     change.table === "services" && change.after !== null
       ? view.table("tasks").by("service", change.after.id)
       : view.table("tasks").all();
   // Live tasks are never deleted.
-  for (const task of rows) if (!isLive(task)) yield keyOf(task);
+  for (const task of rows) if (!isLive(task)) yield slotIndexKey(task);
 }
 
-function matters(before: Task | null, after: Task): boolean {
+function isRelevantChange(before: Task | null, after: Task): boolean {
   if (before === null) return true;
   return before.desired !== after.desired || isEnded(before) !== isEnded(after);
 }
 
-/** Tasks of a service that is gone: told to go, and deleted once they did. */
+/** Marks the tasks of a removed service for removal, and deletes them once they have stopped. */
 function removeSlot(slot: Slot, view: View, now: InstantMs): Action[] {
   return slot.tasks.flatMap((task) => {
     if (isRemovable(task, view)) return [removeRow("tasks", task)];
-    // A container that a user made stays until its node says otherwise, whatever a manager of an earlier release told it.
+    // An attachment stays until its node releases it, even if a manager of an earlier release
+    // marked it for removal.
     if (task.attached !== undefined) {
-      return task.desired === "running" ? [] : [desire(task, "running", now)];
+      return task.desired === "running" ? [] : [setDesiredState(task, "running", now)];
     }
-    return task.desired === "remove" ? [] : [desire(task, "remove", now)];
+    return task.desired === "remove" ? [] : [setDesiredState(task, "remove", now)];
   });
 }
 
-/** Deletes what is to be removed and has ended, and the oldest tasks beyond the limit. */
+/**
+ * Deletes the ended tasks that are marked for removal, and the oldest tasks beyond the history
+ * limit.
+ */
 function trim(slot: Slot, service: Service, view: View): Action[] {
-  const doomed = slot.tasks.filter((task) => task.desired === "remove" && isRemovable(task, view));
+  const toDelete = slot.tasks.filter(
+    (task) => task.desired === "remove" && isRemovable(task, view),
+  );
   const limit = historyLimit(service, view);
-  const pinned = pinnedOf(slot, service);
-  for (const kept of limit < 0 ? [] : historiesOf(slot, service)) {
+  const pinned = findPinnedTask(slot, service);
+  for (const kept of limit < 0 ? [] : splitHistory(slot, service)) {
     let surplus = kept.length - limit;
     for (const task of kept) {
       if (surplus <= 0) break;
-      if (isLive(task) || task === pinned || !isEnded(task) || tellsTheEnd(task, slot, service))
+      if (isLive(task) || task === pinned || !isEnded(task) || recordsSlotEnd(task, slot, service))
         continue;
-      doomed.push(task);
+      toDelete.push(task);
       surplus -= 1;
     }
   }
-  return doomed.map((task) => removeRow("tasks", task));
+  return toDelete.map((task) => removeRow("tasks", task));
 }
 
-/** Restart attempts are counted from rows, so other rows must not push those out of the history. */
-function historiesOf(slot: Slot, service: Service): readonly (readonly Task[])[] {
+/**
+ * Splits a slot's history into separately limited lists. Restart attempts are counted from rows, so
+ * other tasks must not displace them.
+ */
+function splitHistory(slot: Slot, service: Service): readonly (readonly Task[])[] {
   const kept = slot.tasks.filter((task) => task.desired !== "remove");
-  if (attemptsOf(service) === 0) return [kept];
+  if (maxRestartAttempts(service) === 0) return [kept];
   return [kept.filter(countsAsAttempt), kept.filter((task) => !countsAsAttempt(task))];
 }
 
-/** Without this row its slot would look as if it had never been run, and would be run again. */
-function tellsTheEnd(task: Task, slot: Slot, { job }: Service): boolean {
+/**
+ * Returns whether the task records that its slot has finished. Without it, the slot would be run
+ * again.
+ */
+function recordsSlotEnd(task: Task, slot: Slot, { job }: Service): boolean {
   if (job !== undefined && task.jobIteration === job.iteration && task.status.state === "complete")
     return true;
   return slot.live.length === 0 && task === slot.newest;
 }
 
-/** How many tasks a slot may have, live ones included; negative keeps all. Counting restarts needs one more than are allowed. */
+/**
+ * Returns the maximum number of tasks per slot, including live ones. A negative value keeps all.
+ * Counting restarts requires one task more than the maximum attempts.
+ */
 function historyLimit(service: Service, view: View): number {
-  const attempts = attemptsOf(service);
+  const attempts = maxRestartAttempts(service);
   if (attempts > 0 && service.job === undefined) return attempts + 1;
   const [cluster] = view.table("clusters").by("name", "default");
   const limit = cluster?.spec.taskHistoryLimit ?? defaultTaskHistoryLimit;
@@ -132,18 +152,21 @@ function historyLimit(service: Service, view: View): number {
   return attempts > 0 && limit >= 0 ? Math.max(limit, attempts + 1) : limit;
 }
 
-function attemptsOf(service: Service): number {
+function maxRestartAttempts(service: Service): number {
   return service.spec.task.restart?.maxAttempts ?? 0;
 }
 
-/** While an update is watched, the first task it made in the slot is what it is judged by. */
-function pinnedOf(slot: Slot, service: Service): Task | null {
+/**
+ * Returns the first task that an update in progress created in the slot. It is kept because the
+ * update is evaluated by it.
+ */
+function findPinnedTask(slot: Slot, service: Service): Task | null {
   const status = service.updateStatus;
   if (status?.state !== "updating" && status?.state !== "rollback_started") return null;
   return slot.tasks.find((task) => isCreatedByUpdate(task, service)) ?? null;
 }
 
-/** It has ended, or will never run, or its node is gone and cannot say so any more. */
+/** Returns whether the task has ended, will never run, or is on a node that was removed. */
 function isRemovable(task: Task, view: View): boolean {
   if (isTerminal(task.status.state) || isBefore(task.status.state, "assigned")) return true;
   return task.nodeId === null || view.table("nodes").get(task.nodeId) === undefined;
@@ -153,6 +176,6 @@ function isEnded({ status: { state } }: Task): boolean {
   return isTerminal(state) || isBefore(state, "assigned");
 }
 
-function keyOf(task: Task): string {
+function slotIndexKey(task: Task): string {
   return `${task.serviceId}/${slotKey(task)}`;
 }

@@ -16,12 +16,12 @@ const slotsOf = (world: World): number[] =>
     .sort((a, b) => a - b);
 
 describe("a replicated service", () => {
-  test("gets slots from 1, all made in one entry", async () => {
+  test("gets slots numbered from 1, all created in one entry", async () => {
     const world = worldOf("n1", "n2");
     world.createService("web", testServiceSpec({ mode: replicas(50) }));
     const entries = world.proposer.entries.length;
     await world.clock.advance(0);
-    // One entry of tasks, one of placements.
+    // One entry creates the tasks, and another places them.
     expect(world.proposer.entries.length - entries).toBe(2);
     await world.clock.advance(1_000);
     expect(slotsOf(world)).toEqual(Array.from({ length: 50 }, (_, index) => index + 1));
@@ -74,7 +74,7 @@ describe("a replicated service", () => {
     expect(old).toMatchObject({ desired: "shutdown", status: { state: "shutdown", error: null } });
   });
 
-  test("moves the tasks of a node that is down, at once", async () => {
+  test("immediately moves the tasks of a node that is down", async () => {
     const world = worldOf("n1", "n2");
     world.createService("web", testServiceSpec({ mode: replicas(4) }));
     await world.clock.advance(1_000);
@@ -83,14 +83,14 @@ describe("a replicated service", () => {
     await world.clock.advance(100);
     const up = world.running("web").filter(({ nodeId }) => nodeId === "n2");
     expect(up).toHaveLength(4);
-    // The node comes back and hears that its old tasks are to stop.
+    // The node returns and is instructed to stop its old tasks.
     world.dark.delete("n1");
     world.setNode("n1", { state: "ready" });
     const old = world.tasks("web").filter(({ nodeId }) => nodeId === "n1");
     expect(old.map(({ desired }) => desired)).toEqual(["shutdown", "shutdown"]);
   });
 
-  test("moves the tasks of a drained node one after the other in each slot", async () => {
+  test("stops each task on a drained node before starting its replacement", async () => {
     const world = worldOf("n1", "n2");
     world.plan = { ...healthy, stopMs: () => 3_000 };
     world.createService("web", testServiceSpec({ mode: replicas(4) }));
@@ -115,7 +115,7 @@ describe("a replicated service", () => {
     expect(world.service("web").updateStatus).toBeNull();
   });
 
-  test("is gone with all its tasks when its row goes", async () => {
+  test("loses all its tasks when its row is removed", async () => {
     const world = worldOf("n1", "n2");
     world.createService("web", testServiceSpec({ mode: replicas(5) }));
     await world.clock.advance(1_000);

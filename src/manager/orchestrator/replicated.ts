@@ -1,4 +1,7 @@
-/** Controller of replicated services: so many slots, each with one task that is what the service wants. */
+/**
+ * The controller for replicated services, which maintains the desired number of slots, each with
+ * one up-to-date task.
+ */
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { checkRow } from "../../store/actions.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
@@ -8,19 +11,19 @@ import { isDirty } from "./dirty.ts";
 import { recordHomes } from "./homes.ts";
 import { createsPerDecision } from "./limits.ts";
 import { stepMove } from "./move.ts";
-import { isFinished, stepSlot, successor } from "./restart.ts";
-import { DecisionBuilder, desire } from "./rows.ts";
+import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
+import { DecisionBuilder, setDesiredState } from "./rows.ts";
 import { freeNumbers, keepOrder } from "./scale.ts";
-import { serviceKeysForChange, servicesOf } from "./service-keys.ts";
-import { type Slot, slotsAmong } from "./slots.ts";
+import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
+import { groupBySlot, type Slot } from "./slots.ts";
 import { stepSuspended } from "./suspension.ts";
 import { planUpdate, startSlot } from "./update.ts";
 
-/** Keys are ids of services. */
+/** The controller's keys are service IDs. */
 export const replicatedController: Controller = {
   name: "replicated",
   keysForChange: (change, view) => serviceKeysForChange(change, view, "replicated"),
-  keysAtStart: (view) => servicesOf(view, "replicated"),
+  keysAtStart: (view) => serviceIdsByMode(view, "replicated"),
   ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "replicated") return noChange;
@@ -32,7 +35,7 @@ export const replicatedController: Controller = {
       out: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
-    const slots = yield* slotsAmong(view.table("tasks").by("service", service.id));
+    const slots = yield* groupBySlot(view.table("tasks").by("service", service.id));
     const homes = recordHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const counted = yield* filterInSteps(
@@ -49,7 +52,10 @@ export const replicatedController: Controller = {
   }),
 };
 
-/** Moves the update on, and every slot that the update does not touch now. `mayReplace` says where something new may start. */
+/**
+ * Advances the rolling update, and reconciles the slots that it does not replace now. `mayReplace`
+ * selects the slots in which new tasks may start.
+ */
 export function* stepSlots(
   context: ReconcileContext,
   slots: readonly Slot[],
@@ -63,40 +69,43 @@ export function* stepSlots(
       else if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace(slot));
     });
   }
-  // Last: the groups before it hold themselves to the service as it was read.
+  // Write the service last, because the earlier groups check the version that was read.
   if (plan.service !== null) context.out.add([plan.service]);
 }
 
-/** Adds or removes slots, and returns those that stay, by number. The last of `counted` are removed first. */
+/**
+ * Adds or removes slots, and returns the remaining ones sorted by number. Slots at the end of
+ * `counted` are removed first.
+ */
 function* scale(
   context: ReconcileContext,
   slots: ReadonlyMap<string, Slot>,
   counted: readonly Slot[],
   replicas: number,
 ): Steps<readonly Slot[]> {
-  yield* eachInSteps(counted.slice(replicas), (victim) => remove(context, victim));
+  yield* eachInSteps(counted.slice(replicas), (victim) => removeSlot(context, victim));
   const kept = yield* sortInSteps(counted.slice(0, replicas), (a, b) => a.number - b.number);
 
   const missing = Math.max(0, replicas - counted.length);
-  const now = Math.min(missing, createsPerDecision(counted.length));
+  const createCount = Math.min(missing, createsPerDecision(counted.length));
   const used = new Set<number>();
   yield* eachInSteps(counted, ({ number }) => used.add(number));
-  yield* eachInSteps(freeNumbers(used, now), (number) => {
+  yield* eachInSteps(freeNumbers(used, createCount), (number) => {
     used.add(number);
-    const place = { slot: number, nodeId: null };
-    const task = successor(context, slots.get(String(number)), place, [], null);
+    const target = { slot: number, nodeId: null };
+    const task = createSuccessor(context, slots.get(String(number)), target, [], null);
     context.out.add([checkRow("services", context.service), task]);
   });
-  if (missing > now) context.out.lookAt(context.now);
+  if (missing > createCount) context.out.requeueAt(context.now);
 
-  // Ended tasks of slots that are not wanted any more are removed too: their history belongs to no slot.
+  // Also remove the ended tasks of slots that no longer exist.
   yield* eachInSteps(slots.values(), (slot) => {
-    if (!used.has(slot.number)) remove(context, slot);
+    if (!used.has(slot.number)) removeSlot(context, slot);
   });
   return kept;
 }
 
-function remove(context: ReconcileContext, slot: Slot): void {
-  const present = slot.tasks.filter((task) => task.desired !== "remove");
-  context.out.add(present.map((task) => desire(task, "remove", context.now)));
+function removeSlot(context: ReconcileContext, slot: Slot): void {
+  const remaining = slot.tasks.filter((task) => task.desired !== "remove");
+  context.out.add(remaining.map((task) => setDesiredState(task, "remove", context.now)));
 }

@@ -24,7 +24,7 @@ async function worldWith(restart: RestartPolicy | null, plan: Partial<World["pla
 const failing: Partial<World["plan"]> = { end: () => ({ afterMs: 100, state: "failed" }) };
 
 describe("a task that ends", () => {
-  test("has a replacement at once that runs after 5 s", async () => {
+  test("gets a replacement immediately, which starts after 5 s", async () => {
     const world = await worldWith(null, failing);
     await world.clock.advance(100);
     expect(
@@ -39,11 +39,11 @@ describe("a task that ends", () => {
     expect(world.running("web")).toHaveLength(1);
   });
 
-  test("waits longer after each failure in a row where a label allows it", async () => {
+  test("waits longer after each consecutive failure if a label enables backoff", async () => {
     const world = createWorld(orchestratorControllers);
     world.addNodes("n1");
     const made: string[] = [];
-    // Its fifth run lasts.
+    // The fifth task runs for a long time.
     const end = ({ id }: Task) =>
       ({ afterMs: made.indexOf(id) === 4 ? 9 * second : 100, state: "failed" }) as const;
     world.plan = { ...healthy, end };
@@ -80,7 +80,7 @@ describe("a task that ends", () => {
     expect(world.loop.isIdle()).toBe(true);
   });
 
-  test("is restarted as often as maxAttempts says, and no more", async () => {
+  test("is restarted at most maxAttempts times", async () => {
     const world = await worldWith(policy({ maxAttempts: 2, delayNs: 1e9 }), failing);
     await world.clock.advance(60 * second);
     expect(world.tasks("web")).toHaveLength(3);
@@ -95,14 +95,14 @@ describe("a task that ends", () => {
     expect(live).toHaveLength(1);
   });
 
-  test("rejected while it waits serves its own delay first", async () => {
+  test("is replaced only after its own delay if it is rejected while waiting", async () => {
     const world = await worldWith(null, { end: () => ({ afterMs: 0, state: "rejected" }) });
     let made = 0;
     world.store.watch(({ changes }) => {
       made += changes.filter(({ table, before }) => table === "tasks" && before === null).length;
     });
     await world.clock.advance(31 * second);
-    // One each 5 s, not one each 10 ms.
+    // Expect one task every 5 s, not every 10 ms.
     expect(made).toBeGreaterThanOrEqual(5);
     expect(made).toBeLessThanOrEqual(7);
   });
@@ -120,7 +120,7 @@ describe("a task that ends", () => {
 });
 
 describe("a task that takes long to stop", () => {
-  test("keeps its successor waiting for its own grace and a minute", async () => {
+  test("delays its successor for its stop grace period plus a minute", async () => {
     const world = createWorld(orchestratorControllers);
     world.addNodes("n1", "n2");
     const container = { ...testTaskSpec().container, stopGraceNs: 90e9 };
@@ -136,7 +136,7 @@ describe("a task that takes long to stop", () => {
     expect([...world.mostRunning.values()]).toEqual([1]);
   });
 
-  test("is given up after that", async () => {
+  test("no longer blocks its successor after that", async () => {
     const world = createWorld(orchestratorControllers);
     world.addNodes("n1", "n2");
     world.createService("web", testServiceSpec());

@@ -1,4 +1,7 @@
-/** Restart policy: whether an ended task is replaced, when its replacement may run, and the replacing (swarmkit manager/orchestrator/restart). */
+/**
+ * Implements the restart policy, which decides whether an ended task is replaced and when the
+ * replacement may start (swarmkit manager/orchestrator/restart).
+ */
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { defaultRestart } from "../../model/defaults.ts";
@@ -14,13 +17,14 @@ import { dataLocation } from "./data-location.ts";
 import { dependencyWaitReason } from "./dependencies.ts";
 import { homeNodeId } from "./homes.ts";
 import { pastFailuresMax } from "./limits.ts";
-import { createTask, desire, type NewTask } from "./rows.ts";
-import { isOver, lossOf, type Slot, startTime, stoppingOf } from "./slots.ts";
+import { createTask, type NewTask, setDesiredState } from "./rows.ts";
+import { hasStopped, nodeLossReason, type Slot, startTime, stoppingTasks } from "./slots.ts";
 import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
 
 /**
- * Whether the policy of `task` lets it be replaced. Attempts are counted from the rows of its slot: those of its spec
- * version, and of its job's run, but the first; the reaper keeps as many as this needs.
+ * Returns whether the restart policy allows replacing `task`. The attempts are the slot's tasks
+ * with the same spec version and job run, excluding the first. The reaper keeps enough rows to
+ * count them.
  */
 function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null): boolean {
   if (task.madeRoomFor !== undefined) return true;
@@ -41,19 +45,23 @@ function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null)
   return counted.length < policy.maxAttempts;
 }
 
-/** Returns false for a task that did not fail: it was moved, made room, or its node fell silent or was shut down. */
+/**
+ * Returns false for a task that is not a restart attempt, because it is part of a move, was
+ * preempted, or lost its node.
+ */
 export function countsAsAttempt({ replaces, madeRoomFor, stopReason }: Task): boolean {
   return replaces === undefined && madeRoomFor === undefined && stopReason == null;
 }
 
-/** Whether a slot without live task stays so: its youngest task ended and is not to be restarted. */
+/** Returns whether the slot has no live task and its newest task must not be restarted. */
 export function isFinished(slot: Slot): boolean {
   return slot.live.length === 0 && slot.newest !== null && !shouldRestart(slot.newest, slot);
 }
 
 /**
- * One step of a slot that is to be kept: replaces what ended or lost its node, lets waiting tasks run, stops what is too
- * many. `mayReplace` is false where nothing new may start (the paused node of a global service).
+ * Reconciles a slot that is kept. It replaces tasks that ended or lost their node, stops surplus
+ * tasks and starts waiting ones. `mayReplace` is false if no new task may start, as on a global
+ * service's paused node.
  */
 export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
   if (replaceBroken(context, slot, mayReplace)) return;
@@ -61,51 +69,58 @@ export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: bool
   startWaiting(context, slot);
 }
 
-/** The new task of a slot where nothing is left to run: at once, or behind what still stops there. */
-export function successor(
+/**
+ * Creates the next task of a slot. It starts immediately, or after the slot's stopping tasks, its
+ * delay and its dependencies.
+ */
+export function createSuccessor(
   context: ReconcileContext,
   slot: Slot | undefined,
-  place: Pick<NewTask, "slot" | "nodeId" | "replaces">,
+  target: Pick<NewTask, "slot" | "nodeId" | "replaces">,
   alsoStopping: readonly Task[],
   startNotBefore: InstantMs | null,
 ): Action {
   const { view, now } = context;
   const stopping = [
-    ...(slot === undefined ? [] : stoppingOf(slot, view)),
-    ...alsoStopping.filter((task) => !isOver(task, view)),
+    ...(slot === undefined ? [] : stoppingTasks(slot, view)),
+    ...alsoStopping.filter((task) => !hasStopped(task, view)),
   ];
   const waitsFor = stopping.at(-1)?.id ?? null;
   const waits =
     waitsFor !== null ||
     (startNotBefore !== null && startNotBefore > now) ||
     dependencyWaitReason(context.service, view) !== null;
-  const home = place.replaces === undefined ? homeNodeId(context.service, place.slot, view) : null;
+  const home =
+    target.replaces === undefined ? homeNodeId(context.service, target.slot, view) : null;
   const task = {
-    ...place,
-    nodeId: place.nodeId ?? home,
+    ...target,
+    nodeId: target.nodeId ?? home,
     desired: waits ? "ready" : "running",
     startNotBefore,
     waitsFor,
-    pastFailures: pastFailuresOf(slot?.newest ?? null, context),
-    data: dataLocation(context.service, place.slot, view),
+    pastFailures: inheritedFailures(slot?.newest ?? null, context),
+    data: dataLocation(context.service, target.slot, view),
   } as const;
   return createTask(context.service, task, now, context.random);
 }
 
-/** Recent failures that the successor of `task` inherits, so that placement avoids the nodes where they happened. */
-function pastFailuresOf(
+/**
+ * Returns the recent failures that the successor of `task` inherits, so that placement avoids those
+ * nodes.
+ */
+function inheritedFailures(
   task: Task | null,
   { service, now }: ReconcileContext,
 ): readonly PastFailure[] {
   if (task === null || task.specVersion !== service.specVersion) return [];
   const { nodeId, pastFailures = [] } = task;
-  const own = nodeId !== null && isFailure(task) ? [{ nodeId, at: endedAt(task) }] : [];
-  return [...pastFailures, ...own]
+  const ownFailure = nodeId !== null && isFailure(task) ? [{ nodeId, at: endedAt(task) }] : [];
+  return [...pastFailures, ...ownFailure]
     .filter(({ at }) => after(at, failureMemoryMs) > now)
     .slice(-pastFailuresMax);
 }
 
-/** When a task ended, by a manager's clock where one stored it. */
+/** Returns when a task ended, preferring the time at which a manager stored the status. */
 export function endedAt(task: Task): InstantMs {
   return task.status.appliedAt ?? task.status.at;
 }
@@ -113,63 +128,78 @@ export function endedAt(task: Task): InstantMs {
 function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolean): boolean {
   const { view, now, out } = context;
   const broken = slot.live.filter(
-    (task) => isTerminal(task.status.state) || lossOf(task, view) !== null,
+    (task) => isTerminal(task.status.state) || nodeLossReason(task, view) !== null,
   );
   if (broken.length === 0) return false;
-  const sound = slot.live.filter((task) => !broken.includes(task));
+  const healthy = slot.live.filter((task) => !broken.includes(task));
   const actions: Action[] = [];
   let replacement: Action | null = null;
   for (const task of broken) {
     const ended = isTerminal(task.status.state);
     const mayEndAt = ended && task.desired === "ready" ? startTime(task, slot, view, now) : now;
     if (mayEndAt > now) {
-      // It failed while still in its own delay: that one is served first, or a task that always fails would spin.
-      out.lookAt(mayEndAt);
+      // The task failed during its own restart delay. Wait for that delay, or a task that always
+      // fails would restart in a tight loop.
+      out.requeueAt(mayEndAt);
       continue;
     }
     actions.push(stopOrSuspend(task, view, now));
-    if (!mayReplace || replacement !== null || !isNeeded(context, task, sound)) continue;
+    if (!mayReplace || replacement !== null || !needsReplacement(context, task, healthy)) continue;
     const isLost = isOnDownNode(task, view) || isLostToShutdown(task, view);
     if (!shouldRestart(task, slot, isLost)) continue;
     const startNotBefore = ended && !isLost ? restartTime(task, context) : now;
-    const place = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
-    replacement = successor(context, slot, place, broken, startNotBefore);
+    const target = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
+    replacement = createSuccessor(context, slot, target, broken, startNotBefore);
   }
   if (replacement !== null) actions.push(checkRow("services", context.service), replacement);
   out.add(actions);
   return actions.length > 0;
 }
 
-/** A broken task wants a replacement unless another task of the slot stands in for it. */
-function isNeeded(context: ReconcileContext, task: Task, sound: readonly Task[]): boolean {
-  if (sound.length === 0) return true;
-  return !context.isDirty(task) && sound.every((other) => context.isDirty(other));
+/**
+ * Returns whether a broken task needs a replacement, which it does unless another task of the slot
+ * can take its place.
+ */
+function needsReplacement(
+  context: ReconcileContext,
+  task: Task,
+  healthy: readonly Task[],
+): boolean {
+  if (healthy.length === 0) return true;
+  return !context.isDirty(task) && healthy.every((other) => context.isDirty(other));
 }
 
-/** End of the restart delay; it counts from the failure, so that a change of leader does not lengthen it. */
+/**
+ * Returns the end of the restart delay. It is measured from the failure, so that a leader change
+ * does not extend it.
+ */
 export function restartTime(task: Task, { service, now }: ReconcileContext): InstantMs {
   const { startNotBefore, runningAt, spec } = task;
   const failedAt = Math.min(now, Math.max(endedAt(task), startNotBefore ?? 0)) as InstantMs;
   const delayMs = (spec.restart?.delayNs ?? defaultRestart.delayNs) / nsPerMs;
-  // The delay of a row is from its making to its start; one of another spec counts for nothing.
-  const isSame = task.specVersion === service.specVersion && startNotBefore !== null;
-  const lastMs = isSame ? Math.max(0, startNotBefore - task.meta.createdAt) : 0;
+  // The failed task's delay is the time from its creation to its start. It is ignored if the task
+  // has an older spec.
+  const isSameSpec = task.specVersion === service.specVersion && startNotBefore !== null;
+  const lastMs = isSameSpec ? Math.max(0, startNotBefore - task.meta.createdAt) : 0;
   const ranMs = runningAt == null ? 0 : endedAt(task) - runningAt;
   return after(failedAt, restartDelayMs(service.spec.labels, delayMs, lastMs, ranMs));
 }
 
-/** More than one live task: keeps the one that the service wants most. Two stay only while a start-first update waits for the new one. */
+/**
+ * Stops surplus live tasks and keeps the best one. Two remain only while a start-first update waits
+ * for the new task.
+ */
 function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
   if (slot.live.length < 2) return false;
   const clean = slot.live.filter((task) => !context.isDirty(task)).sort(byProgress);
   const dirty = slot.live.filter((task) => context.isDirty(task)).sort(byProgress);
-  const cleanRuns = clean[0]?.status.state === "running";
-  const surplus = [...clean.slice(1), ...(cleanRuns ? dirty : dirty.slice(1))];
-  context.out.add(surplus.map((task) => desire(task, "shutdown", context.now)));
+  const isCleanRunning = clean[0]?.status.state === "running";
+  const surplus = [...clean.slice(1), ...(isCleanRunning ? dirty : dirty.slice(1))];
+  context.out.add(surplus.map((task) => setDesiredState(task, "shutdown", context.now)));
   return surplus.length > 0;
 }
 
-/** Running first, then what is meant to run, then the oldest. */
+/** Orders running tasks first, then those with the desired state running, then by age. */
 function byProgress(a: Task, b: Task): number {
   const order = (task: Task): number =>
     task.status.state === "running" ? 0 : task.desired === "running" ? 1 : 2;
@@ -180,12 +210,13 @@ export function startWaiting({ service, view, now, out }: ReconcileContext, slot
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
     const at = startTime(task, slot, view, now);
-    const wait = dependencyWaitReason(service, view);
-    if (at > now) out.lookAt(at);
-    else if (wait === null) out.add([desire(task, "running", now)]);
-    // Its node has said all that it will until the task may start: the reason stands in the row until then.
-    else if (task.status.state === "ready" && task.status.error !== wait) {
-      out.add([updateRow("tasks", task, { status: { ...task.status, error: wait } })]);
+    const waitReason = dependencyWaitReason(service, view);
+    if (at > now) out.requeueAt(at);
+    else if (waitReason === null) out.add([setDesiredState(task, "running", now)]);
+    // The node sends no more reports until the task starts, so the reason can be stored without
+    // being overwritten.
+    else if (task.status.state === "ready" && task.status.error !== waitReason) {
+      out.add([updateRow("tasks", task, { status: { ...task.status, error: waitReason } })]);
     }
   }
 }

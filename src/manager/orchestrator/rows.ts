@@ -1,4 +1,4 @@
-/** Makes the rows and actions that the orchestrator writes. */
+/** Builds the rows and actions that the orchestrator writes. */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -9,7 +9,7 @@ import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup } from "../../store/types.ts";
 import type { Decision } from "../controller.ts";
 
-/** Collects the groups of one decision and the earliest time to look again. */
+/** Collects the action groups of one reconciliation and the earliest requeue time. */
 export class DecisionBuilder {
   readonly groups: ActionGroup[] = [];
   #requeueAt: InstantMs | null = null;
@@ -19,8 +19,8 @@ export class DecisionBuilder {
     if (group.length > 0) this.groups.push(group);
   }
 
-  /** Asks for another look at `at`, or before. */
-  lookAt(at: InstantMs): void {
+  /** Requests another reconciliation no later than `at`. */
+  requeueAt(at: InstantMs): void {
     if (this.#requeueAt === null || at < this.#requeueAt) this.#requeueAt = at;
   }
 
@@ -31,7 +31,7 @@ export class DecisionBuilder {
 
 export interface NewTask {
   readonly slot: number;
-  /** Set for a global service: the node is the task's identity. */
+  /** The node, if it is predetermined, as it is for a global service. */
   readonly nodeId: string | null;
   readonly desired: "ready" | "running";
   readonly startNotBefore: InstantMs | null;
@@ -46,7 +46,7 @@ function needsAllocator({ spec }: Service): boolean {
   return spec.task.networks.length > 0 || spec.ports.length > 0;
 }
 
-/** Creates a task from the service's spec as it is now. */
+/** Creates a task from the service's current spec. */
 export function createTask(
   service: Service,
   { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [], replaces, data }: NewTask,
@@ -87,10 +87,10 @@ export function createTask(
 }
 
 /**
- * Changes a task's desired state, which also ends its suspension. A task that is to stop before
- * it had a node ends here, since no node will report it.
+ * Changes a task's desired state, which also ends its suspension. An unassigned task that must stop
+ * is marked as shut down here, because no node will report it.
  */
-export function desire(
+export function setDesiredState(
   task: Task,
   desired: TaskState,
   now: InstantMs,

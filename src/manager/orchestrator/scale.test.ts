@@ -5,7 +5,7 @@ import type { Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { testService, testServiceSpec, testTask } from "../testing/rows.ts";
 import { freeNumbers, keepOrder } from "./scale.ts";
-import { type Slot, slotOf } from "./slots.ts";
+import { buildSlot, type Slot } from "./slots.ts";
 
 const service: Service = {
   ...testService("web", testServiceSpec()),
@@ -21,7 +21,7 @@ function task(slot: number, nodeId: string | null, state: TaskState): Task {
   return { ...row, status: { ...row.status, state }, meta: service.meta };
 }
 const slot = (number: number, nodeId: string | null, state: TaskState = "running"): Slot =>
-  slotOf(String(number), [task(number, nodeId, state)]);
+  buildSlot(String(number), [task(number, nodeId, state)]);
 
 test.each<[string, readonly Slot[], readonly number[]]>([
   ["higher numbers go first", [slot(3, "a"), slot(1, "a"), slot(2, "a")], [1, 2, 3]],
@@ -35,13 +35,13 @@ test.each<[string, readonly Slot[], readonly number[]]>([
     "what has no node, or two tasks, goes first of all",
     [
       slot(1, null, "new"),
-      slotOf("2", [task(2, "a", "running"), task(2, "b", "running")]),
+      buildSlot("2", [task(2, "a", "running"), task(2, "b", "running")]),
       slot(3, "a"),
       slot(4, "a"),
     ],
     [3, 4, 2, 1],
   ],
-])("order of keeping: %s", (_what, slots, expected) => {
+])("the order in which slots are kept: %s", (_what, slots, expected) => {
   expect(finish(keepOrder(slots)).map(({ number }) => number)).toEqual(expected);
 });
 

@@ -5,13 +5,13 @@ import { instant } from "../../model/testing/rows.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
-import { nextRunOf } from "./schedule.ts";
+import { decideNextRun } from "./schedule.ts";
 
 const minute = 60_000;
 const hour: number = 60 * minute;
 const at = (hours: number, minutes = 0) => instant(hours * hour + minutes * minute);
 
-describe("the next run of a job that is due at each full hour", () => {
+describe("the next run of an hourly job", () => {
   test.each([
     ["waits for its time", {}, at(1), at(1), at(1, 30), at(2)],
     ["begins when it is due", {}, at(1), at(1, 10), at(2), "now"],
@@ -28,7 +28,7 @@ describe("the next run of a job that is due at each full hour", () => {
       ...Object.fromEntries(labels),
     });
     if (schedule === null) throw new Error("no schedule");
-    expect(nextRunOf(schedule, since, endedAt, now)).toBe(next);
+    expect(decideNextRun(schedule, since, endedAt, now)).toBe(next);
   });
 });
 
@@ -40,7 +40,7 @@ const specOf = (forceUpdate: number, labels: ServiceSpec["labels"] = {}): Servic
     task: testTaskSpec({ forceUpdate }),
   });
 
-/** Counts the tasks that ran. */
+/** Creates a test cluster and counts the tasks that run. */
 function start(): { readonly world: World; readonly runs: () => number } {
   const world = createWorld(orchestratorControllers);
   world.plan = { ...healthy, end: () => ({ afterMs: 1_000, state: "complete" }) };
@@ -57,11 +57,11 @@ function start(): { readonly world: World; readonly runs: () => number } {
 }
 
 describe("a job with a schedule", () => {
-  test("runs at its times, whoever leads, and not when it is made or changed", async () => {
+  test("runs on schedule under any leader, and not when it is created or updated", async () => {
     const { world, runs } = start();
     expect(world.service("job").job?.startedAt).toBeNull();
     world.updateService("job", specOf(0, { other: "label" }));
-    // The clock of the test begins 6 minutes 40 s before a time that is due.
+    // The test's clock starts 6 minutes 40 s before a scheduled time.
     await world.clock.advance(6 * minute);
     expect(runs()).toBe(0);
     await world.clock.advance(minute);
@@ -75,7 +75,7 @@ describe("a job with a schedule", () => {
     expect(world.service("job").job?.iteration).toBe(1);
   });
 
-  test("runs at once when it is forced", async () => {
+  test("runs immediately when it is forced", async () => {
     const { world, runs } = start();
     world.updateService("job", specOf(1));
     await world.clock.advance(minute);

@@ -1,4 +1,4 @@
-/** Which services a change makes worth another look. */
+/** Determines which services must be reconciled after a change. */
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
@@ -8,9 +8,9 @@ import type { Change, View } from "../../store/types.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { dependentServiceIds } from "./dependencies.ts";
 import { isDeepEqual } from "./dirty.ts";
-import { lossOf } from "./slots.ts";
+import { nodeLossReason } from "./slots.ts";
 
-/** Ids of the services of `mode` that `change` may concern. */
+/** Yields the IDs of the services in `mode` that `change` may affect. */
 export function* serviceKeysForChange(
   change: Change,
   view: View,
@@ -23,41 +23,45 @@ export function* serviceKeysForChange(
     if (change.after?.spec.mode.kind === mode) yield change.after.id;
   } else if (change.table === "tasks") {
     const task = change.after ?? change.before;
-    if (task === null || !matters(change.before, change.after, view)) return;
+    if (task === null || !isRelevantChange(change.before, change.after, view)) return;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
   } else if (change.table === "nodes") {
-    yield* servicesOfNode(change.before, change.after, view, mode);
+    yield* servicesAffectedByNode(change.before, change.after, view, mode);
   } else if (change.table === "clusters") {
     if (waitsDiffer(change.before?.spec.labels, change.after?.spec.labels)) {
-      yield* servicesOf(view, mode);
+      yield* serviceIdsByMode(view, mode);
     }
   }
 }
 
-/** Ids of all services of `mode`. */
-export function* servicesOf(view: View, mode: ServiceMode["kind"]): Iterable<string> {
+/** Yields the IDs of all services in `mode`. */
+export function* serviceIdsByMode(view: View, mode: ServiceMode["kind"]): Iterable<string> {
   for (const service of view.table("services").by("mode", mode)) yield service.id;
 }
 
-/** Most of a task's start decides nothing, and makes no work: a look at a service costs as much as it has tasks. */
-function matters(before: Task | null, after: Task | null, view: View): boolean {
+/**
+ * Returns whether a task change needs a reconciliation. Most startup transitions do not, and
+ * skipping them matters because each reconciliation reads all tasks of the service.
+ */
+function isRelevantChange(before: Task | null, after: Task | null, view: View): boolean {
   if (before === null || after === null || before.desired !== after.desired) return true;
   if (isSuspended(before) || isSuspended(after)) return true;
-  // Prepared, and not told yet what else it waits for.
+  // The task is prepared, but its reason for waiting has not been stored yet.
   const isHeld = after.desired === "ready" && after.status.state === "ready";
   if (isHeld && after.status.error === null) return true;
-  const phase = phaseOf(after);
-  // It fits on no node: an update need not wait for it.
-  const isToldWhy = phase === 0 && before.status.error === null && after.status.error !== null;
-  if (isToldWhy) return isUpdating(after, view) || after.replaces !== undefined;
-  if (phase === phaseOf(before)) return false;
-  // Placed: on a node that was lost in that moment.
-  if (phase === 1) return lossOf(after, view) !== null;
-  // Running: of use to an update, to whatever else is in the slot, and where the slot is to stay.
+  const phase = lifecyclePhase(after);
+  // The task fits on no node, so an update need not wait for it.
+  const becameUnschedulable =
+    phase === 0 && before.status.error === null && after.status.error !== null;
+  if (becameUnschedulable) return isUpdating(after, view) || after.replaces !== undefined;
+  if (phase === lifecyclePhase(before)) return false;
+  // A new assignment matters only if the node was lost at the same time.
+  if (phase === 1) return nodeLossReason(after, view) !== null;
+  // A newly running task matters to an update, to other tasks in its slot, and to a sticky service.
   if (phase === 2) {
     const spec = view.table("services").get(after.serviceId)?.spec;
-    const isSettling = spec !== undefined && isSticky(spec);
-    return isSettling || isUpdating(after, view) || sharesSlot(after, view);
+    const isStickyService = spec !== undefined && isSticky(spec);
+    return isStickyService || isUpdating(after, view) || sharesSlot(after, view);
   }
   return true;
 }
@@ -76,13 +80,13 @@ function sharesSlot(task: Task, view: View): boolean {
   return false;
 }
 
-function phaseOf({ status: { state } }: Task): number {
+function lifecyclePhase({ status: { state } }: Task): number {
   if (isBefore(state, "assigned")) return 0;
   if (isBefore(state, "running")) return 1;
   return isTerminal(state) ? 3 : 2;
 }
 
-function* servicesOfNode(
+function* servicesAffectedByNode(
   before: Node | null,
   after: Node | null,
   view: View,
@@ -90,21 +94,22 @@ function* servicesOfNode(
 ): Iterable<string> {
   const node = after ?? before;
   if (node === null) return;
-  const isFitnessChange = changesFitness(before, after);
+  const eligibilityChanged = affectsEligibility(before, after);
   if (mode === "global" || mode === "global-job") {
-    if (isFitnessChange) yield* servicesOf(view, mode);
+    if (eligibilityChanged) yield* serviceIdsByMode(view, mode);
     return;
   }
-  if (!isFitnessChange && isDeepEqual(before?.silence, after?.silence)) return;
+  if (!eligibilityChanged && isDeepEqual(before?.silence, after?.silence)) return;
   if (view.table("services").by("mode", mode).next().done === true) return;
   for (const task of view.table("tasks").by("node", node.id)) {
-    if (!isFitnessChange && (!isSuspended(task) || task.suspension?.isOverdue === true)) continue;
+    if (!eligibilityChanged && (!isSuspended(task) || task.suspension?.isOverdue === true))
+      continue;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
   }
 }
 
-/** Whether what tasks may be on the node can have changed. */
-export function changesFitness(before: Node | null, after: Node | null): boolean {
+/** Returns whether the change may affect which tasks can run on the node. */
+export function affectsEligibility(before: Node | null, after: Node | null): boolean {
   if (before === null || after === null) return true;
   return (
     (before.state === "down") !== (after.state === "down") ||

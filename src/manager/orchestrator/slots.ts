@@ -1,4 +1,7 @@
-/** The tasks of a service by slot: the slot's number of a replicated service, the node of a global one. */
+/**
+ * Groups a service's tasks by slot. A slot is identified by its number in a replicated service, and
+ * by its node in a global one.
+ */
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
@@ -19,27 +22,30 @@ import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
 /** All task rows of one slot. */
 export interface Slot {
   readonly key: string;
-  /** From 1; 0 for a global service. */
+  /** The slot number, starting at 1. It is 0 for a global service. */
   readonly number: number;
   /** All rows, oldest first. */
   readonly tasks: readonly Task[];
-  /** Tasks that are meant to run, now or later. */
+  /** The tasks that should run, now or later. */
   readonly live: readonly Task[];
-  /** Tasks of silent nodes that may continue, oldest first. */
+  /** The tasks on silent nodes that may resume, oldest first. */
   readonly suspended: readonly Task[];
-  /** The youngest task that is not being removed and did not give way to an older one, or null. */
+  /**
+   * The newest task that is not being removed and was not stopped in favor of an older one, or
+   * null.
+   */
   readonly newest: Task | null;
 }
 
 const noTasks: readonly Task[] = [];
 
-/** The slots of a service that have a row, by key. */
-export function slotsOf(view: View, serviceId: string): Map<string, Slot> {
-  return finish(slotsAmong(view.table("tasks").by("service", serviceId)));
+/** Returns the slots of a service that have any task, by key. */
+export function serviceSlots(view: View, serviceId: string): Map<string, Slot> {
+  return finish(groupBySlot(view.table("tasks").by("service", serviceId)));
 }
 
-/** The slots that these tasks of one service are in, by key. */
-export function* slotsAmong(all: Iterable<Task>): Steps<Map<string, Slot>> {
+/** Groups tasks of one service into slots, by key. */
+export function* groupBySlot(all: Iterable<Task>): Steps<Map<string, Slot>> {
   const rows = new Map<string, Task[]>();
   yield* eachInSteps(all, (task) => {
     const key = slotKey(task);
@@ -48,14 +54,15 @@ export function* slotsAmong(all: Iterable<Task>): Steps<Map<string, Slot>> {
     else found.push(task);
   });
   const slots = new Map<string, Slot>();
-  yield* eachInSteps(rows, ([key, tasks]) => slots.set(key, slotOf(key, tasks)));
+  yield* eachInSteps(rows, ([key, tasks]) => slots.set(key, buildSlot(key, tasks)));
   return slots;
 }
 
-/** The slot `key` with these rows, in any order. */
-export function slotOf(key: string, rows: readonly Task[]): Slot {
+/** Builds the slot `key` from its rows, which may be in any order. */
+export function buildSlot(key: string, rows: readonly Task[]): Slot {
   const [only] = rows;
-  // Most slots have one live task, and a service can have very many of them.
+  // This is the fast path for the common case of one live task, because a service can have very
+  // many slots.
   if (
     rows.length === 1 &&
     only !== undefined &&
@@ -77,33 +84,45 @@ export function slotOf(key: string, rows: readonly Task[]): Slot {
   };
 }
 
-/** Oldest first; rows of one entry in an order that is the same everywhere. */
+/**
+ * Orders tasks from oldest to newest. The ID breaks ties, so the order is the same on every
+ * manager.
+ */
 export function byAge(a: Task, b: Task): number {
   return compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
-/** Whether the task is meant to run, now or later. */
+/** Returns whether the task should run, now or later. */
 export function isLive(task: Task): boolean {
   return !isTerminal(task.desired);
 }
 
-/** Whether nothing of the task runs any more, as far as anybody can know: it ended, never got a node, or its node is down or gone. */
-export function isOver(task: Task, view: View): boolean {
+/**
+ * Returns whether the task is assumed not to be running: it has ended, was never assigned, or its
+ * node is down or removed.
+ */
+export function hasStopped(task: Task, view: View): boolean {
   if (isTerminal(task.status.state) || isBefore(task.status.state, "assigned")) return true;
   return task.nodeId === null || !isNodeUp(task.nodeId, view);
 }
 
-/** Tasks of the slot that were told to stop and may still run; oldest first. */
-export function stoppingOf(slot: Slot, view: View): readonly Task[] {
-  return slot.tasks.filter((task) => !isLive(task) && !isOver(task, view));
+/** Returns the slot's tasks that should stop but may still be running, oldest first. */
+export function stoppingTasks(slot: Slot, view: View): readonly Task[] {
+  return slot.tasks.filter((task) => !isLive(task) && !hasStopped(task, view));
 }
 
-/** Why a task's node can keep it no longer; null when it can, or until another one has taken over, and for a task without node. */
-export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | "shutdown" | null {
+/**
+ * Returns the reason why the task must leave its node. Returns null if it has no node, can stay, or
+ * stays until its replacement is running.
+ */
+export function nodeLossReason(
+  task: Task,
+  view: View,
+): "gone" | "down" | "drain" | "shutdown" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
-  if (isBefore(task.status.state, "assigned") && isAtHome(task, view)) return null;
+  if (isBefore(task.status.state, "assigned") && isStickyTask(task, view)) return null;
   if (node.state === "down") return "down";
   if (node.spec.availability === "drain") {
     return servesUntilReplaced(task, view, startsFirstAtDrain) ? null : "drain";
@@ -112,8 +131,8 @@ export function lossOf(task: Task, view: View): "gone" | "down" | "drain" | "shu
   return servesUntilReplaced(task, view, startsFirstAtShutdown) ? null : "shutdown";
 }
 
-/** Whether the task waits for the one node that it may go to. */
-function isAtHome({ serviceId, slot }: Task, view: View): boolean {
+/** Returns whether the task belongs to a sticky slot, and so must wait for its home node. */
+function isStickyTask({ serviceId, slot }: Task, view: View): boolean {
   const service = view.table("services").get(serviceId);
   return slot > 0 && service !== undefined && isSticky(service.spec);
 }
@@ -129,34 +148,38 @@ function servesUntilReplaced(
   return spec?.mode.kind === "replicated" && startsFirst(spec);
 }
 
-/** A task's own stop grace, in milliseconds. */
+/** Returns the task's stop grace period, in milliseconds. */
 export function stopGraceMs(task: Task): number {
   return (task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
 }
 
-/** When a task that was told to stop counts as stopped at the latest. */
-export function givenUpAt(task: Task): InstantMs {
+/** Returns the time at which a stopping task is assumed to have stopped. */
+export function stopDeadline(task: Task): InstantMs {
   return after(task.meta.updatedAt, stopGraceMs(task) + stopMarginMs);
 }
 
 /**
- * When a task in desired `ready` may run: `now` or before when it may already, a later time when time alone will do,
- * at the latest; what it waits for may end sooner.
+ * Returns the time at which a task with the desired state `ready` may start. It may be able to
+ * start earlier if the tasks that it waits for stop sooner.
  */
 export function startTime(task: Task, slot: Slot, view: View, now: InstantMs): InstantMs {
-  let at = isAhead(task.meta.createdAt, now) ? now : (task.startNotBefore ?? now);
+  let at = isInFuture(task.meta.createdAt, now) ? now : (task.startNotBefore ?? now);
   if (task.waitsFor === null) return at;
-  // All that the slot still has stopping counts, not only the one named: a chain of quick replacements must not overlap.
-  for (const old of stoppingOf(slot, view)) {
+  // Wait for all stopping tasks in the slot, not only `waitsFor`, so that rapid replacements never
+  // overlap.
+  for (const old of stoppingTasks(slot, view)) {
     if (old.id === task.id) continue;
-    const deadline = givenUpAt(old);
+    const deadline = stopDeadline(old);
     if (deadline > at) at = deadline;
   }
   return at;
 }
 
-/** Whether a row's time comes from a clock that was ahead. A delay that began then is over: it would else last until that time. */
-export function isAhead(at: InstantMs, now: InstantMs): boolean {
+/**
+ * Returns whether a timestamp came from a clock that was ahead. Callers treat a delay that starts
+ * at such a time as over.
+ */
+export function isInFuture(at: InstantMs, now: InstantMs): boolean {
   return at > after(now, clockSkewMsMax);
 }
 

@@ -1,4 +1,7 @@
-/** A healthy container is stopped only if the user asked for it or another runs in its place. */
+/**
+ * Checks that a healthy container is stopped only if the user requested it or a replacement is
+ * running.
+ */
 import { describe, expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
@@ -90,7 +93,7 @@ describe("a task without data", () => {
     expect(ids(serving(world))).toEqual([replacement.id]);
   });
 
-  test("wins over both replacements when two nodes fall silent in turn", async () => {
+  test("is kept instead of both replacements when two nodes go silent in sequence", async () => {
     const world = await swarmWith(specWith([]), 7);
     const original = theTask(world);
     for (const nodeId of ["n1", "n2"]) {
@@ -117,7 +120,7 @@ describe("a task without data", () => {
       "rules the node out",
       (world) => world.updateService("web", specWith([], {}, only("node.hostname!=n1"))),
     ],
-  ])("stops on its return if the user %s meanwhile", async (_what, change) => {
+  ])("stops on its return if the user %s in the meantime", async (_what, change) => {
     const world = await swarmWith(specWith([]));
     const original = theTask(world);
     silence(world, "n1");

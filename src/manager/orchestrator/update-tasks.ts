@@ -4,7 +4,7 @@ import type { Task } from "../../model/task.ts";
 
 /** Returns true if the current update or rollback, or a restart during it, created the task. */
 export function isCreatedByUpdate(task: Task, { specVersion, updateStatus }: Service): boolean {
-  // A task that scaling created has no start time.
+  // A task that was created by scaling has no start time.
   if (updateStatus === null || task.specVersion !== specVersion || task.startNotBefore === null) {
     return false;
   }

@@ -43,7 +43,7 @@ const failsAt = (version: number, afterMs = 200): World["plan"] => ({
 });
 
 describe("a rolling update", () => {
-  test("goes slot by slot and is complete a monitoring period after the last", async () => {
+  test("updates one slot at a time and completes one monitor period after the last", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1));
     await world.clock.advance(30);
@@ -61,7 +61,7 @@ describe("a rolling update", () => {
     expect(updateStatus?.completedAt).not.toBeNull();
   });
 
-  test("with parallelism 0 does all slots at once", async () => {
+  test("with parallelism 0 updates all slots at once", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1, { update: config({ parallelism: 0 }) }));
     await world.clock.advance(10);
@@ -93,7 +93,7 @@ describe("a rolling update", () => {
     expect(state(world)).toBe("completed");
   });
 
-  test("goes on under another leader where it was", async () => {
+  test("resumes under a new leader", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1, { update: config({ delayNs: 10e9 }) }));
     await world.clock.advance(5 * second);
@@ -106,7 +106,7 @@ describe("a rolling update", () => {
     expect(state(world)).toBe("completed");
   });
 
-  test("gives way to a newer one", async () => {
+  test("is superseded by a newer update", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1, { update: config({ delayNs: 10e9 }) }));
     await world.clock.advance(second);
@@ -148,7 +148,7 @@ describe("a failing update", () => {
     expect(versions(world).filter((version) => version === 0)).toEqual([0, 0]);
   });
 
-  test("rolls back and says how that ended", async () => {
+  test("rolls back and reports the result", async () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update }));
     world.plan = failsAt(1);
@@ -163,7 +163,7 @@ describe("a failing update", () => {
     expect(world.service("web").previousSpec).toBeNull();
   });
 
-  test("is paused instead of rolled back to a config that was removed, also when one of its name is there", async () => {
+  test("is paused instead of rolled back to a removed config, even if another config has its name", async () => {
     const update = config({ failureAction: "rollback" });
     const task = testTaskSpec({ forceUpdate: 0 });
     const file = { name: "/settings", uid: "0", gid: "0", mode: 0o444 };
@@ -178,7 +178,7 @@ describe("a failing update", () => {
     expect(versions(world).filter((version) => version === 0)).toEqual([0, 0]);
   });
 
-  test("whose rollback fails is paused, also when the rollback's action says rollback", async () => {
+  test("is paused if its rollback fails, even if the rollback's failure action is rollback", async () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update, rollback: update }));
     world.plan = {
@@ -192,7 +192,7 @@ describe("a failing update", () => {
     expect(message(world)).toMatch(/^rollback paused due to failure or early termination of task/);
   });
 
-  test("goes on when told to continue, and below the failure ratio", async () => {
+  test("continues if the failure action is continue, or while below the failure ratio", async () => {
     for (const update of [config({ failureAction: "continue" }), config({ maxFailureRatio: 1 })]) {
       const world = await worldOf(specOf(0));
       world.plan = failsAt(1);
@@ -238,7 +238,7 @@ describe("a failing update", () => {
     expect(versions(world)).toEqual([0, 0, 0]);
   });
 
-  test("rolled back while start-first kept the old tasks: they stay, none is made anew", async () => {
+  test("keeps the old start-first tasks during a rollback and creates no new ones", async () => {
     const update = config({ order: "start-first", failureAction: "rollback", monitorNs: 1e9 });
     const world = await worldOf(specOf(0, { update }));
     const old = world.running("web").map(({ id }) => id);
@@ -253,7 +253,7 @@ describe("a failing update", () => {
     expect(world.tasks("web").filter(({ desired }) => desired === "running")).toHaveLength(3);
   });
 
-  test("ends also when a task neither runs nor fails", async () => {
+  test("ends even if a task neither runs nor fails", async () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update }));
     world.plan = {
@@ -269,7 +269,7 @@ describe("a failing update", () => {
   });
 });
 
-test("a slot that was drained, and that its policy does not fill again, holds no update up", async () => {
+test("is not blocked by a drained slot that the restart policy does not refill", async () => {
   const restart = { condition: "none" as const, delayNs: 0, maxAttempts: 0, windowNs: 0 };
   const task = (version: number) => testTaskSpec({ forceUpdate: version, restart });
   const world = await worldOf(specOf(0, { task: task(0) }));
@@ -286,8 +286,8 @@ test("a slot that was drained, and that its policy does not fill again, holds no
   expect(state(world)).toBe("completed");
 });
 
-describe("a rollback asked for", () => {
-  test("runs with the rollback settings to its end", async () => {
+describe("a manual rollback", () => {
+  test("runs to completion with the rollback settings", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1));
     await world.clock.advance(20 * second);
@@ -313,7 +313,7 @@ describe("a rollback asked for", () => {
 });
 
 describe("a leader's clock that is set back by an hour", () => {
-  test("lets an update go on slot by slot, and end", async () => {
+  test("lets an update continue slot by slot and complete", async () => {
     const world = await worldOf(specOf(0));
     world.updateService("web", specOf(1, { update: config({ delayNs: 2e9 }) }));
     await world.clock.advance(second);

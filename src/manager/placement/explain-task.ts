@@ -8,7 +8,7 @@ import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
-import { slotOf } from "../orchestrator/slots.ts";
+import { buildSlot } from "../orchestrator/slots.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
@@ -38,7 +38,7 @@ function whyNotReplaced(view: View, task: Task): string[] {
   const { condition = "any", maxAttempts } = task.spec.restart ?? {};
   if (task.status.state === "complete" && (condition !== "any" || isJob(service.spec))) return [];
   const key = slotKey(task);
-  const slot = slotOf(key, [...view.table("tasks").by("slot", `${service.id}/${key}`)]);
+  const slot = buildSlot(key, [...view.table("tasks").by("slot", `${service.id}/${key}`)]);
   if (slot.newest?.id !== task.id || !isFinished(slot)) return [];
   const cause =
     condition === "none"

@@ -12,9 +12,9 @@ import { checkRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
 import { isDirty } from "../orchestrator/dirty.ts";
-import { moveOf } from "../orchestrator/move.ts";
+import { findMove } from "../orchestrator/move.ts";
 import { createTask } from "../orchestrator/rows.ts";
-import { isLive, type Slot, slotsAmong } from "../orchestrator/slots.ts";
+import { groupBySlot, isLive, type Slot } from "../orchestrator/slots.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
 /** Tasks of the whole cluster that move at a time; of one service as many as its update changes at a time. */
@@ -88,14 +88,14 @@ export function* countMoves(view: View, services: readonly Service[]): Steps<num
   let count = 0;
   for (const service of services) {
     const slots = yield* slotsInSteps(view, service);
-    count += (yield* filterInSteps(slots, (slot) => moveOf(slot) !== null)).length;
+    count += (yield* filterInSteps(slots, (slot) => findMove(slot) !== null)).length;
   }
   return count;
 }
 
 function* slotsInSteps(view: View, { id }: Service): Steps<Iterable<Slot>> {
   yield;
-  return (yield* slotsAmong(view.table("tasks").by("service", id))).values();
+  return (yield* groupBySlot(view.table("tasks").by("service", id))).values();
 }
 
 function isUpdating({ updateStatus }: Service): boolean {
