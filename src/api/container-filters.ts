@@ -1,10 +1,13 @@
-/** Filters of `docker ps` and `docker container prune` (moby daemon/list.go, daemon/prune.go). */
+/**
+ * Implements the filters of `docker ps` and `docker container prune`. See daemon/list.go and
+ * daemon/prune.go in moby.
+ */
 
 import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { ApiContext } from "./context.ts";
-import { connected, networkMode } from "./convert/container-networks.ts";
+import { connectedNetworks, networkMode } from "./convert/container-networks.ts";
 import { healthStatusOf, isActive, statusOf } from "./convert/container-state.ts";
 import { portRange } from "./convert/port-bindings.ts";
 import { parseTimestamp } from "./convert/time.ts";
@@ -18,7 +21,7 @@ import {
   pruneUntil,
 } from "./filters.ts";
 
-const known = [
+const listFilterNames = [
   "ancestor",
   "before",
   "exited",
@@ -26,7 +29,7 @@ const known = [
   "health",
   "id",
   "is-task",
-  // Of Windows; on linux docker takes it and lists all.
+  // This filter applies only to Windows. On Linux, Docker accepts and ignores it.
   "isolation",
   "label",
   "name",
@@ -38,18 +41,23 @@ const known = [
 ];
 const pruneFilters = ["until", "label", "label!"];
 const states = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
-/** The label that every container of a task has. */
+/** The label that identifies the container of a task. */
 const taskLabel = "com.docker.swarm.task.id";
 
-/** The filters of a list. Throws ShoalError("invalid") for one that docker does not know, and for a wrong value. */
+/**
+ * Parses the filters for listing containers. Throws ShoalError("invalid") for an unknown filter or
+ * an invalid value.
+ */
 export function listFilters(text: string): Filters {
-  const filters = parseFilters(text, known);
-  const requireValues = (name: string, isKnown: (value: string) => boolean) => {
-    const wrong = (filters.get(name) ?? []).find((value) => !isKnown(value));
-    if (wrong !== undefined) throw failure("invalid", `invalid filter '${name}=${wrong}'`);
+  const filters = parseFilters(text, listFilterNames);
+  const requireValues = (name: string, isValid: (value: string) => boolean) => {
+    const invalid = (filters.get(name) ?? []).find((value) => !isValid(value));
+    if (invalid !== undefined) throw failure("invalid", `invalid filter '${name}=${invalid}'`);
   };
   requireValues("status", (status) => states.includes(status));
-  requireValues("health", (one) => ["none", "starting", "healthy", "unhealthy"].includes(one));
+  requireValues("health", (health) =>
+    ["none", "starting", "healthy", "unhealthy"].includes(health),
+  );
   requireValues("exited", (code) => /^-?\d+$/.test(code));
   for (const port of [...(filters.get("publish") ?? []), ...(filters.get("expose") ?? [])]) {
     portRange(port);
@@ -57,7 +65,7 @@ export function listFilters(text: string): Filters {
   return filters;
 }
 
-/** The containers that the filters let through. */
+/** Returns the containers that match the filters. */
 export async function matchingContainers(
   backend: Backend,
   filters: Filters,
@@ -96,7 +104,10 @@ export async function matchingContainers(
   );
 }
 
-/** The containers that `docker container prune` removes: none that runs or starts again. */
+/**
+ * Returns the containers that `docker container prune` removes. Running and restarting containers
+ * are never included.
+ */
 export async function prunableContainers(
   { backend, clock }: ApiContext,
   text: string,
@@ -119,7 +130,7 @@ function matchesNetwork(filters: Filters, container: Container): boolean {
   const mode = networkMode(container);
   return (
     (["host", "none"].includes(mode) && wanted.includes(mode)) ||
-    connected(container).some(
+    connectedNetworks(container).some(
       ({ networkName, networkId }) =>
         wanted.includes(networkName) || wanted.some((id) => id !== "" && networkId.startsWith(id)),
     )
@@ -134,13 +145,17 @@ function matchesVolume(filters: Filters, container: Container): boolean {
   );
 }
 
-/** One port that is published or exposed as asked is enough, as in docker. */
+/** As in Docker, a container matches if any of its published or exposed ports matches. */
 function matchesPorts(filters: Filters, { state, ports = [], host }: Container): boolean {
   const published = filters.get("publish") ?? [];
   const exposed = filters.get("expose") ?? [];
   if (published.length + exposed.length === 0) return true;
   if (state !== "running") return false;
-  const isAmong = (wanted: readonly string[], number: number, protocol: string | undefined) =>
+  const matchesAnyRange = (
+    wanted: readonly string[],
+    number: number,
+    protocol: string | undefined,
+  ) =>
     wanted.some((text) => {
       const range = portRange(text);
       return range.first <= number && number <= range.last && range.protocol === protocol;
@@ -148,24 +163,27 @@ function matchesPorts(filters: Filters, { state, ports = [], host }: Container):
   return (
     ports.some(
       (port) =>
-        isAmong(published, port.published, port.protocol) ||
-        isAmong(exposed, port.target, port.protocol),
+        matchesAnyRange(published, port.published, port.protocol) ||
+        matchesAnyRange(exposed, port.target, port.protocol),
     ) ||
     (host?.exposedPorts ?? []).some((port) => {
       const [number, protocol] = port.split("/");
-      return isAmong(exposed, Number(number), protocol);
+      return matchesAnyRange(exposed, Number(number), protocol);
     })
   );
 }
 
-/** Ids of the images that the filter names, whichever of their names it takes. */
+/** Resolves the image references in the `ancestor` filter to image IDs. */
 async function ancestorIds(backend: Backend, filters: Filters): Promise<ReadonlySet<string>> {
   const wanted = filters.get("ancestor") ?? [];
   const found = wanted.map((name) => backend.images.get(name).catch(() => null));
   return new Set((await Promise.all(found)).flatMap((image) => image?.id ?? []));
 }
 
-/** A name matches, too, what was made of it when it meant another image. */
+/**
+ * An image name also matches containers that were created when the name referred to a different
+ * image.
+ */
 function matchesAncestor(
   filters: Filters,
   ids: ReadonlySet<string>,

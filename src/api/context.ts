@@ -10,12 +10,12 @@ export interface ApiContext {
   readonly backend: Backend;
   readonly log: Log;
   readonly clock: Pick<Clock, "now">;
-  /** Aborted when the server closes: streams end. */
+  /** Aborted when the server closes, which ends streaming responses. */
   readonly closing: AbortSignal;
   readonly acceptWebSocket: AcceptWebSocket;
 }
 
-/** Refuses what only a manager can answer, in docker's words. */
+/** Throws Docker's error if this node is not a swarm manager. */
 export function requireManager(backend: Backend): void {
   const swarm = backend.system.swarm();
   if (swarm.controlAvailable) return;

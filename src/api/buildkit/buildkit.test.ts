@@ -114,7 +114,7 @@ test("the builder reports its version and cache usage, and prunes its cache on r
   expect((await usage("")).records).toHaveLength(1);
   expect((await usage("id~=ccc,inuse")).records).toHaveLength(1);
   expect((await usage("type==source.local", "private")).records).toEqual([]);
-  await expect(usage("nonsense")).rejects.toThrow("the filter nonsense is not known");
+  await expect(usage("nonsense")).rejects.toThrow("unknown filter nonsense");
   const prune = (asked: Encodable<"PruneRequest">) =>
     control.callUnary(path("Prune"), ["PruneRequest", asked], "UsageRecord");
   expect(await prune({ all: true })).toMatchObject({ id: "c".repeat(64), size: 7 });

@@ -124,7 +124,7 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     [
       `${bridge}/Ping`,
       unary("Empty", "Pong", async (_request, call) => {
-        await solves.opened(getBuildRef(call));
+        await solves.waitUntilOpen(getBuildRef(call));
         return {
           frontendCapabilities: frontendCapabilities.map(enabled),
           capabilities: capabilities.map(enabled),

@@ -1,4 +1,7 @@
-/** Sessions of clients: connections on which we ask a client for its files, secrets and logins while its build runs. */
+/**
+ * Client sessions. A session is a connection over which the daemon requests files, secrets and
+ * registry credentials from a client during its build.
+ */
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import type { Duplex } from "node:stream";
 import type { BlobDirectory, BuildFile } from "../../backend/builds.ts";
@@ -9,83 +12,94 @@ import { receiveFiles, sendFiles } from "./file-sync.ts";
 import { RpcClient, RpcError, readPayloads, tunnelConnection } from "./grpc.ts";
 import { encode } from "./protobuf.ts";
 
-/** How long a build waits for the session that it names, in milliseconds. */
+/** How long a build waits for its session to connect. */
 const sessionWaitMs = 5_000;
-/** Codes of gRPC for something that a client does not have or not offer. */
-const missing: ReadonlySet<number> = new Set([5, 12]);
+/** The gRPC status codes NOT_FOUND and UNIMPLEMENTED. */
+const missingCodes: ReadonlySet<number> = new Set([5, 12]);
 
 export class ClientSession {
-  readonly #caller: RpcClient;
-  /** Aborted when the client goes. */
+  readonly #client: RpcClient;
+  /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 
   constructor(connection: Duplex) {
-    this.#caller = new RpcClient(connection);
+    this.#client = new RpcClient(connection);
     const ended = new AbortController();
     this.signal = ended.signal;
-    this.#caller.onClose(() => ended.abort());
+    this.#client.onClose(() => ended.abort());
   }
 
   close(): void {
-    this.#caller.close();
+    this.#client.close();
   }
 
-  /** Files of a directory that the user named, but those that `ignored` has; with `paths` these alone, and what their links lead to. */
+  /**
+   * Yields the files of the client directory `name`, except those that match `ignored`. If `paths`
+   * is not empty, yields only those paths and the targets of their symlinks.
+   */
   async *files(
     name: string,
     { paths, ignored }: { readonly paths: readonly string[]; readonly ignored: readonly string[] },
   ): AsyncGenerator<BuildFile> {
-    const call = this.#caller.open("/moby.filesync.v1.FileSync/DiffCopy", {
-      ...headerOf("dir-name", [name]),
-      ...headerOf("followpaths", paths),
-      ...headerOf("exclude-patterns", ignored),
+    const call = this.#client.open("/moby.filesync.v1.FileSync/DiffCopy", {
+      ...encodeHeader("dir-name", [name]),
+      ...encodeHeader("followpaths", paths),
+      ...encodeHeader("exclude-patterns", ignored),
     });
     yield* receiveFiles(call);
   }
 
-  /** The archive that the user pipes into the command. */
+  /** Streams the archive that the user pipes into the build command. */
   async *upload(address: string): AsyncGenerator<Uint8Array> {
     const { pathname, host } = new URL(address);
-    const call = this.#caller.open("/moby.upload.v1.Upload/Pull", {
+    const call = this.#client.open("/moby.upload.v1.Upload/Pull", {
       urlpath: pathname,
       urlhost: host,
     });
     yield* readPayloads(call.messages);
   }
 
-  /** Null: the user gave none of that name. */
+  /** Returns the secret `id`, or null if the user did not provide it. */
   async secret(id: string): Promise<Uint8Array | null> {
     const path = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
-    const found = await known(this.#caller.callUnary(path, ["SecretRequest", { id }], "Secret"));
+    const found = await nullIfMissing(
+      this.#client.callUnary(path, ["SecretRequest", { id }], "Secret"),
+    );
     return found?.data ?? null;
   }
 
-  /** Whether the user lends the SSH agent of that name. */
+  /** Returns whether the client forwards the SSH agent `id`. */
   async hasAgent(id: string): Promise<boolean> {
     const path = "/moby.sshforward.v1.SSH/CheckAgent";
-    return (await known(this.#caller.callUnary(path, ["AgentRequest", { id }], "Empty"))) !== null;
+    return (
+      (await nullIfMissing(this.#client.callUnary(path, ["AgentRequest", { id }], "Empty"))) !==
+      null
+    );
   }
 
-  /** A new connection to the user's SSH agent. */
+  /** Opens a connection to the user's SSH agent. */
   agent(id: string): Duplex {
-    const call = this.#caller.open("/moby.sshforward.v1.SSH/ForwardAgent", {
+    const call = this.#client.open("/moby.sshforward.v1.SSH/ForwardAgent", {
       "buildkit.ssh.id": id,
     });
     return tunnelConnection(call, () => call.end());
   }
 
-  /** A directory of blobs: `local:PATH` for a cache, `export` for an output. */
+  /**
+   * Opens a blob directory on the client. `id` is `local:PATH` for a cache and `export` for an
+   * output.
+   */
   directory(id: string): BlobDirectory {
-    return clientDirectory(this.#caller, id);
+    return clientDirectory(this.#client, id);
   }
 
   async credentials(host: string): Promise<RegistryCredentials | null> {
     const path = "/moby.filesync.v1.Auth/Credentials";
-    const found = await known(
-      this.#caller.callUnary(path, ["CredentialsRequest", { host }], "Credentials"),
+    const found = await nullIfMissing(
+      this.#client.callUnary(path, ["CredentialsRequest", { host }], "Credentials"),
     );
     if (found === null || found.secret === "") return null;
-    // A secret without a name is the token that a login got.
+    // A secret without a username is an identity token.
     const { username, secret } = found;
     const isToken = username === "";
     return {
@@ -97,39 +111,42 @@ export class ClientSession {
     };
   }
 
-  /** Writes files into the directory of the client's output number `output`. */
+  /** Writes files to the client's destination directory for the output with index `output`. */
   async sendFiles(output: number, files: AsyncIterable<BuildFile>): Promise<void> {
     await sendFiles(this.#openOutput(output), files);
   }
 
-  /** Writes bytes into the file of the client's output number `output`. */
+  /** Writes bytes to the client's destination file for the output with index `output`. */
   async sendBytes(output: number, bytes: AsyncIterable<Uint8Array>): Promise<void> {
     const call = this.#openOutput(output);
     for await (const data of bytes) await call.send(encode("Data", { data }));
     call.end();
-    // The status says whether it was written.
+    // Wait for the status, which reports whether the write succeeded.
     for await (const _message of call.messages);
   }
 
   #openOutput(output: number) {
-    return this.#caller.open("/moby.filesync.v1.FileSend/DiffCopy", {
+    return this.#client.open("/moby.filesync.v1.FileSend/DiffCopy", {
       "buildkit-attachable-exporter-id": String(output),
     });
   }
 }
 
-/** Null where the client has no such thing. */
-async function known<T>(answer: Promise<T>): Promise<T | null> {
+/** Returns null if the client responds with NOT_FOUND or UNIMPLEMENTED. */
+async function nullIfMissing<T>(response: Promise<T>): Promise<T | null> {
   try {
-    return await answer;
+    return await response;
   } catch (error) {
-    if (error instanceof RpcError && missing.has(error.code)) return null;
+    if (error instanceof RpcError && missingCodes.has(error.code)) return null;
     throw error;
   }
 }
 
-/** Values as headers can carry them: in UTF-8, which every client reads. Only new ones decode what has control characters. */
-function headerOf(name: string, values: readonly string[]): OutgoingHttpHeaders {
+/**
+ * Encodes header values as UTF-8, which all clients accept. Values with control characters are
+ * percent-encoded instead, which only recent clients decode.
+ */
+function encodeHeader(name: string, values: readonly string[]): OutgoingHttpHeaders {
   if (values.length === 0) return {};
   const isPlain = values.every((value) => !/\p{Cc}/u.test(value));
   // Node writes each character of a header as one byte.
@@ -137,7 +154,7 @@ function headerOf(name: string, values: readonly string[]): OutgoingHttpHeaders 
   return { [name]: values.map(encodeURIComponent), [`${name}-encoded`]: "1" };
 }
 
-/** The sessions that are open, by the id that their clients gave them. */
+/** The open sessions, keyed by the ID that the client chose. */
 export class Sessions {
   readonly #open = new Map<string, ClientSession>();
   readonly #waiting = new Set<() => void>();
@@ -153,26 +170,29 @@ export class Sessions {
     return session;
   }
 
-  /** The session, which may come a little later than the build that names it. */
+  /**
+   * Returns the session `id`. Waits briefly, because a session may connect after its build has
+   * started.
+   */
   async get(id: string): Promise<ClientSession> {
     const found = this.#open.get(id);
     if (found !== undefined) return found;
     return await new Promise((resolve, reject) => {
-      const look = () => {
+      const check = () => {
         const session = this.#open.get(id);
         if (session === undefined) return;
-        end();
+        cleanUp();
         resolve(session);
       };
-      const end = () => {
-        clearTimeout(late);
-        this.#waiting.delete(look);
+      const cleanUp = () => {
+        clearTimeout(timer);
+        this.#waiting.delete(check);
       };
-      const late = setTimeout(() => {
-        end();
-        reject(failure("not-found", `no active session for ${id}: the client has gone`));
+      const timer = setTimeout(() => {
+        cleanUp();
+        reject(failure("not-found", `no active session for ${id}: the client disconnected`));
       }, sessionWaitMs);
-      this.#waiting.add(look);
+      this.#waiting.add(check);
     });
   }
 

@@ -1,4 +1,7 @@
-/** Builds that clients run through BuildKit's protocol: each is opened by one call, carried out by a second, and exported after a third. */
+/**
+ * Runs builds over BuildKit's protocol. The client opens a build with Control.Solve and runs it
+ * with LLBBridge.Solve. The result is exported after LLBBridge.Return.
+ */
 
 import { createHash, randomUUID } from "node:crypto";
 import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../../backend/builds.ts";
@@ -20,24 +23,24 @@ import { type Decoded, decode, type Encodable, encode } from "./protobuf.ts";
 import type { ClientSession, Sessions } from "./session.ts";
 import { localCaches, readSolveOptions } from "./solve-options.ts";
 
-/** How long a call waits for the build that it belongs to, in milliseconds. */
+/** How long a call waits for its build to be opened. */
 const solveWaitMs = 5_000;
-/** Builds whose end nobody has heard of yet. */
-const endedMax = 100;
-/** Longest Dockerfile that is sent whole with an error, in characters. */
+/** The number of builds whose progress is kept for clients that subscribe late. */
+const retainedProgressMax = 100;
+/** The maximum length of a Dockerfile that is included in full with an error, in characters. */
 const wholeSourceLengthMax = 16_384;
-/** Lines before and after an error that clients may quote. */
+/** The number of lines before and after an error that clients may quote. */
 const quotedLines = 5;
 const builtScheme = "shoal://image/";
-/** Stands for a remote context in which buildx looks for a policy file. */
+/** A placeholder reference for a remote context in which buildx looks for a policy file. */
 const remoteContextRef = "remote-context";
 const sourceDetail = "github.com/moby/buildkit/errdefs.Source+json";
 
-type Returned = Decoded<"ReturnRequest">;
+type ReturnRequest = Decoded<"ReturnRequest">;
 type FrontendOptions = Readonly<Record<string, string>>;
 
-/** An image that stays until its build is finished with. */
-interface Built {
+/** A built image, which is retained until `finish` is called. */
+interface RetainedImage {
   readonly image: BuiltImage;
   readonly finish: () => void;
 }
@@ -45,24 +48,25 @@ interface Built {
 class Solve {
   readonly outputs: readonly Output[];
   readonly session: string;
-  /** Places that the client wants the cache to be written to, but the image itself. */
+  /** The cache exports that the client requested, except for the inline cache. */
   readonly cacheExports: readonly Output[];
-  /** The image itself is such a place. */
-  readonly tellsSteps: boolean;
+  /** Whether to embed cache metadata in the image. All types of cache export need it. */
+  readonly embedsCache: boolean;
   readonly ended: AbortController = new AbortController();
-  readonly built: Map<string, Built> = new Map();
+  readonly built: Map<string, RetainedImage> = new Map();
   readonly running: Promise<unknown>[] = [];
-  readonly returned: Promise<Returned>;
-  return: (value: Returned) => void = () => {};
+  readonly returned: Promise<ReturnRequest>;
+  return: (value: ReturnRequest) => void = () => {};
 
   constructor(request: Decoded<"SolveRequest">) {
     const { exporter, exporterAttributes, exporters, session } = request;
-    const old = exporter === "" ? [] : [{ type: exporter, attributes: exporterAttributes }];
-    this.outputs = exporters.length > 0 ? exporters : old;
+    const legacyOutputs =
+      exporter === "" ? [] : [{ type: exporter, attributes: exporterAttributes }];
+    this.outputs = exporters.length > 0 ? exporters : legacyOutputs;
     this.session = session;
     const exports = request.cache?.exports ?? [];
     this.cacheExports = exports.filter(({ type }) => type !== "inline");
-    this.tellsSteps = exports.length > 0;
+    this.embedsCache = exports.length > 0;
     this.returned = new Promise((resolve) => {
       this.return = resolve;
     });
@@ -81,7 +85,9 @@ export class Solves {
     this.#sessions = sessions;
   }
 
-  /** Runs from the begin of a build until its outputs are made. */
+  /**
+   * Handles Control.Solve, which lasts from the start of a build until its outputs are exported.
+   */
   async solve(request: Decoded<"SolveRequest">, call: Call): Promise<Encodable<"SolveResponse">> {
     const { ref, frontend, options, inputs } = request;
     const progress = this.progress(ref);
@@ -94,21 +100,21 @@ export class Solves {
       for (const wake of [...this.#waiting]) wake();
       let id = "";
       if (frontend === "") {
-        const { error, result } = await unlessEnded(solve.returned, solve.ended.signal);
+        const { error, result } = await unlessAborted(solve.returned, solve.ended.signal);
         if (error !== null) throw new RpcError(error.code, error.message, error.details);
         id = result?.ref?.id ?? "";
       } else {
         id = await this.#build(solve, progress, frontend, options, inputs);
       }
       const built = solve.built.get(id);
-      // Clients that only ask what this builder can do return nothing.
+      // Clients that only probe the builder's capabilities return no result.
       if (built === undefined) return {};
       const session = await this.#sessions.get(solve.session);
       const { backend } = this.#context;
       const { signal } = solve.ended;
-      const parts = { image: built.image, session, backend, progress, signal };
-      const values = await exportOutputs(solve.outputs, parts);
-      return { values: { ...values, ...(await exportCache(solve.cacheExports, parts)) } };
+      const exportContext = { image: built.image, session, backend, progress, signal };
+      const values = await exportOutputs(solve.outputs, exportContext);
+      return { values: { ...values, ...(await exportCache(solve.cacheExports, exportContext)) } };
     } finally {
       call.signal.removeEventListener("abort", end);
       for (const { finish } of solve.built.values()) finish();
@@ -119,7 +125,7 @@ export class Solves {
     }
   }
 
-  /** Carries out a Dockerfile for an open build. */
+  /** Handles LLBBridge.Solve: runs a Dockerfile as part of an open build. */
   async frontend(
     ref: string,
     { frontend, options, inputs, definition }: Decoded<"FrontendRequest">,
@@ -129,47 +135,55 @@ export class Solves {
       if (definition !== null && isRemoteContext(definition)) {
         return { result: { ref: { id: remoteContextRef, definition } } };
       }
-      const image = definition === null ? null : imageIn(definition);
-      if (image === null) throw onlyDockerfiles("a definition");
-      return { result: { ref: { id: "", definition: definitionOf(image) } } };
+      const image = definition === null ? null : findImageId(definition);
+      if (image === null) throw notDockerfileError("a definition");
+      return { result: { ref: { id: "", definition: toDefinition(image) } } };
     }
     if (options["requestid"] !== undefined) {
-      return { result: { metadata: await this.#read(solve, this.progress(ref), options) } };
+      return {
+        result: { metadata: await this.#runSubrequest(solve, this.progress(ref), options) },
+      };
     }
     const id = await this.#build(solve, this.progress(ref), frontend, options, inputs);
     const image = solve.built.get(id)?.image.id ?? "";
-    return { result: { ref: { id, definition: definitionOf(image) } } };
+    return { result: { ref: { id, definition: toDefinition(image) } } };
   }
 
   /** Buildx looks for a policy file before it builds a remote context. This builder evaluates no policies, so it reports none. */
   statFile({ ref, path }: Decoded<"StatFileRequest">): never {
-    if (ref !== remoteContextRef) throw onlyDockerfiles("reading a file of a result");
+    if (ref !== remoteContextRef) throw notDockerfileError("reading a file of a result");
     throw failure("not-found", `${path} not found: build policies are not supported`);
   }
 
-  async return(ref: string, value: Returned): Promise<void> {
+  async return(ref: string, value: ReturnRequest): Promise<void> {
     (await this.#get(ref)).return(value);
   }
 
   /** Waits until the build is open. */
-  async opened(ref: string): Promise<void> {
+  async waitUntilOpen(ref: string): Promise<void> {
     await this.#get(ref);
   }
 
-  /** The progress of a build, which may be asked for before it is open. */
+  /** Returns the progress of a build. Clients may request it before the build is open. */
   progress(ref: string): BuildProgress {
-    const known = this.#progress.get(ref);
-    if (known !== undefined) return known;
+    const existing = this.#progress.get(ref);
+    if (existing !== undefined) return existing;
     const progress = new BuildProgress(ref, () => this.#context.clock.now());
     this.#progress.set(ref, progress);
     const [oldest] = this.#progress.keys();
-    if (this.#progress.size > endedMax && oldest !== undefined && !this.#open.has(oldest)) {
+    if (
+      this.#progress.size > retainedProgressMax &&
+      oldest !== undefined &&
+      !this.#open.has(oldest)
+    ) {
       this.#progress.delete(oldest);
     }
     return progress;
   }
 
-  /** Answers the reference of the built image, which stays while `solve` is open. */
+  /**
+   * Runs the build and returns a reference to the image, which is retained while `solve` is open.
+   */
   async #build(
     solve: Solve,
     progress: BuildProgress,
@@ -177,22 +191,22 @@ export class Solves {
     options: FrontendOptions,
     inputs: Readonly<Record<string, Decoded<"Definition">>>,
   ): Promise<string> {
-    // The gateway frontend runs the image that `source` names, which the builder checks.
+    // The gateway frontend runs the image specified by `source`. The builder validates that image.
     const isGateway = frontend === "gateway.v0" && options["source"] !== undefined;
     if (frontend !== "dockerfile.v0" && !isGateway)
-      throw onlyDockerfiles(`the frontend ${frontend}`);
+      throw notDockerfileError(`the frontend ${frontend}`);
     checkOutputs(solve.outputs);
     checkCacheExports(solve.cacheExports);
     const { backend } = this.#context;
     const { cpus, cgroupVersion } = await backend.system.info();
     const images = new Map(
       Object.entries(inputs).flatMap(([name, input]) => {
-        const image = imageIn(input);
+        const image = findImageId(input);
         return image === null ? [] : [[name, image] as const];
       }),
     );
-    const asked = readSolveOptions(options, images, { cpus, cgroupVersion });
-    const client = await this.#client(solve, options);
+    const buildOptions = readSolveOptions(options, images, { cpus, cgroupVersion });
+    const client = await this.#createBuildClient(solve, options);
     const session = await this.#sessions.get(solve.session);
     const cacheDirectories = localCaches(options).map(({ path, digest }) => ({
       digest,
@@ -204,65 +218,76 @@ export class Solves {
         new Promise<void>((finish) => {
           const id = randomUUID();
           solve.built.set(id, { image, finish });
-          // The client of an ended build will not finish it.
+          // If the build was aborted, the client will never finish it, so release the image now.
           if (signal.aborted) finish();
           signal.addEventListener("abort", () => finish(), { once: true });
           resolve(id);
         });
-      const tellsSteps = asked.tellsSteps || solve.tellsSteps;
-      const context = nothing();
-      const request = { ...asked, cacheDirectories, tellsSteps, context, client, take, signal };
+      const embedsCache = buildOptions.tellsSteps || solve.embedsCache;
+      const context = emptyStream();
+      const request = {
+        ...buildOptions,
+        cacheDirectories,
+        tellsSteps: embedsCache,
+        context,
+        client,
+        take,
+        signal,
+      };
       const running = backend.builds
         .build(request, (line) => progress.report(line))
         .then((outcome) => {
           if ("message" in outcome) throw failure("invalid", outcome.reason);
         })
-        .catch((error: unknown) => reject(placed(error, progress.place)));
+        .catch((error: unknown) => reject(withSourceLocation(error, progress.place)));
       solve.running.push(running);
     });
   }
 
-  /** Answers a question about the Dockerfile, without a build. */
-  async #read(
+  /**
+   * Handles a lint, outline or targets request, which inspects the Dockerfile without building it.
+   */
+  async #runSubrequest(
     solve: Solve,
     progress: BuildProgress,
     { requestid, ...options }: FrontendOptions,
   ): Promise<Readonly<Record<string, Uint8Array>>> {
     const { backend } = this.#context;
     const { cpus, cgroupVersion } = await backend.system.info();
-    const asked = readSolveOptions(options, new Map(), { cpus, cgroupVersion });
-    const client = await this.#client(solve, options);
+    const buildOptions = readSolveOptions(options, new Map(), { cpus, cgroupVersion });
+    const client = await this.#createBuildClient(solve, options);
     const { signal } = solve.ended;
-    const request = { ...asked, context: nothing(), client, take: null, signal };
-    const tell = (line: BuildLine) => progress.report(line);
+    const request = { ...buildOptions, context: emptyStream(), client, take: null, signal };
+    const report = (line: BuildLine) => progress.report(line);
     if (requestid === "frontend.lint") {
-      return lintResult(await backend.builds.check(request, tell));
+      return lintResult(await backend.builds.check(request, report));
     }
     if (requestid === "frontend.outline") {
-      return outlineResult(await backend.builds.describe(request, tell));
+      return outlineResult(await backend.builds.describe(request, report));
     }
     if (requestid === "frontend.targets") {
-      return targetsResult(await backend.builds.describe(request, tell));
+      return targetsResult(await backend.builds.describe(request, report));
     }
     throw failure("not-implemented", `the request ${requestid} is not supported`);
   }
 
-  async #client(solve: Solve, options: FrontendOptions): Promise<BuildClient> {
-    const own = await this.#sessions.get(solve.session);
-    own.signal.addEventListener("abort", () => solve.ended.abort());
-    // Builds of one command may share the directories of one of them.
-    const holders = new Map<string, ClientSession>();
+  async #createBuildClient(solve: Solve, options: FrontendOptions): Promise<BuildClient> {
+    const session = await this.#sessions.get(solve.session);
+    session.signal.addEventListener("abort", () => solve.ended.abort());
+    // Builds started by the same command may share the directories of one session.
+    const directorySessions = new Map<string, ClientSession>();
     for (const [name, value] of Object.entries(options)) {
       if (!name.startsWith("local-sessionid:")) continue;
-      holders.set(name.slice("local-sessionid:".length), await this.#sessions.get(value));
+      directorySessions.set(name.slice("local-sessionid:".length), await this.#sessions.get(value));
     }
     return {
-      files: (directory, wanted) => (holders.get(directory) ?? own).files(directory, wanted),
-      upload: (address) => own.upload(address),
-      secret: (id) => own.secret(id),
-      hasAgent: (id) => own.hasAgent(id),
-      agent: (id) => own.agent(id),
-      credentials: (domain) => own.credentials(domain),
+      files: (directory, wanted) =>
+        (directorySessions.get(directory) ?? session).files(directory, wanted),
+      upload: (address) => session.upload(address),
+      secret: (id) => session.secret(id),
+      hasAgent: (id) => session.hasAgent(id),
+      agent: (id) => session.agent(id),
+      credentials: (domain) => session.credentials(domain),
     };
   }
 
@@ -270,29 +295,29 @@ export class Solves {
     const found = this.#open.get(ref);
     if (found !== undefined) return found;
     return await new Promise((resolve, reject) => {
-      const look = () => {
+      const check = () => {
         const solve = this.#open.get(ref);
         if (solve === undefined) return;
-        end();
+        cleanUp();
         resolve(solve);
       };
-      const end = () => {
-        clearTimeout(late);
-        this.#waiting.delete(look);
+      const cleanUp = () => {
+        clearTimeout(timer);
+        this.#waiting.delete(check);
       };
-      const late = setTimeout(() => {
-        end();
+      const timer = setTimeout(() => {
+        cleanUp();
         reject(failure("not-found", `no such build: ${ref}`));
       }, solveWaitMs);
-      this.#waiting.add(look);
+      this.#waiting.add(check);
     });
   }
 }
 
-async function* nothing(): AsyncGenerator<Uint8Array> {}
+async function* emptyStream(): AsyncGenerator<Uint8Array> {}
 
 function refuseUnsupported(request: Decoded<"SolveRequest">): void {
-  if (request.definition !== null) throw onlyDockerfiles("a definition");
+  if (request.definition !== null) throw notDockerfileError("a definition");
   for (const [name, isSet] of [
     ["a source policy", (request.sourcePolicy?.rules.length ?? 0) > 0],
     ["a compatibility version", request.compatibilityVersion !== 0],
@@ -308,14 +333,17 @@ function isRemoteContext({ operations }: Decoded<"Definition">): boolean {
   );
 }
 
-function onlyDockerfiles(what: string): Error {
-  return failure("not-implemented", `${what} is not supported; this builder builds Dockerfiles`);
+function notDockerfileError(feature: string): Error {
+  return failure(
+    "not-implemented",
+    `${feature} is not supported; this builder only builds Dockerfiles`,
+  );
 }
 
-async function unlessEnded<T>(value: Promise<T>, signal: AbortSignal): Promise<T> {
+async function unlessAborted<T>(value: Promise<T>, signal: AbortSignal): Promise<T> {
   let stop = () => {};
   const ended = new Promise<never>((_resolve, reject) => {
-    stop = () => reject(failure("unavailable", "the client has gone"));
+    stop = () => reject(failure("unavailable", "the client disconnected"));
     if (signal.aborted) stop();
     signal.addEventListener("abort", stop, { once: true });
   });
@@ -326,15 +354,15 @@ async function unlessEnded<T>(value: Promise<T>, signal: AbortSignal): Promise<T
   }
 }
 
-/** The failure with the lines that it is about, which clients show. */
-function placed(error: unknown, place: BuildPlace | null): RpcError {
+/** Attaches the failing Dockerfile lines to an error, so that clients can display them. */
+function withSourceLocation(error: unknown, place: BuildPlace | null): RpcError {
   const { code, message, details } = toRpcError(error);
   if (place === null) return new RpcError(code, message, details);
   const { file, first, last } = place;
   const source = {
     info: {
       filename: file,
-      data: Buffer.from(excerptOf(place)).toString("base64"),
+      data: Buffer.from(createExcerpt(place)).toString("base64"),
       language: "Dockerfile",
     },
     ranges: [{ start: { line: first }, end: { line: last } }],
@@ -343,25 +371,33 @@ function placed(error: unknown, place: BuildPlace | null): RpcError {
   return new RpcError(code, message, [...details, { type: sourceDetail, value }]);
 }
 
-/** Returns the Dockerfile for an error. In a long one, lines that clients do not quote are emptied, so line numbers stay. */
-function excerptOf({ text, first, last }: BuildPlace): string {
+/**
+ * Returns the Dockerfile text to attach to an error. In a long file, lines that clients do not
+ * quote are blanked, which preserves line numbers.
+ */
+function createExcerpt({ text, first, last }: BuildPlace): string {
   if (text.length <= wholeSourceLengthMax) return text;
   return text
     .split("\n", last + quotedLines)
-    .map((line, at) => (at + 1 < first - quotedLines ? "" : abbreviate(line)))
+    .map((line, index) => (index + 1 < first - quotedLines ? "" : abbreviate(line)))
     .join("\n");
 }
 
-/** A built image in the form in which clients hand results on: an operation, and one that names it as the end. */
-function definitionOf(image: string): Encodable<"Definition"> {
+/**
+ * Wraps a built image in an LLB definition, which is how clients pass results around. It consists
+ * of a source operation and a terminal operation that refers to it.
+ */
+function toDefinition(image: string): Encodable<"Definition"> {
   const source = encode("Operation", { source: { identifier: `${builtScheme}${image}` } });
   const digest = `sha256:${createHash("sha256").update(source).digest("hex")}`;
-  const end = encode("Operation", { inputs: [{ digest, index: 0 }] });
-  return { operations: [source, end], metadata: { [digest]: new Uint8Array() } };
+  const terminal = encode("Operation", { inputs: [{ digest, index: 0 }] });
+  return { operations: [source, terminal], metadata: { [digest]: new Uint8Array() } };
 }
 
-/** The id of the image that a definition of ours means; null: it is another's. */
-function imageIn({ operations }: Decoded<"Definition">): string | null {
+/**
+ * Returns the image ID in a definition created by `toDefinition`, or null for any other definition.
+ */
+function findImageId({ operations }: Decoded<"Definition">): string | null {
   for (const bytes of operations) {
     const identifier = decode("Operation", bytes).source?.identifier ?? "";
     if (identifier.startsWith(builtScheme)) return identifier.slice(builtScheme.length);

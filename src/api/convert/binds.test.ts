@@ -18,11 +18,11 @@ describe("readContainerMounts", () => {
     ["data:/b:nocopy", { volume: { noCopy: true } }],
     ["/b", { kind: "volume", source: null, target: "/b" }],
   ];
-  test.each(binds)("reads the bind %s", (bind, expected) => {
+  test.each(binds)("parses the bind %s", (bind, expected) => {
     expect(mountsOf({ Binds: [bind] })).toMatchObject([expected]);
   });
 
-  test("reads tmpfs options as they are", () => {
+  test("passes tmpfs options through unchanged", () => {
     expect(mountsOf({ Tmpfs: { "/t": "size=2m,mode=1770,exec", "/u": "" } })).toMatchObject([
       { kind: "tmpfs", target: "/t", tmpfsOptions: ["size=2m", "mode=1770", "exec"] },
       { kind: "tmpfs", target: "/u", tmpfsOptions: [] },
@@ -69,7 +69,7 @@ describe("readContainerMounts", () => {
     ['type "volume": field Target must not be empty', { Mounts: [{ Type: "volume" }] }],
     ['Invalid tmpfs option ["foo" "1"]', { Tmpfs: { "/t": "foo=1" } }],
   ];
-  test.each(refusals)("says %s", (message, host) => {
+  test.each(refusals)("fails with %s", (message, host) => {
     expect(() => mountsOf(host)).toThrow(message);
   });
 });

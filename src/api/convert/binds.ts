@@ -1,4 +1,7 @@
-/** Mounts of a user's container, from `Binds`, `Mounts`, `Tmpfs` and `Volumes` (moby volume/mounts). */
+/**
+ * Parses the mounts of a standalone container from `Binds`, `Mounts`, `Tmpfs` and `Volumes`. See
+ * volume/mounts in moby.
+ */
 
 import { posix } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -10,10 +13,10 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 import { propagations, readMount } from "./mount.ts";
 import { refuseAny } from "./refusals.ts";
 
-type Kind = "access" | "label" | "propagation" | "copy" | "consistency";
-type Modes = Readonly<Partial<Record<Kind, string>>>;
-/** Every option of a bind, by what it says; of each kind there may be one. */
-const modes: Readonly<Record<Kind, readonly string[]>> = {
+type OptionKind = "access" | "label" | "propagation" | "copy" | "consistency";
+type Modes = Readonly<Partial<Record<OptionKind, string>>>;
+/** The bind options, grouped by kind. A bind may have at most one option of each kind. */
+const modes: Readonly<Record<OptionKind, readonly string[]>> = {
   access: ["rw", "ro"],
   label: ["z", "Z"],
   propagation: propagations,
@@ -22,7 +25,10 @@ const modes: Readonly<Record<Kind, readonly string[]>> = {
 };
 
 const knownTypes = ["bind", "volume", "tmpfs", "image", "npipe", "cluster"];
-/** All mounts of a request. Throws ShoalError("invalid") in docker's words, also for two at one place. */
+/**
+ * Returns all mounts of a request. Throws ShoalError("invalid") with Docker's message if a mount is
+ * invalid or two mounts have the same target.
+ */
 export function readContainerMounts(
   config: GoJsonReader,
   host: GoJsonReader,
@@ -44,11 +50,11 @@ export function readContainerMounts(
     ...host.objects("Mounts").map(readContainerMount),
     ...Object.entries(host.textMap("Tmpfs")).map(([target, text]) => readTmpfs(target, text)),
   ];
-  const taken = new Set<string>();
+  const usedTargets = new Set<string>();
   for (const mount of mounts) {
     const { target } = mount;
-    if (taken.has(target)) throw failure("invalid", `Duplicate mount point: ${target}`);
-    taken.add(target);
+    if (usedTargets.has(target)) throw failure("invalid", `Duplicate mount point: ${target}`);
+    usedTargets.add(target);
     requireVolume(mount);
   }
   const volumes = config
@@ -59,25 +65,28 @@ export function readContainerMounts(
         written: { field: "Volumes", target: key },
       }),
     )
-    .filter(({ target }) => !taken.has(target));
+    .filter(({ target }) => !usedTargets.has(target));
   return [...mounts, ...volumes];
 }
 
-/** Reads `[SOURCE:]TARGET[:OPTIONS]`. */
+/** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
 function readBind(bind: string, volumeDriver: string): Mount {
-  const wrong = (why: string) =>
-    failure("invalid", `invalid volume specification: '${bind}'${why === "" ? "" : `: ${why}`}`);
+  const invalidSpec = (reason: string) =>
+    failure(
+      "invalid",
+      `invalid volume specification: '${bind}'${reason === "" ? "" : `: ${reason}`}`,
+    );
   const parts = bind.split(":");
   const [first = "", second, text = ""] = parts;
-  // A mode needs a source before the target.
-  const isModeOnly = parts.length === 2 && modesOf(second ?? "") !== null;
-  if (first === "" || parts.length > 3 || isModeOnly) throw wrong("");
-  const found = modesOf(text);
+  // `TARGET:MODE` is invalid, because a mode requires a source.
+  const isModeOnly = parts.length === 2 && parseModes(second ?? "") !== null;
+  if (first === "" || parts.length > 3 || isModeOnly) throw invalidSpec("");
+  const found = parseModes(text);
   if (found === null) throw failure("invalid", `invalid mode: ${text}`);
   const source = second === undefined ? null : first;
   const isBind = source?.startsWith("/") ?? false;
   const mount: Mount = {
-    ...plainMount,
+    ...mountDefaults,
     kind: isBind ? "bind" : "volume",
     source: isBind && source !== null ? posix.resolve(source) : source,
     target: second ?? first,
@@ -97,13 +106,13 @@ function readBind(bind: string, volumeDriver: string): Mount {
         'invalid mount config for type "volume": field BindOptions must not be specified',
       ],
     ]);
-    return checked(mount);
+    return validateMount(mount);
   } catch (error) {
-    throw wrong(errorMessage(error));
+    throw invalidSpec(errorMessage(error));
   }
 }
 
-/** The options of binds as they were written, by the place where they are mounted. */
+/** Returns the original option string of each bind, keyed by mount target. */
 export function bindModes(binds: readonly string[]): ReadonlyMap<string, string> {
   return new Map(
     binds.map((bind) => {
@@ -113,16 +122,18 @@ export function bindModes(binds: readonly string[]): ReadonlyMap<string, string>
   );
 }
 
-/** True for a tmpfs of `--tmpfs`, which has its options as a text. */
+/** Returns whether the mount came from `--tmpfs`, which specifies its options as a string. */
 export function isTmpfsOption({ sizeBytes, mode, tmpfsOptions }: Mount): boolean {
   return tmpfsOptions !== undefined && sizeBytes === null && mode === null;
 }
 
-/** The options of a bind; null when one is unknown or stands against another. */
-function modesOf(text: string): Modes | null {
-  const found: Partial<Record<Kind, string>> = {};
+/** Parses the options of a bind. Returns null if an option is unknown or conflicts with another. */
+function parseModes(text: string): Modes | null {
+  const found: Partial<Record<OptionKind, string>> = {};
   for (const word of text === "" ? [] : text.split(",")) {
-    const kind = (Object.keys(modes) as Kind[]).find((one) => modes[one].includes(word));
+    const kind = (Object.keys(modes) as OptionKind[]).find((candidate) =>
+      modes[candidate].includes(word),
+    );
     if (kind === undefined || found[kind] !== undefined) return null;
     found[kind] = word;
   }
@@ -141,9 +152,9 @@ function volumeOptions({ copy }: Modes, driver: string): VolumeOptions | null {
 
 function readContainerMount(fields: GoJsonReader): Mount {
   const type = fields.text("Type");
-  if (!knownTypes.includes(type)) throw wrongMount(type, "mount type unknown");
+  if (!knownTypes.includes(type)) throw invalidMountError(type, "mount type unknown");
   const [target, consistency] = [fields.text("Target"), fields.text("Consistency")];
-  return { ...checked(readMount(fields)), written: { field: "Mounts", target, consistency } };
+  return { ...validateMount(readMount(fields)), written: { field: "Mounts", target, consistency } };
 }
 
 function readTmpfs(target: string, text: string): Mount {
@@ -151,7 +162,7 @@ function readTmpfs(target: string, text: string): Mount {
   mergeTmpfsOptions(options);
   requireTarget(target);
   return {
-    ...plainMount,
+    ...mountDefaults,
     kind: "tmpfs",
     target: posix.resolve(target),
     tmpfsOptions: options,
@@ -159,8 +170,8 @@ function readTmpfs(target: string, text: string): Mount {
   };
 }
 
-/** The mount with its target in its one spelling. */
-function checked(mount: Mount): Mount {
+/** Validates a mount and normalizes its target path. */
+function validateMount(mount: Mount): Mount {
   const { kind, source, target, volume } = mount;
   const subpath = volume?.subpath ?? "";
   try {
@@ -184,7 +195,7 @@ function checked(mount: Mount): Mount {
       ],
     ]);
   } catch (error) {
-    throw wrongMount(kind, errorMessage(error));
+    throw invalidMountError(kind, errorMessage(error));
   }
   return { ...mount, target: posix.resolve(target) };
 }
@@ -202,11 +213,11 @@ function requireTarget(target: string): void {
   ]);
 }
 
-function wrongMount(type: string, why: string): Error {
-  return failure("invalid", `invalid mount config for type ${JSON.stringify(type)}: ${why}`);
+function invalidMountError(type: string, reason: string): Error {
+  return failure("invalid", `invalid mount config for type ${JSON.stringify(type)}: ${reason}`);
 }
 
-const plainMount: Omit<Mount, "kind" | "target"> = {
+const mountDefaults: Omit<Mount, "kind" | "target"> = {
   source: null,
   readOnly: false,
   propagation: null,

@@ -1,4 +1,7 @@
-/** The query of `POST /build`: what docker's command makes of the options of `docker build` (moby api/server/router/build). */
+/**
+ * Parses the query of `POST /build`, in which the Docker CLI sends the options of `docker build`.
+ * See api/server/router/build in moby.
+ */
 
 import type { BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
@@ -9,8 +12,8 @@ import type { Query } from "../request.ts";
 import { readCreateRequest } from "./create-container.ts";
 import type { Machine } from "./host-resources.ts";
 
-/** Numbers that go into the settings of the build's containers, by their names there. */
-const numbers = {
+/** Maps numeric query parameters to the HostConfig fields of the build containers. */
+const hostNumberFields = {
   memory: "Memory",
   memswap: "MemorySwap",
   cpushares: "CpuShares",
@@ -18,18 +21,21 @@ const numbers = {
   cpuquota: "CpuQuota",
   shmsize: "ShmSize",
 } as const;
-/** The argument by which clients ask for an image that tells of its steps. */
+/** The build argument with which clients request inline cache metadata in the image. */
 export const inlineCacheArgument = "BUILDKIT_INLINE_CACHE";
-/** The argument that sets the host name of the containers of a build. */
+/** The build argument that sets the hostname of the build containers. */
 export const hostnameArgument = "BUILDKIT_SANDBOX_HOSTNAME";
-const texts = {
+const hostStringFields = {
   cpusetcpus: "CpusetCpus",
   cpusetmems: "CpusetMems",
   cgroupparent: "CgroupParent",
   isolation: "Isolation",
 } as const;
 
-/** Everything of a request but its body. Throws ShoalError naming an option that is wrong or does not exist. */
+/**
+ * Parses everything in a build request except its body. Throws a ShoalError that names any invalid
+ * or unsupported option.
+ */
 export function readBuildQuery(
   query: Query,
   registryConfig: string,
@@ -57,7 +63,7 @@ export function readBuildQuery(
     sendsDockerfile: false,
     contexts: new Map(),
     tags: query.all("t").filter((tag) => tag !== ""),
-    // One without a value is set nowhere.
+    // An argument without a value is left unset.
     args: new Map(args.flatMap(([name, value]) => (value === null ? [] : [[name, String(value)]]))),
     labels: Object.fromEntries(labels.map(([name, value]) => [name, String(value)])),
     target: query.get("target"),
@@ -68,24 +74,24 @@ export function readBuildQuery(
     pulls: query.flag("pull"),
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),
-    ...(version === "1" && keptContainersOf(query)),
-    container: containerOf(query, machine),
+    ...(version === "1" && readKeptContainers(query)),
+    container: readContainerSettings(query, machine),
   };
 }
 
-function keptContainersOf(query: Query): Pick<BuildRequest, "keptContainers"> {
+function readKeptContainers(query: Query): Pick<BuildRequest, "keptContainers"> {
   if (query.flag("forcerm")) return {};
   return { keptContainers: query.get("rm") === "" || query.flag("rm") ? "failed" : "all" };
 }
 
-/** The images that `--cache-from` names. */
+/** Returns the images specified with `--cache-from`. */
 export function readCacheSources(query: Query): readonly string[] {
   const names = readJson(query, "cachefrom") ?? [];
   if (Array.isArray(names) && names.every((name) => typeof name === "string")) return names;
-  throw failure("invalid", `build: cachefrom=${query.get("cachefrom")} is no list of images`);
+  throw failure("invalid", `build: cachefrom=${query.get("cachefrom")} is not a list of images`);
 }
 
-function containerOf(query: Query, machine: Machine): BuildRequest["container"] {
+function readContainerSettings(query: Query, machine: Machine): BuildRequest["container"] {
   const host: Record<string, unknown> = {
     NetworkMode: query.get("networkmode") || "default",
     ExtraHosts: query
@@ -95,15 +101,15 @@ function containerOf(query: Query, machine: Machine): BuildRequest["container"] 
     SecurityOpt: readJson(query, "securityopt") ?? [],
     Ulimits: readJson(query, "ulimits") ?? [],
   };
-  for (const [name, field] of Object.entries(numbers)) {
+  for (const [name, field] of Object.entries(hostNumberFields)) {
     const text = query.get(name);
     if (text === "") continue;
     if (!/^-?\d{1,15}$/.test(text))
-      throw failure("invalid", `build: ${name}="${text}" is no number`);
+      throw failure("invalid", `build: ${name}="${text}" is not a number`);
     host[field] = Number(text);
   }
-  for (const [name, field] of Object.entries(texts)) host[field] = query.get(name);
-  // The image is that of each step.
+  for (const [name, field] of Object.entries(hostStringFields)) host[field] = query.get(name);
+  // The image "scratch" below is a placeholder; each build step supplies its own image.
   const hostname = readJsonMap(query, "buildargs")[hostnameArgument] ?? "";
   return readCreateRequest({ Image: "scratch", Hostname: hostname, HostConfig: host }, machine)
     .request;
@@ -116,23 +122,26 @@ function readJson(query: Query, name: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw failure("invalid", `error reading build ${name}: ${text} is no JSON`, error);
+    throw failure("invalid", `error reading build ${name}: ${text} is not valid JSON`, error);
   }
 }
 
 function readJsonMap(query: Query, name: string): Readonly<Record<string, unknown>> {
   const value = readJson(query, name) ?? {};
   if (typeof value === "object" && !Array.isArray(value)) return value as Record<string, unknown>;
-  throw failure("invalid", `error reading build ${name}: it is no map`);
+  throw failure("invalid", `error reading build ${name}: expected a JSON object`);
 }
 
-/** X-Registry-Config: credentials by the address of their registry. What cannot be read counts as none, as in docker. */
+/**
+ * Parses the X-Registry-Config header into credentials keyed by registry address. As in Docker, a
+ * malformed header is treated as empty.
+ */
 function readRegistryConfig(text: string): ReadonlyMap<string, RegistryCredentials> {
   try {
-    const all = JSON.parse(Buffer.from(text, "base64").toString("utf8")) as object;
+    const configs = JSON.parse(Buffer.from(text, "base64").toString("utf8")) as object;
     return new Map(
-      Object.entries(all).flatMap(([address, one]) => {
-        const credentials = readCredentials(one);
+      Object.entries(configs).flatMap(([address, config]) => {
+        const credentials = readCredentials(config);
         return credentials === null ? [] : [[address, credentials] as const];
       }),
     );

@@ -1,4 +1,4 @@
-/** The swarm itself from docker's JSON and back. */
+/** Converts swarm settings to and from Docker's JSON. */
 
 import type { InitRequest, JoinSwarmRequest } from "../../backend/swarm.ts";
 import { failure } from "../../lib/errors.ts";
@@ -16,15 +16,19 @@ import { writeMeta } from "./stored.ts";
 
 const defaultListenAddress = "0.0.0.0:2377";
 
-/** Settings of docker's that nothing here goes by: the command sends them back as they are, other values are refused. */
+/**
+ * Docker settings that Shoal does not use. The Docker CLI sends them back unchanged, and any other
+ * value is rejected.
+ */
 const fixedSettings = [
-  ["electionTick", "Raft's times are fixed: the election tick"],
-  ["heartbeatTick", "Raft's times are fixed: the heartbeat tick"],
+  ["electionTick", "Raft timing is fixed: the election tick"],
+  ["heartbeatTick", "Raft timing is fixed: the heartbeat tick"],
 ] as const;
 
 /**
- * Heartbeat period that GET /swarm answers while nobody has set one. `docker swarm update` sends back all that it read
- * there, so this nanosecond tells docker's default from `--dispatcher-heartbeat 5s`.
+ * The heartbeat period that GET /swarm reports until a user sets one. `docker swarm update` sends
+ * back every value that it read, so the extra nanosecond distinguishes the default from an explicit
+ * `--dispatcher-heartbeat 5s`.
  */
 const unsetHeartbeatNs = defaultClusterSpec.heartbeatPeriodNs + 1;
 
@@ -79,13 +83,16 @@ export function readJoinRequest(body: unknown): JoinSwarmRequest {
   return request;
 }
 
-/** Reads the body of `swarm update`: what it leaves out stays as it is. */
+/** Reads the body of `swarm update`. Omitted fields keep their current values. */
 export function readClusterSpec(body: unknown, current: ClusterSpec): ClusterSpec {
   return { ...current, ...readSpec(GoJsonReader.root(body, "swarm update", "Spec"), current) };
 }
 
-/** The root certificate and key in the body of `swarm update`; empty where none is given. */
-export function readGivenRoot(body: unknown): {
+/**
+ * Returns the root certificate and key from the body of `swarm update`, or empty strings if they
+ * are absent.
+ */
+export function readSigningCa(body: unknown): {
   readonly certificatePem: string;
   readonly keyPem: string;
 } {
@@ -96,7 +103,10 @@ export function readGivenRoot(body: unknown): {
   };
 }
 
-/** Only the fields that were given; for most of them zero is not (moby daemon/cluster/convert/swarm.go). */
+/**
+ * Returns only the fields that were specified. For most fields, zero means unspecified
+ * (daemon/cluster/convert/swarm.go in moby).
+ */
 function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSpec> {
   const orchestration = fields.object("Orchestration");
   const raft = fields.object("Raft");
@@ -104,14 +114,14 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
   const ca = fields.object("CAConfig");
   const taskDefaults = fields.object("TaskDefaults");
   const encryption = fields.object("EncryptionConfig");
-  // readGivenRoot() reads them.
+  // These fields are read by readSigningCa().
   ca?.ignore("SigningCACert", "SigningCAKey");
   taskDefaults?.refuse("LogDriver", "default log drivers");
   const heartbeatNs = dispatcher?.number("HeartbeatPeriod") || null;
   const heartbeatIsSet = heartbeatNs === null ? null : heartbeatNs !== unsetHeartbeatNs;
   const hasLabels = fields.has("Labels");
   const labels = fields.textMap("Labels");
-  const given: { -readonly [K in keyof ClusterSpec]?: ClusterSpec[K] | null } = {
+  const specified: { -readonly [K in keyof ClusterSpec]?: ClusterSpec[K] | null } = {
     name: fields.textOrNull("Name"),
     labels: hasLabels ? labels : null,
     taskHistoryLimit: orchestration?.numberOrNull("TaskHistoryRetentionLimit") ?? null,
@@ -128,15 +138,16 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
     forceRotate: ca?.number("ForceRotate", "uint64") || null,
     autoLockManagers: encryption?.flagOrNull("AutoLockManagers") ?? null,
   };
-  for (const [key, what] of fixedSettings) {
-    const wanted = given[key] ?? current[key];
-    if (wanted !== current[key]) throw fields.unsupported(`${what} cannot be ${wanted}`);
+  for (const [key, description] of fixedSettings) {
+    const requested = specified[key] ?? current[key];
+    if (requested !== current[key])
+      throw fields.unsupported(`${description} cannot be ${requested}`);
   }
-  for (const part of [orchestration, raft, dispatcher, ca, taskDefaults, encryption, fields]) {
-    part?.done();
+  for (const section of [orchestration, raft, dispatcher, ca, taskDefaults, encryption, fields]) {
+    section?.done();
   }
   return Object.fromEntries(
-    Object.entries(given).filter(([, value]) => value !== null),
+    Object.entries(specified).filter(([, value]) => value !== null),
   ) as Partial<ClusterSpec>;
 }
 
@@ -152,7 +163,7 @@ function readExternalCa(fields: GoJsonReader): ExternalCa {
   return external;
 }
 
-/** ClusterInfo: the swarm without its tokens, as `docker info` shows it. */
+/** Returns the ClusterInfo that `docker info` shows, which is the swarm without its join tokens. */
 export function writeClusterInfo(cluster: Cluster): object {
   return {
     ...writeMeta(cluster),
@@ -165,7 +176,7 @@ export function writeClusterInfo(cluster: Cluster): object {
   };
 }
 
-/** The swarm with its tokens, as those read it who mean to update it. */
+/** Returns the swarm with its join tokens. Clients read this before they send an update. */
 export function writeSwarm(cluster: Cluster): object {
   const { spec } = cluster;
   const isDefault = spec.heartbeatPeriodNs === defaultClusterSpec.heartbeatPeriodNs;

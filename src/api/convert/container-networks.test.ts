@@ -26,18 +26,18 @@ function container(over: Partial<Container>): Container {
   return { ...running, networks: [bridge], ...over };
 }
 
-describe("how a container is connected", () => {
+describe("container network settings", () => {
   test.each([
     [{}, "bridge"],
     [{ networks: [] }, "none"],
     [{ networks: [], hostNetwork: true }, "host"],
     [{ networks: [{ ...bridge, networkName: "front" }, bridge] }, "default"],
-  ])("%j is mode %s", (over, mode) => {
+  ])("%j has network mode %s", (over, mode) => {
     expect(networkMode(container(over))).toBe(mode);
   });
 
   const port = { name: "", protocol: "tcp", target: 80, published: 8080, mode: "host" } as const;
-  test("ports, in docker's three ways", () => {
+  test("reports ports in Docker's three formats", () => {
     const one = container({ ports: [port, { ...port, published: 8081 }] });
     expect(writePortMap(one)).toEqual({
       "80/tcp": [
@@ -54,7 +54,7 @@ describe("how a container is connected", () => {
     expect(writeNetworkSettings({ ...one, state: "exited" }, ids)).toMatchObject({ Ports: {} });
   });
 
-  test("one that was made without a network shows those that it was connected to", () => {
+  test("a container created without a network lists the networks that it was connected to later", () => {
     const host = aHostConfig({ networkMode: "none" });
     const networksOf = (networks: Container["networks"]) =>
       Object.keys(writeEndpoints(container({ host, networks }), ids));
@@ -62,7 +62,7 @@ describe("how a container is connected", () => {
     expect(networksOf([{ ...bridge, networkName: "lan" }])).toEqual(["lan"]);
   });
 
-  test("its address on the default network stands at the top, too", () => {
+  test("the address on the default network also appears in the top-level fields", () => {
     expect(writeNetworkSettings(container({}), ids)).toMatchObject({
       IPAddress: "172.17.0.2",
       Gateway: "172.17.0.1",

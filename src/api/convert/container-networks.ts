@@ -1,15 +1,15 @@
-/** How a container is connected, as `docker ps` and `docker inspect` show it. */
+/** Formats a container's network settings for `docker ps` and `docker inspect`. */
 import { createHash } from "node:crypto";
 import type { Container } from "../../model/container.ts";
 import type { EndpointConfig } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 
-/** Docker's name for the network of containers that name none. */
+/** Docker's name for the default network. */
 const defaultNetwork = "bridge";
 const anyAddress = "0.0.0.0";
 const anyIpv6Address = "::";
 
-/** HostConfig.NetworkMode. */
+/** Returns the value of HostConfig.NetworkMode. */
 export function networkMode({ host, hostNetwork, networks }: Container): string {
   if (host !== undefined) return host.networkMode;
   if (hostNetwork) return "host";
@@ -19,58 +19,69 @@ export function networkMode({ host, hostNetwork, networks }: Container): string 
     : "default";
 }
 
-/** Returns the id of a container's endpoint on one network. */
+/** Returns the ID of a container's endpoint on a network. */
 export function endpointId(containerId: string, networkId: string): string {
   return createHash("sha256").update(`${containerId}/${networkId}`).digest("hex");
 }
 
 /** Returns `host` or `none` for a container that is on that predefined network, and null otherwise. */
-export function predefinedNetworkOf(container: Container): "host" | "none" | null {
+export function getPredefinedNetwork(container: Container): "host" | "none" | null {
   if (container.hostNetwork) return "host";
-  return container.host?.networkMode === "none" && connected(container).length === 0
+  return container.host?.networkMode === "none" && connectedNetworks(container).length === 0
     ? "none"
     : null;
 }
 
-/** `Config.MacAddress`: the address that the user chose for the container's main network. */
+/**
+ * Returns `Config.MacAddress`, the address that the user chose for the container's primary network.
+ */
 export function configuredMac({ host }: Container): string | null {
-  const isMain = ({ networkId, networkName }: EndpointConfig) =>
+  const isPrimary = ({ networkId, networkName }: EndpointConfig) =>
     [networkId, networkName].includes(host?.networkMode ?? "");
-  return host?.endpoints.find(isMain)?.mac ?? null;
+  return host?.endpoints.find(isPrimary)?.mac ?? null;
 }
 
-/** The ports of a container in a list: first those that are published, then those that are only exposed. */
+/**
+ * Returns the ports for a container list entry: first the published ports, then those that are only
+ * exposed.
+ */
 export function writePublishedPorts(container: Container): readonly object[] {
   if (container.state !== "running") return [];
   return [
-    ...openPorts(container).map(({ protocol, published, target, hostAddress }) => ({
+    ...publishedPorts(container).map(({ protocol, published, target, hostAddress }) => ({
       IP: hostAddress ?? anyAddress,
       PrivatePort: target,
       PublicPort: published,
       Type: protocol,
     })),
-    ...onlyExposed(container).map((port) => {
+    ...unpublishedPorts(container).map((port) => {
       const [number, protocol] = port.split("/");
       return { PrivatePort: Number(number), Type: protocol };
     }),
   ];
 }
 
-/** `80/tcp` -> where it is reached; null where it is only exposed. */
+/**
+ * Maps each container port, such as `80/tcp`, to its host bindings, or to null if it is exposed but
+ * not published.
+ */
 export function writePortMap(container: Container): Readonly<Record<string, object[] | null>> {
   const map: Record<string, object[] | null> = {};
-  for (const { protocol, published, target, hostAddress } of openPorts(container)) {
+  for (const { protocol, published, target, hostAddress } of publishedPorts(container)) {
     const key = `${target}/${protocol}`;
     const binding = { HostIp: hostAddress ?? anyAddress, HostPort: String(published) };
     map[key] = [...(map[key] ?? []), binding];
   }
-  for (const port of onlyExposed(container)) map[port] = null;
+  for (const port of unpublishedPorts(container)) map[port] = null;
   return map;
 }
 
-/** Published ports, one that is open on every address once for each family that the container has. */
-function openPorts({ host, networks, ports = [] }: Container): readonly PublishedPort[] {
-  // No port leads to a container that was disconnected from its last network.
+/**
+ * Returns the published ports. A port bound to all addresses is listed once for each IP family that
+ * the container has.
+ */
+function publishedPorts({ host, networks, ports = [] }: Container): readonly PublishedPort[] {
+  // A container that was disconnected from its last network has no published ports.
   if (host?.endpoints.length === 0) return [];
   if (!networks.some(({ ipv6 }) => ipv6 !== undefined && ipv6.gateway !== "")) return ports;
   return ports.flatMap((port) =>
@@ -78,32 +89,40 @@ function openPorts({ host, networks, ports = [] }: Container): readonly Publishe
   );
 }
 
-/** Exposed ports that no port of the node leads to; a container without networks has none. */
-function onlyExposed(container: Container): readonly string[] {
+/** Returns the ports that are exposed but not published. A container without networks has none. */
+function unpublishedPorts(container: Container): readonly string[] {
   const { host, networks, ports = [] } = container;
   if ((host?.endpoints ?? networks).length === 0) return [];
   const published = new Set(ports.map(({ protocol, target }) => `${target}/${protocol}`));
-  return exposedPortsOf(container).filter((port) => !published.has(port));
+  return getExposedPorts(container).filter((port) => !published.has(port));
 }
 
-/** Returns the exposed ports. A task exposes those of its image and those that it publishes in host mode. */
-export function exposedPortsOf({ host, declared, ports = [] }: Container): readonly string[] {
+/**
+ * Returns the exposed ports. For a task, these are the ports of its image and the ports that it
+ * publishes in host mode.
+ */
+export function getExposedPorts({ host, declared, ports = [] }: Container): readonly string[] {
   if (host !== undefined) return host.exposedPorts;
   const published = ports.map(({ protocol, target }) => `${target}/${protocol}`);
   return [...new Set([...published, ...(declared?.exposedPorts ?? [])])];
 }
 
-/** Ids of the networks that are this node's alone, by their names. */
+/** The IDs of the node-local networks, keyed by name. */
 export type NodeNetworkIds = ReadonlyMap<string, string>;
 
-/** NetworkSettings of an inspected container; addresses on docker's default network stand at the top, too. */
+/**
+ * Returns the NetworkSettings of an inspected container. Addresses on the default network also
+ * appear in the top-level fields.
+ */
 export function writeNetworkSettings(container: Container, ids: NodeNetworkIds): object {
   const running = container.state === "running";
-  const own = connected(container).find(({ networkName }) => networkName === defaultNetwork);
+  const defaultEndpoint = connectedNetworks(container).find(
+    ({ networkName }) => networkName === defaultNetwork,
+  );
   return {
     Bridge: "",
     SandboxID: running ? container.id : "",
-    // Opened by those who enter the container's network namespace.
+    // Tools open this path to enter the container's network namespace.
     SandboxKey: running ? `/proc/${container.pid}/ns/net` : "",
     Ports: running ? writePortMap(container) : {},
     HairpinMode: false,
@@ -111,34 +130,45 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
     LinkLocalIPv6PrefixLen: 0,
     SecondaryIPAddresses: null,
     SecondaryIPv6Addresses: null,
-    EndpointID: own !== undefined && running ? endpointId(container.id, own.networkId) : "",
-    Gateway: own?.gateway ?? "",
+    EndpointID:
+      defaultEndpoint !== undefined && running
+        ? endpointId(container.id, defaultEndpoint.networkId)
+        : "",
+    Gateway: defaultEndpoint?.gateway ?? "",
     GlobalIPv6Address: "",
     GlobalIPv6PrefixLen: 0,
-    IPAddress: own?.address ?? "",
-    IPPrefixLen: own?.prefixLength ?? 0,
+    IPAddress: defaultEndpoint?.address ?? "",
+    IPPrefixLen: defaultEndpoint?.prefixLength ?? 0,
     IPv6Gateway: "",
-    MacAddress: own?.mac ?? "",
+    MacAddress: defaultEndpoint?.mac ?? "",
     Networks: writeEndpoints(container, ids),
   };
 }
 
-/** The networks of a container, with those that it joins when it starts; one that does not run has no addresses. */
-export function connected({ networks: all, state, host }: Container): Container["networks"] {
+/**
+ * Returns the container's networks, including those that it will join when it starts. A container
+ * that is not running has no addresses.
+ */
+export function connectedNetworks({
+  networks: all,
+  state,
+  host,
+}: Container): Container["networks"] {
   const networks = all.filter(({ isGateway }) => !isGateway);
   const unset = { address: "", prefixLength: 0, gateway: "", mac: "" };
-  // A stopped container no longer has the networks of its last run that it was disconnected from.
+  // For a stopped container, omit the networks from which it has been disconnected since its last
+  // run.
   const isConfigured = ({ networkId }: { readonly networkId: string }) =>
     host?.endpoints.some((endpoint) => endpoint.networkId === networkId) ?? true;
-  const there =
+  const current =
     state === "running"
       ? networks
-      : networks.filter(isConfigured).map(({ ipv6: _, ...one }) => ({ ...one, ...unset }));
-  const ids = new Set(there.map(({ networkId }) => networkId));
-  const later = (host?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
+      : networks.filter(isConfigured).map(({ ipv6: _, ...network }) => ({ ...network, ...unset }));
+  const ids = new Set(current.map(({ networkId }) => networkId));
+  const pending = (host?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
   return [
-    ...there,
-    ...later.map(({ networkId, networkName, aliases }) => ({
+    ...current,
+    ...pending.map(({ networkId, networkName, aliases }) => ({
       networkId,
       networkName,
       aliases,
@@ -147,7 +177,7 @@ export function connected({ networks: all, state, host }: Container): Container[
   ];
 }
 
-/** By the networks' names. */
+/** Returns the container's endpoints, keyed by network name. */
 export function writeEndpoints(
   container: Container,
   ids: NodeNetworkIds,
@@ -173,15 +203,16 @@ export function writeEndpoints(
     GlobalIPv6PrefixLen: 0,
     DNSNames: null,
   };
-  const networks = connected(container);
-  const alone = predefinedNetworkOf(container);
-  if (alone !== null) return { [alone]: { ...unset, ...endpointOn(ids.get(alone) ?? "") } };
+  const networks = connectedNetworks(container);
+  const predefined = getPredefinedNetwork(container);
+  if (predefined !== null)
+    return { [predefined]: { ...unset, ...endpointOn(ids.get(predefined) ?? "") } };
   return Object.fromEntries(
     networks.map((network) => [
       network.networkName,
       {
         ...unset,
-        ...writeAsked(container, network),
+        ...writeEndpointConfig(container, network),
         ...endpointOn(network.networkId),
         Gateway: network.gateway,
         IPAddress: network.address,
@@ -196,16 +227,18 @@ export function writeEndpoints(
   );
 }
 
-/** The part of an endpoint that its user chose, and the names that come of it. */
-function writeAsked(
+/** Returns the user-configured settings of an endpoint and the resulting DNS names. */
+function writeEndpointConfig(
   { id, name, hostname, host }: Container,
   { networkId, networkName, mac, aliases, address: allocated, ipv6 }: Container["networks"][number],
 ): object {
-  const asked = host?.endpoints.find(
+  const configured = host?.endpoints.find(
     (endpoint) => endpoint.networkId === networkId && endpoint.networkName === networkName,
   );
-  const dnsNames = [...new Set([name, ...(asked?.aliases ?? aliases), id.slice(0, 12), hostname])];
-  if (asked === undefined) {
+  const dnsNames = [
+    ...new Set([name, ...(configured?.aliases ?? aliases), id.slice(0, 12), hostname]),
+  ];
+  if (configured === undefined) {
     // A task gets its address from a manager, except on the default network. Its aliases belong to its service.
     if (networkName === defaultNetwork) return { MacAddress: mac };
     const IPAMConfig = {
@@ -214,21 +247,21 @@ function writeAsked(
     };
     return { IPAMConfig, MacAddress: mac, DNSNames: dnsNames };
   }
-  const { address, driverOptions, gatewayPriority = 0, ipv6Address, links } = asked;
-  const wishes = {
+  const { address, driverOptions, gatewayPriority = 0, ipv6Address, links } = configured;
+  const staticAddresses = {
     ...(address !== null && { IPv4Address: address }),
     ...(ipv6Address !== undefined && { IPv6Address: ipv6Address }),
-    ...(asked.linkLocal && { LinkLocalIPs: asked.linkLocal }),
+    ...(configured.linkLocal && { LinkLocalIPs: configured.linkLocal }),
   };
   return {
-    IPAMConfig: Object.keys(wishes).length === 0 ? null : wishes,
+    IPAMConfig: Object.keys(staticAddresses).length === 0 ? null : staticAddresses,
     // Links on the default network are shown in `HostConfig` only.
     Links: links.length === 0 || networkName === defaultNetwork ? null : links,
-    Aliases: asked.aliases.length === 0 ? null : asked.aliases,
-    MacAddress: mac || (asked.mac ?? ""),
+    Aliases: configured.aliases.length === 0 ? null : configured.aliases,
+    MacAddress: mac || (configured.mac ?? ""),
     DriverOpts: Object.keys(driverOptions).length === 0 ? null : driverOptions,
     GwPriority: gatewayPriority,
-    // The default network has no names.
+    // The default network does not resolve container names.
     DNSNames: networkName === defaultNetwork ? null : dnsNames,
   };
 }

@@ -1,4 +1,4 @@
-/** Container specs of tasks, from docker's JSON and back. */
+/** Converts the container spec of a task to and from Docker's JSON. */
 import { failure } from "../../lib/errors.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
 import type { ContainerSpec, FileReference, HealthConfig } from "../../model/task.ts";
@@ -6,13 +6,13 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 import { readMounts, writeMount } from "./mount.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 
-/** Reads `ContainerSpec` of a task. The credentials of its image come beside it, in a header. */
+/** Reads the `ContainerSpec` of a task. Registry credentials are sent separately in a header. */
 export function readContainerSpec(task: GoJsonReader): ContainerSpec {
   const fields = task.object("ContainerSpec");
   if (fields === null) {
     throw failure("invalid", "rpc error: code = InvalidArgument desc = TaskSpec: missing runtime");
   }
-  // Linux has this one only, so it is what an unset one means.
+  // Linux supports only the default isolation mode.
   const isolation = fields.textOrNull("Isolation") ?? "default";
   if (isolation !== "default") {
     throw fields.unsupported(`isolation ${isolation} is not supported on linux`);
@@ -44,15 +44,18 @@ export function readContainerSpec(task: GoJsonReader): ContainerSpec {
     tty: fields.flag("TTY"),
     openStdin: fields.flag("OpenStdin"),
     health: readHealth(fields),
-    secrets: fields.objects("Secrets").map((one) => readFileReference(one, "Secret")),
-    configs: fields.objects("Configs").map((one) => readFileReference(one, "Config")),
+    secrets: fields.objects("Secrets").map((reference) => readFileReference(reference, "Secret")),
+    configs: fields.objects("Configs").map((reference) => readFileReference(reference, "Config")),
     registryAuth: null,
   };
   fields.done();
   return spec;
 }
 
-/** Docker's JSON of a container's spec. With `defaults`, options that were left open show what they come to. */
+/**
+ * Converts a container spec to Docker's JSON. If `defaults` is true, unset options are filled with
+ * their default values.
+ */
 export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): object {
   return {
     ...omitEmpty({
@@ -72,8 +75,8 @@ export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): obje
       ReadOnly: spec.readOnly,
       Mounts: spec.mounts.map(writeMount),
       Hosts: spec.hosts,
-      Secrets: spec.secrets.map((one) => writeFileReference(one, "Secret")),
-      Configs: spec.configs.map((one) => writeFileReference(one, "Config")),
+      Secrets: spec.secrets.map((reference) => writeFileReference(reference, "Secret")),
+      Configs: spec.configs.map((reference) => writeFileReference(reference, "Config")),
       Sysctls: spec.sysctls,
       CapabilityAdd: spec.capabilityAdd,
       CapabilityDrop: spec.capabilityDrop,
@@ -92,21 +95,21 @@ export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): obje
 
 export function readUlimits(fields: GoJsonReader): ContainerSpec["ulimits"] {
   return fields.objects("Ulimits").map((limit) => {
-    const read = {
+    const result = {
       name: limit.text("Name"),
       soft: limit.number("Soft"),
       hard: limit.number("Hard"),
     };
     limit.done();
-    return read;
+    return result;
   });
 }
 
-/** Reads `Healthcheck`; null where it is unset. */
+/** Reads `Healthcheck`. Returns null if it is unset. */
 export function readHealth(fields: GoJsonReader): HealthConfig | null {
   const health = fields.object("Healthcheck");
   if (health === null) return null;
-  const read: HealthConfig = {
+  const result: HealthConfig = {
     test: health.texts("Test"),
     intervalNs: health.number("Interval"),
     timeoutNs: health.number("Timeout"),
@@ -115,10 +118,10 @@ export function readHealth(fields: GoJsonReader): HealthConfig | null {
     retries: health.number("Retries"),
   };
   health.done();
-  return read;
+  return result;
 }
 
-/** Docker's JSON of a health check. */
+/** Converts a health check to Docker's JSON. */
 export function writeHealth(health: HealthConfig): object {
   return omitEmpty({
     Test: health.test,
@@ -131,7 +134,7 @@ export function writeHealth(health: HealthConfig): object {
 }
 
 function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): FileReference {
-  // The field is an empty object, which `refuse` takes for unset.
+  // The value is an empty object, which `refuse` would treat as unset.
   if (reference.has("Runtime")) {
     throw reference.unsupported("configs for credential specs are not supported yet (Runtime)");
   }
@@ -144,7 +147,7 @@ function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): 
       `rpc error: code = InvalidArgument desc = malformed ${noun} reference: no target provided for ${noun} ${name}`,
     );
   }
-  const read: FileReference = {
+  const result: FileReference = {
     id: reference.text(`${kind}ID`),
     name,
     file: {
@@ -156,7 +159,7 @@ function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): 
   };
   file.done();
   reference.done();
-  return read;
+  return result;
 }
 
 function writeFileReference({ id, name, file }: FileReference, kind: "Secret" | "Config"): object {
@@ -170,13 +173,13 @@ function writeFileReference({ id, name, file }: FileReference, kind: "Secret" | 
 function readDns(fields: GoJsonReader): ContainerSpec["dns"] {
   const dns = fields.object("DNSConfig");
   if (dns === null) return null;
-  const read = {
+  const result = {
     nameservers: dns.texts("Nameservers"),
     search: dns.texts("Search"),
     options: dns.texts("Options"),
   };
   dns.done();
-  return read;
+  return result;
 }
 
 function writeDns(dns: ContainerSpec["dns"], defaults: boolean): object | null {
@@ -199,7 +202,7 @@ function readPrivileges(
   }
   appArmor?.done();
   const seccomp = privileges.object("Seccomp");
-  const read = {
+  const result = {
     noNewPrivileges: privileges.flag("NoNewPrivileges"),
     seccomp: seccomp === null ? null : readSeccomp(seccomp),
     ...(selinux?.flag("Disable") && { selinuxDisabled: true as const }),
@@ -207,12 +210,12 @@ function readPrivileges(
   };
   selinux?.done();
   privileges.done();
-  return read;
+  return result;
 }
 
 function readSeccomp(seccomp: GoJsonReader): ContainerSpec["seccomp"] {
   const mode = seccomp.text("Mode");
-  // Base64, as Go sends bytes.
+  // Go encodes byte slices as base64.
   const profile = Buffer.from(seccomp.text("Profile"), "base64").toString("utf8");
   seccomp.done();
   if (profile !== "" && mode !== "custom") {

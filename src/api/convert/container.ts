@@ -6,7 +6,7 @@ import { declaredVolumes, isVolumesEntry } from "../../model/declared-volumes.ts
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import {
   configuredMac,
-  exposedPortsOf,
+  getExposedPorts,
   type NodeNetworkIds,
   networkMode,
   writeEndpoints,
@@ -108,7 +108,7 @@ function writeConfig(container: Container): object {
     AttachStdin: host?.attachStdin ?? false,
     AttachStdout: host?.attachStdout ?? false,
     AttachStderr: host?.attachStderr ?? false,
-    ...omitEmpty({ ExposedPorts: set(exposedPortsOf(container)) }),
+    ...omitEmpty({ ExposedPorts: set(getExposedPorts(container)) }),
     Tty: spec.tty,
     OpenStdin: spec.openStdin,
     StdinOnce: host?.stdinOnce ?? false,

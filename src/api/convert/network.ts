@@ -15,7 +15,7 @@ import {
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
-import { endpointId, predefinedNetworkOf } from "./container-networks.ts";
+import { endpointId, getPredefinedNetwork } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
@@ -339,7 +339,7 @@ function containersOn(
       Name: container.name,
       EndpointID: endpointId(container.id, networkId),
     });
-    if (predefinedNetworkOf(container) === networkName) {
+    if (getPredefinedNetwork(container) === networkName) {
       found[container.id] = { ...identity(), MacAddress: "", IPv4Address: "", IPv6Address: "" };
     }
     for (const endpoint of container.networks) {

@@ -78,7 +78,7 @@ test("a refusal before the first line has its status, a failed command its code"
 
 test.each([
   ["squash=1", 400, "experimental mode"],
-  ["buildargs=[", 400, "is no JSON"],
+  ["buildargs=[", 400, "is not valid JSON"],
   ["memory=x", 400, "is no number"],
 ])("%s is refused", async (query, status, message) => {
   const answer = await build(query);

@@ -4,9 +4,9 @@ import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
 import {
   readClusterSpec,
-  readGivenRoot,
   readInitRequest,
   readJoinRequest,
+  readSigningCa,
   writeSwarm,
 } from "../convert/cluster.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
@@ -56,7 +56,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
       unlockKey: strictFlag(query, "rotateManagerUnlockKey"),
     };
     const { spec } = await backend.swarm.inspect();
-    await backend.swarm.update(version, readClusterSpec(body, spec), rotate, readGivenRoot(body));
+    await backend.swarm.update(version, readClusterSpec(body, spec), rotate, readSigningCa(body));
     return sendNothing(reply, 200);
   });
 
