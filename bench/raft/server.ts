@@ -132,7 +132,7 @@ const driver = createRaftDriver({
         reads.delete(readId);
       }
     },
-    turned,
+    onTurnEnd: turned,
   },
   endOfTurn: setImmediate,
   onFatal(error) {

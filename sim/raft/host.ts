@@ -384,7 +384,7 @@ export class Host implements Endpoint {
             tell?.(registers, watch.applied);
           }
         },
-        turned: () => this.#turned(running),
+        onTurnEnd: () => this.#turned(running),
       },
       endOfTurn: (work) => eventQueue.endOfTurn(() => process.hear(work)),
       onFatal: (error) => this.#stopped(process, error, "running"),

@@ -170,6 +170,6 @@ export class SyncDriver implements RaftDriver {
       this.#reads = this.#reads.filter(({ index }) => index > this.#applied);
       machine.reads(answered.map(({ readId }) => readId));
     }
-    machine.turned();
+    machine.onTurnEnd();
   }
 }

@@ -5,7 +5,7 @@ import { type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
-import { successorOf } from "../manager/raft-membership.ts";
+import { chooseSuccessor } from "../manager/raft-membership.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Container } from "../model/container.ts";
 import { pollUntil } from "../worker/poll.ts";
@@ -103,7 +103,7 @@ export class NodeShutdown {
   async #transferLeadership(manager: Manager | null): Promise<void> {
     if (manager === null || !manager.raft.isLeader()) return;
     const { raft, store } = manager;
-    const to = successorOf(store.view(), raft.status());
+    const to = chooseSuccessor(store.view(), raft.status());
     if (to === null) return;
     raft.transferLeadership(to);
     const hasMoved = () => ![null, raft.status().id].includes(raft.status().leader);

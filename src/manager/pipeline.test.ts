@@ -1,4 +1,5 @@
-// Goal: a service gets from its row to assigned tasks in few commits. Method: the leader's real controllers over one store.
+// Checks that a new service's tasks are assigned within a few commits. The test runs the leader's
+// real controllers on one store.
 import { expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
 import { insertRow } from "../store/actions.ts";
@@ -12,7 +13,7 @@ import { createTestProposer } from "./testing/proposer.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testCluster, testNode, testService, testServiceSpec } from "./testing/rows.ts";
 
-test("50 tasks are without networks are assigned three commits after their service is asked for", async () => {
+test("50 tasks without networks are assigned three commits after their service is requested", async () => {
   const clock = createTestClock();
   const store = createStore();
   const proposer = createTestProposer(store, clock);

@@ -1,5 +1,5 @@
-// Goal: what the driver promises about order, time and limits. Method: a core that hands out scripted Readys and notes
-// what it is told, a storage whose saves end when the test says so, and turns of the event loop that the test runs.
+// Checks the driver's guarantees about ordering, timing and limits. The tests use a scripted core,
+// and control the completion of saves and each event loop iteration.
 import { expect, test } from "vitest";
 import { failure } from "../lib/errors.ts";
 import type { Entry, Ready } from "../raft/types.ts";
@@ -38,7 +38,7 @@ test("sends appends before it saves, and replies after", async () => {
   expect(await bench.ended(0)).toEqual(["send reply 1", "saved 1"]);
 });
 
-test("replies at once after a save in place, before anything is applied", async () => {
+test("replies immediately after a synchronous save, before applying anything", async () => {
   const bench = await new Bench().started();
   bench.inPlace = true;
   const committed = { committed: [entry(1)] };
@@ -54,7 +54,7 @@ test("replies at once after a save in place, before anything is applied", async 
   ]);
 });
 
-test("saves in place neither on the leader nor while another save is under way", async () => {
+test("does not save synchronously on the leader or while another save is in flight", async () => {
   const bench = await new Bench().started();
   bench.inPlace = true;
   expect(await bench.turn(saving([entry(1)], { messagesAfterAppend: [] }))).toEqual(["save 1"]);
@@ -63,7 +63,7 @@ test("saves in place neither on the leader nor while another save is under way",
   expect(await bench.turn(saving([entry(3)]))).toEqual(["save now 3", "send reply 3", "saved 3"]);
 });
 
-test("stops after a failed save in place: nothing is sent or applied any more", async () => {
+test("sends and applies nothing after a failed synchronous save", async () => {
   const bench = await new Bench().started();
   bench.inPlace = failure("internal", "the disk");
   const next = saving([entry(2)], { messages: [append([entry(2)])], committed: [entry(1)] });
@@ -75,19 +75,20 @@ test("stops after a failed save in place: nothing is sent or applied any more", 
   expect(await bench.turn(next)).toEqual([]);
 });
 
-test("goes on while a save is under way, and acknowledges saves in order", async () => {
+test("continues while a save is in flight, and acknowledges saves in order", async () => {
   const bench = await new Bench().started();
   await bench.turn(saving([entry(1)]));
   expect(await bench.turn(saving([entry(2)], { messages: [append([entry(2)])] }))).toEqual([
     "send append 1 commit 0",
     "save 2",
   ]);
-  // Even if a storage should answer out of order, nobody hears of the second before the first.
+  // Even if the storage completes out of order, the second save is not acknowledged before the
+  // first.
   expect(await bench.ended(1)).toEqual([]);
   expect(await bench.ended(0)).toEqual(["send reply 1", "saved 1", "send reply 2", "saved 2"]);
 });
 
-test("sends replies without a save of their own after the last earlier save, or at once when there is none", async () => {
+test("sends replies that need no save after the last earlier save, or immediately if there is none", async () => {
   const bench = await new Bench().started();
   await bench.turn(saving([entry(1)]));
   const waits: Ready = { ...nothing, messagesAfterAppend: [reply(9)], save: token(9) };
@@ -96,7 +97,7 @@ test("sends replies without a save of their own after the last earlier save, or 
   expect(await bench.turn(waits)).toEqual(["send reply 9", "saved 9"]);
 });
 
-test("a commit index alone costs no save; it goes with the next one, and on stop", async () => {
+test("a commit index alone is saved only with the next save or on stop", async () => {
   const bench = await new Bench().started();
   const commit = (index: number) => ({ term: 1, vote: null, commit: index });
   expect(await bench.turn({ ...nothing, hardState: commit(5) })).toEqual([]);
@@ -113,7 +114,7 @@ test("a commit index alone costs no save; it goes with the next one, and on stop
 test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends as if saved one by one`, async () => {
   const bench = await new Bench().started();
   const random = createTestRandom(7);
-  /** The entries that a disk would hold: the reference for gathered saves. */
+  /** The entries that a disk would hold without batching, as a reference for batched saves. */
   const oneByOne: Entry[] = [];
   const write = (to: Entry[], list: readonly Entry[]): void => {
     const first = list[0];
@@ -121,7 +122,7 @@ test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends a
     to.push(...list);
   };
   for (let n = 0; n < savesInFlightMax + 200; n += 1) {
-    // Now and then a new leader's entries replace some of the tail.
+    // Occasionally, a new leader's entries replace part of the tail.
     const from = Math.max(1, oneByOne.length + 1 - (random.below(5) === 0 ? random.below(4) : 0));
     const list = Array.from({ length: 1 + random.below(3) }, (_, at) => entry(from + at, 1, n + 1));
     write(oneByOne, list);
@@ -137,7 +138,7 @@ test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends a
   expect(disk).toEqual(oneByOne);
 });
 
-test("a gathered save that a snapshot follows keeps the snapshot and what is behind it", async () => {
+test("a snapshot in a batched save replaces earlier entries and keeps later ones", async () => {
   const bench = await new Bench().started();
   for (let n = 1; n <= savesInFlightMax; n += 1) await bench.turn(saving([entry(n)]));
   await bench.turn(saving([entry(savesInFlightMax + 1)]));
@@ -160,7 +161,7 @@ test(`takes no new work while more than ${savesBytesMax} bytes are being saved`,
   expect(await bench.turn()).toEqual(["save 2"]);
 });
 
-test("stops after a failed save: nothing is sent or applied any more", async () => {
+test("sends and applies nothing after a failed save", async () => {
   const bench = await new Bench().started();
   expect(await bench.turn(saving([entry(1)]), saving([entry(2)]))).toEqual(["save 1", "save 2"]);
   bench.saves[0]?.end(new Error("EIO"));
@@ -182,7 +183,7 @@ test("stops when the core throws", async () => {
   ]);
 });
 
-test("applies a long run in slices, with ticks between them", async () => {
+test("applies many entries in slices, with ticks between them", async () => {
   const bench = await new Bench().started();
   const count = 2 * appliesPerTurnMax + 1;
   expect(await bench.turn({ ...nothing, committed: entries(1, count) })).toEqual([
@@ -225,7 +226,7 @@ test(`a commit index waits ${commitNoticeMs} ms for an append with entries`, asy
     messages: [append([], index)],
   });
   expect(await bench.turn(commits(1))).toEqual(["apply 1-1", "applied 1"]);
-  // The next entries say it too.
+  // The next append also carries the commit index.
   const list = [entry(2)];
   expect(await bench.turn(saving(list, { messages: [append(list, 1)] }))).toContain(
     "send append 1 commit 1",
@@ -237,19 +238,20 @@ test(`a commit index waits ${commitNoticeMs} ms for an append with entries`, asy
   expect(bench.news()).toEqual(["send append 0 commit 2"]);
 });
 
-test("a commit index that waits for this disk goes with entries too", async () => {
+test("a commit index that waits for the local disk is also sent with the next entries", async () => {
   const bench = await new Bench().started();
   expect(await bench.turn({ ...nothing, messages: [append([], 1)] })).toEqual([]);
   await bench.clock.advance(commitNoticeMs);
   expect(bench.news()).toEqual(["send append 0 commit 1"]);
 });
 
-test("each commit index waits as long, and one that an append carried already is not sent", async () => {
+test("each commit notice has the same delay, and is dropped if an append has carried it", async () => {
   const bench = await new Bench().started();
   const news = (index: number): Ready => ({ ...nothing, messages: [append([], index)] });
   await bench.turn(news(1));
   await bench.clock.advance(commitNoticeMs - 1);
-  // Overtaken, and new news since: what is young goes on waiting when the first one would have been due.
+  // The first notice was superseded and a new one was queued. The new one must keep waiting past
+  // the first one's deadline.
   await bench.turn(saving([entry(2)], { messages: [append([entry(2)], 1)] }));
   await bench.turn(news(2));
   bench.news();
@@ -278,7 +280,7 @@ test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, al
   expect(await bench.turn()).toEqual(["send append 2 commit 2"]);
   await bench.clock.advance(2 * deferAppendsMs);
   expect(bench.news()).toEqual([]);
-  // And again when there is more.
+  // This repeats when more entries are deferred.
   bench.deferred = 3;
   await bench.turn(nothing);
   await bench.clock.advance(deferAppendsMs);
@@ -291,7 +293,8 @@ test(`flushes deferred entries that are not committed after ${hedgeMs} ms`, asyn
   await bench.turn(nothing);
   await bench.turn({ ...nothing, committed: [entry(1)] });
   await bench.clock.advance(hedgeMs - 1);
-  // The first one was in time. This one is not: its time begins with it.
+  // The first entry was committed in time, but this one is not. Its timeout starts when it is
+  // deferred.
   bench.deferred = 2;
   await bench.turn(nothing);
   bench.news();
@@ -323,7 +326,7 @@ test("answers a read when the entries before it are applied", async () => {
   ).toEqual(["apply 2-2", "applied 2", "reads 7 8"]);
 });
 
-test("a snapshot is installed when it is durable, and replaces what was still to be applied", async () => {
+test("a snapshot is installed when it is durable, and replaces the unapplied entries", async () => {
   const bench = await new Bench().started();
   const count = appliesPerTurnMax + 1;
   await bench.turn({ ...nothing, committed: entries(1, count) });
@@ -345,10 +348,10 @@ test("a snapshot is installed when it is durable, and replaces what was still to
   ]);
 });
 
-test("a paused process counts one tick, after the messages that its peers sent meanwhile", async () => {
+test("a paused process counts one tick, after reading the messages that arrived during the pause", async () => {
   const bench = await new Bench().started();
   bench.news();
-  // Stopped for twenty ticks: the system's timer fires once, late, before the sockets are read.
+  // The process is paused for twenty ticks. The timer then fires once, before the sockets are read.
   bench.lateMs = 20 * tickMs;
   await bench.clock.advance(tickMs);
   expect(bench.news()).toEqual([]);
@@ -368,7 +371,7 @@ test("keeps its pace when timers fire a little late", async () => {
   expect(bench.news().filter((what) => what === "tick")).toHaveLength(10);
 });
 
-test("passes events of the transport on to the core", async () => {
+test("forwards transport events to the core", async () => {
   const bench = await new Bench().started();
   bench.closed("b");
   bench.snapshotSent("c", false);
@@ -387,7 +390,7 @@ test("the only voter campaigns as soon as it has no leader", async () => {
   expect(bench.news()).toEqual(["tick", "campaign"]);
 });
 
-test("compacts when the snapshot is durable; goes on when there is no room; stops when the log failed", async () => {
+test("compacts after the snapshot is durable, continues if the disk is full, and stops if the log fails", async () => {
   const bench = await new Bench().started();
   await bench.turn({ ...nothing, committed: entries(1, 10) });
   bench.news();
@@ -401,7 +404,7 @@ test("compacts when the snapshot is durable; goes on when there is no room; stop
   expect(bench.news()).toEqual(["compact 10", "compact 10", "fatal EIO"]);
 });
 
-test("stop() waits for the save that is under way", async () => {
+test("stop() waits for the save in flight", async () => {
   const bench = await new Bench().started();
   await bench.turn(saving([entry(1)]));
   let stopped = false;

@@ -1,6 +1,7 @@
 /**
- * Carries out what a Raft core asks for, over any state machine: one synchronous pump at the end of each turn of the
- * event loop; saves run beside it (async storage writes), and neither a slow disk nor a long apply holds up a heartbeat.
+ * Executes the work that a Raft core requests, for any state machine. A synchronous pump runs at
+ * the end of each event loop iteration (a "turn"), and saves run asynchronously. Neither a slow
+ * disk nor a long apply delays heartbeats.
  */
 import { assert } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
@@ -27,52 +28,78 @@ import {
 } from "./limits.ts";
 import type { RaftTiming } from "./raft-timing.ts";
 
-/** The state machine that the log is replicated for. Its methods run inside the pump: they are synchronous, and may call wake(). */
+/**
+ * The replicated state machine. Its methods are called synchronously from the pump and may call
+ * wake().
+ */
 export interface RaftMachine {
-  /** Applies entries of every kind, in order, each exactly once. A long run comes in several slices, one a turn. */
+  /**
+   * Applies entries of every kind, in order and exactly once. Many entries are split into slices,
+   * one per turn.
+   */
   apply(entries: readonly Entry[]): void;
-  /** Replaces the whole state by a snapshot from the leader; it is durable. Entries that it covers are not applied any more. */
+  /**
+   * Replaces the whole state with a durable snapshot from the leader. The entries that it covers
+   * are not applied afterward.
+   */
   install(snapshot: Snapshot): void;
-  /** Does the slow part of `install` while the snapshot is being saved. Null means that there is nothing to wait for. */
+  /**
+   * Does the slow part of `install` while the snapshot is being saved. Returns null if there is
+   * nothing to wait for.
+   */
   prepare?(snapshot: Snapshot): Promise<void> | null;
-  /** These reads may be answered from the state as it is now. */
+  /** Reports that these reads can now be answered from the current state. */
   reads(readIds: readonly number[]): void;
-  /** The pump of this turn is over: role, leader, membership and applied index may have changed. */
-  turned(): void;
+  /**
+   * Called when the pump has finished its turn. The role, leader, membership and applied index may
+   * have changed.
+   */
+  onTurnEnd(): void;
 }
 export interface RaftDriverOptions {
-  /** Made with asyncStorageWrites: true. Other callers of it (propose, readIndex, ...) call wake() afterwards. */
+  /**
+   * The core, which must use asyncStorageWrites. Code that calls it directly, such as propose or
+   * readIndex, must call wake() afterward.
+   */
   readonly core: RaftCore;
   readonly storage: Storage;
   readonly transport: Transport;
   readonly clock: Clock;
   readonly tickMs: number;
-  /** Absent: the election timeout does not adapt. */
+  /** If absent, the election timeout does not adapt. */
   readonly timing?: RaftTiming;
   readonly machine: RaftMachine;
   /**
-   * Runs `work` once everything that arrived in this turn of the event loop was handed in. Production: setImmediate,
-   * which comes after all sockets were read. Work runs in the order in which it was handed over.
+   * Runs `work` after all input of the current turn has been handled, in the order of the calls.
+   * Production code uses setImmediate, which runs after all sockets were read.
    */
   readonly endOfTurn: (work: () => void) => void;
-  /** Storage failed, or a bug was met: nothing of this core is sent or applied any more. Called once. */
+  /**
+   * Called once if storage fails or an exception is thrown. Nothing is sent or applied afterward.
+   */
   readonly onFatal: (error: Error) => void;
 }
 export interface RaftDriver {
-  /** Begins to tick and to listen. Once. */
+  /** Starts ticking and receiving messages. Call it only once. */
   start(): void;
-  /** Stops ticking, listening and sending; resolves when no save and no compaction is under way. The storage stays open. */
+  /**
+   * Stops ticking, receiving and sending. Resolves when no save or compaction is in flight. The
+   * storage stays open.
+   */
   stop(): Promise<void>;
-  /** Schedules the pump for the end of this turn, after a call to the core. Cheap when called often. */
+  /**
+   * Schedules the pump for the end of this turn. Call it after using the core. Repeated calls are
+   * cheap.
+   */
   wake(): void;
   /**
-   * Makes `snapshot`, of what is applied, durable, and forgets entries before `keepFrom`. False: the disk has no room for
-   * it and the log is as it was. One at a time.
+   * Saves a snapshot of the applied state and discards the entries before `keepFrom`. Resolves to
+   * false if it fails, for example because the disk is full. Only one compaction may run at a time.
    */
   compact(snapshot: Snapshot, keepFrom: number): Promise<boolean>;
-  /** The storage was found failed otherwise than by a save: stops as after a failed save. */
+  /** Stops the driver as after a failed save, for a storage failure that was detected elsewhere. */
   fail(error: unknown): void;
-  /** Index of the last entry that the machine holds. */
+  /** The index of the last entry that was applied to the state machine. */
   readonly applied: number;
   readonly running: boolean;
   readonly compacting: boolean;
@@ -80,21 +107,21 @@ export interface RaftDriver {
 
 type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
 
-/** One Ready's part of a save: what may be done once it, and all before it, is durable. */
-interface Awaiting {
+/** The work of one Ready that waits until its save and all earlier saves are durable. */
+interface PendingAck {
   readonly token: StorageAck;
   readonly snapshot: Snapshot | null;
   readonly messages: readonly Message[];
 }
-/** One call of Storage.save(), for one Ready or several. */
+/** One call of Storage.save(), which covers one or more Readys. */
 interface Save {
   change: SaveChange | null;
   bytes: number;
   durable: boolean;
-  readonly awaiting: Awaiting[];
+  readonly awaiting: PendingAck[];
 }
 
-/** The driver of `options.core`. Nothing happens before start(). */
+/** Creates a driver for `options.core`. It does nothing until start() is called. */
 export function createRaftDriver(options: RaftDriverOptions): RaftDriver {
   return new CoreDriver(options);
 }
@@ -113,29 +140,35 @@ class CoreDriver implements RaftDriver {
   #pumping = false;
   #compacting = false;
   #applied: number;
-  /** Saves that storage has, oldest first. */
-  readonly #underWay: Save[] = [];
-  /** The next save, while savesUnderWayMax are under way: one, however many Readys come meanwhile. */
-  #gathered: Save | null = null;
+  /** The saves in flight, oldest first. */
+  readonly #savesInFlight: Save[] = [];
+  /**
+   * The next save, which batches all Readys that arrive while `savesInFlightMax` saves are in
+   * flight.
+   */
+  #batchedSave: Save | null = null;
   #savingBytes = 0;
-  /** A commit index that no save carries yet: it goes with the next one. */
-  #lazy: HardState | null = null;
-  /** Committed and not applied; `applyFrom` entries of it are. */
+  /** A hard state in which only the commit index changed. It is written with the next save. */
+  #unsavedHardState: HardState | null = null;
+  /** The committed entries to apply. The first `#applyFrom` of them are already applied. */
   #toApply: Entry[] = [];
   #applyFrom = 0;
-  /** A slice was applied in this turn. */
-  #sliced = false;
-  /** A snapshot was installed, and the machine was not told since that a turn is over. */
+  /** True if a slice of entries was applied in this turn. */
+  #appliedThisTurn = false;
+  /** True if a snapshot was installed since the state machine's last `onTurnEnd` call. */
   #installed = false;
   /** Confirmed reads whose index is not applied yet. */
   #reads: Ready["reads"][number][] = [];
-  /** This peer is a follower that knows no leader. */
+  /** True if this peer is a follower without a known leader. */
   #leaderless = true;
-  /** While the core defers entries: since when, the last one of them, and since when that one waits. */
+  /**
+   * While the core defers entries: when deferring began, the last deferred index, and when that
+   * entry was deferred.
+   */
   #deferred: { readonly sinceMs: InstantMs; through: number; newestMs: InstantMs } | null = null;
   #cancelDeferred: (() => void) | null = null;
   #cancelTick: () => void = () => {};
-  readonly #idle: (() => void)[] = [];
+  readonly #idleWaiters: (() => void)[] = [];
   readonly #subscriptions: (() => void)[] = [];
 
   constructor(options: RaftDriverOptions) {
@@ -170,7 +203,7 @@ class CoreDriver implements RaftDriver {
         this.#guarded(() => {
           this.#options.timing?.noteMessage(message);
           this.#core.step(message);
-          // Most acknowledgements ask for nothing: no turn is spent on them.
+          // Most acknowledgements produce no work, so the pump is woken only if there is a Ready.
           if (!this.#woken && this.#core.hasReady()) this.wake();
         });
       }),
@@ -187,66 +220,71 @@ class CoreDriver implements RaftDriver {
   }
 
   async stop(): Promise<void> {
-    if (this.#running && this.#lazy !== null && this.#gathered === null) {
-      const change = { hardState: this.#lazy, entries: [], snapshot: null };
-      this.#begin({ change, bytes: 0, durable: false, awaiting: [] });
+    if (this.#running && this.#unsavedHardState !== null && this.#batchedSave === null) {
+      const change = { hardState: this.#unsavedHardState, entries: [], snapshot: null };
+      this.#startSave({ change, bytes: 0, durable: false, awaiting: [] });
     }
     this.#halt();
-    this.#gathered = null;
-    if (this.#underWay.length > 0 || this.#compacting) {
+    this.#batchedSave = null;
+    if (this.#savesInFlight.length > 0 || this.#compacting) {
       await new Promise<void>((resolve) => {
-        this.#idle.push(resolve);
+        this.#idleWaiters.push(resolve);
       });
     }
   }
 
   async compact(snapshot: Snapshot, keepFrom: number): Promise<boolean> {
     assert(!this.#compacting, "one compaction at a time");
-    assert(snapshot.index <= this.#applied, "a snapshot is of what is applied");
+    assert(snapshot.index <= this.#applied, "a snapshot contains only applied entries");
     this.#compacting = true;
     try {
       await this.#storage.compact(snapshot, keepFrom);
       if (this.#running) this.#guarded(() => this.#core.compact(snapshot, keepFrom));
       return true;
     } catch (error) {
-      // Only for want of room; any other failure of the log is its end.
+      // A full disk is recoverable. Any other log failure is fatal.
       if (!(error instanceof ShoalError && error.code === "unavailable")) this.fail(error);
       return false;
     } finally {
       this.#compacting = false;
-      this.#tellIdle();
+      this.#notifyIdle();
     }
   }
 
   /**
-   * Time goes on by one tick however late it comes: a paused process (SIGSTOP, a suspended machine) has not
-   * been listening, and its peers' messages wait in its sockets. So a late tick counts after those are read.
+   * Advances the core by one tick, however late the timer fires. A paused process (SIGSTOP or a
+   * suspended host) has unread messages in its sockets, so a late tick is counted only after they
+   * are read.
    */
   #tick(due: number): void {
     if (!this.#running) return;
     const now = this.#clock.now();
-    const count = (): void => {
+    const countTick = (): void => {
       if (!this.#running) return;
       this.#guarded(() => {
         if (this.#options.timing?.countTick() === false) this.#core.tickHeartbeat();
         else this.#core.tick();
-        if (this.#leaderless) this.#campaignAlone();
-        // Most ticks ask for nothing: no turn is spent on them.
+        if (this.#leaderless) this.#campaignIfOnlyVoter();
+        // Most ticks produce no work, so the pump is woken only if there is a Ready.
         if (this.#core.hasReady()) this.wake();
       });
     };
-    if (now - due >= this.#tickMs) this.#options.endOfTurn(count);
-    else count();
-    // Keeps the pace when a little late, and begins anew when held up.
+    if (now - due >= this.#tickMs) this.#options.endOfTurn(countTick);
+    else countTick();
+    // Keep the schedule if the tick is slightly late, and restart it after a stall.
     const next = now - due < this.#tickMs ? due + this.#tickMs : after(now, this.#tickMs);
     this.#cancelTick = this.#clock.wakeAt(after(now, next - now), () => this.#tick(next));
   }
 
-  /** Campaigns at once after a restart if this is the only voter, since no other peer could lead. */
-  #campaignAlone(): void {
+  /**
+   * Campaigns immediately if this peer is the only voter, because no other peer can become the
+   * leader.
+   */
+  #campaignIfOnlyVoter(): void {
     const { role, id, membership } = this.#core.status();
-    const alone = membership.voters.length === 1 && membership.voters[0] === id;
-    if (role === "follower" && alone && membership.outgoing.length === 0) this.#core.campaign();
+    const isOnlyVoter = membership.voters.length === 1 && membership.voters[0] === id;
+    if (role === "follower" && isOnlyVoter && membership.outgoing.length === 0)
+      this.#core.campaign();
   }
 
   readonly wake = (): void => {
@@ -255,29 +293,39 @@ class CoreDriver implements RaftDriver {
     this.#options.endOfTurn(this.#pump);
   };
 
-  /** Takes what the core has ready, once a turn. An arrow function, as it is handed to endOfTurn(). */
+  /**
+   * Processes the core's Readys, once per turn. It is an arrow function because it is passed to
+   * endOfTurn().
+   */
   readonly #pump = (): void => {
     this.#woken = false;
     if (!this.#running || this.#pumping) return;
     this.#pumping = true;
     this.#guarded(() => {
-      this.#sliced = false;
-      let told = false;
-      while (this.#running && this.#mayTake()) told = this.#take(this.#core.ready());
+      this.#appliedThisTurn = false;
+      let isMachineUpdated = false;
+      while (this.#running && this.#canProcessReady())
+        isMachineUpdated = this.#processReady(this.#core.ready());
       if (!this.#running) return;
-      if (!told) this.#settle();
+      if (!isMachineUpdated) this.#updateMachine();
       this.#scheduleDeferred();
-      if (this.#applyFrom < this.#toApply.length || this.#mayTake()) this.wake();
+      if (this.#applyFrom < this.#toApply.length || this.#canProcessReady()) this.wake();
     });
     this.#pumping = false;
   };
 
-  /** Backpressure: no Ready is taken while savingBytes is at its limit. A leader whose disk hangs is soon replaced. */
-  #mayTake(): boolean {
+  /**
+   * Applies backpressure by taking no Ready while too many bytes are being saved. A leader whose
+   * disk hangs is soon replaced.
+   */
+  #canProcessReady(): boolean {
     return this.#savingBytes < savesBytesMax && this.#core.hasReady();
   }
 
-  /** Runs `work`; an exception of the core or the machine is a bug and stops this manager before it sends more. */
+  /**
+   * Runs `work`. An exception from the core or the state machine is a bug, so the driver stops
+   * before it sends anything else.
+   */
   #guarded(work: () => void): void {
     try {
       work();
@@ -286,15 +334,18 @@ class CoreDriver implements RaftDriver {
     }
   }
 
-  /** Carries out one Ready, or queues its parts. True when the machine has got all of it. */
-  #take(ready: Ready): boolean {
+  /**
+   * Executes one Ready or queues its parts. Returns true if the state machine has already been
+   * updated for it.
+   */
+  #processReady(ready: Ready): boolean {
     this.#leaderless = ready.role === "follower" && ready.leader === null;
     for (const read of ready.reads) this.#reads.push(read);
-    // New entries go out before anything else: others can save them meanwhile. When there is nothing new but something
-    // committed, its proposer is answered first, and the peers learn of the commit index after.
+    // Send new entries first, so that peers can save them in parallel. If there are only committed
+    // entries, answer the proposer first and then send the commit index.
     const answersFirst = ready.entries.length === 0 && ready.committed.length > 0;
     if (!answersFirst) this.#notices.send(ready.messages);
-    if (!ready.mustSync) this.#lazy = ready.hardState ?? this.#lazy;
+    if (!ready.mustSync) this.#unsavedHardState = ready.hardState ?? this.#unsavedHardState;
     if (ready.mustSync || ready.save !== null) this.#save(ready);
     if (!this.#running) return true;
     if (ready.committed.length > 0) {
@@ -304,7 +355,7 @@ class CoreDriver implements RaftDriver {
       } else for (const entry of ready.committed) this.#toApply.push(entry);
     }
     if (!answersFirst) return false;
-    this.#settle();
+    this.#updateMachine();
     this.#notices.send(ready.messages);
     return true;
   }
@@ -321,8 +372,8 @@ class CoreDriver implements RaftDriver {
   }
 
   /**
-   * Sends the deferred entries after a while, and sooner when the first quorum has not committed them in time: one of its
-   * members may be slow or gone.
+   * Sends the deferred entries after `deferAppendsMs`, or earlier if the minimal quorum has not
+   * committed them in time, because one of its members may be slow or down.
    */
   #sendDeferred(): void {
     this.#cancelDeferred = null;
@@ -344,40 +395,40 @@ class CoreDriver implements RaftDriver {
     });
   }
 
-  /** Gives the machine committed entries and confirmed reads, as much as fits one slice. */
-  #settle(): void {
+  /** Passes one slice of committed entries and the confirmed reads to the state machine. */
+  #updateMachine(): void {
     this.#applySlice();
     this.#answerReads();
     this.#installed = false;
-    this.#machine.turned();
+    this.#machine.onTurnEnd();
   }
 
-  /** Hands a Ready's changes to storage, or gathers them with others while savesUnderWayMax saves are under way. */
+  /** Saves a Ready's changes, or batches them if `savesInFlightMax` saves are already in flight. */
   #save(ready: Ready): void {
-    const awaiting: Awaiting | null =
+    const awaiting: PendingAck | null =
       ready.save === null
         ? null
         : { token: ready.save, snapshot: ready.snapshot, messages: ready.messagesAfterAppend };
     if (!ready.mustSync) {
-      // It only waits for the saves before it.
-      assert(awaiting !== null, "a Ready without changes is saved for what waits behind it");
-      const last = this.#gathered ?? this.#underWay.at(-1);
+      // This Ready has nothing to save, so it only waits for the earlier saves.
+      assert(awaiting !== null, "a Ready without changes has a save token");
+      const last = this.#batchedSave ?? this.#savesInFlight.at(-1);
       if (last === undefined) this.#acknowledge(awaiting);
       else last.awaiting.push(awaiting);
       return;
     }
     const change = {
-      hardState: ready.hardState ?? this.#lazy,
+      hardState: ready.hardState ?? this.#unsavedHardState,
       entries: ready.entries,
       snapshot: ready.snapshot,
     };
-    this.#lazy = null;
-    const bytes = bytesOf(change);
+    this.#unsavedHardState = null;
+    const bytes = saveBytes(change);
     this.#savingBytes += bytes;
-    if (this.#gathered !== null && this.#gathered.change !== null) {
-      this.#gathered.change = merged(this.#gathered.change, change);
-      this.#gathered.bytes += bytes;
-      if (awaiting !== null) this.#gathered.awaiting.push(awaiting);
+    if (this.#batchedSave !== null && this.#batchedSave.change !== null) {
+      this.#batchedSave.change = mergeSaves(this.#batchedSave.change, change);
+      this.#batchedSave.bytes += bytes;
+      if (awaiting !== null) this.#batchedSave.awaiting.push(awaiting);
       return;
     }
     const job: Save = {
@@ -386,41 +437,45 @@ class CoreDriver implements RaftDriver {
       durable: false,
       awaiting: awaiting === null ? [] : [awaiting],
     };
-    if (this.#underWay.length >= savesInFlightMax) this.#gathered = job;
-    else this.#begin(job);
+    if (this.#savesInFlight.length >= savesInFlightMax) this.#batchedSave = job;
+    else this.#startSave(job);
   }
 
-  #begin(job: Save): void {
+  #startSave(job: Save): void {
     assert(job.change !== null, "a save is begun once");
     const change = job.change;
     job.change = null;
-    const alone =
-      this.#underWay.length === 0 && job.awaiting.some(({ messages }) => messages.length > 0);
-    this.#underWay.push(job);
+    const blocksReply =
+      this.#savesInFlight.length === 0 && job.awaiting.some(({ messages }) => messages.length > 0);
+    this.#savesInFlight.push(job);
     const prepared = change.snapshot === null ? null : this.#machine.prepare?.(change.snapshot);
     if (prepared != null) {
-      // To Raft this looks like a slow disk.
-      Promise.all([this.#storage.save(change), prepared]).then(() => this.#finish(job), this.fail);
+      // To Raft, the preparation looks like a slow disk.
+      Promise.all([this.#storage.save(change), prepared]).then(
+        () => this.#finishSave(job),
+        this.fail,
+      );
       return;
     }
-    // A follower has nothing to do until its reply may leave: with a fast disk it saves in place and replies before it applies.
-    if (alone && this.#storage.saveNow?.(change) === true) {
-      this.#finish(job);
+    // A follower is idle until it can reply. With a fast disk, it saves synchronously and replies
+    // before it applies entries.
+    if (blocksReply && this.#storage.saveNow?.(change) === true) {
+      this.#finishSave(job);
       return;
     }
-    const begunAt = this.#clock.now();
+    const startedAt = this.#clock.now();
     this.#storage.save(change).then(() => {
-      this.#options.timing?.noteSave(begunAt);
-      this.#finish(job);
+      this.#options.timing?.noteSave(startedAt);
+      this.#finishSave(job);
     }, this.fail);
   }
 
-  #finish(job: Save): void {
+  #finishSave(job: Save): void {
     job.durable = true;
     for (;;) {
-      const first = this.#underWay[0];
+      const first = this.#savesInFlight[0];
       if (first === undefined || !first.durable) break;
-      this.#underWay.shift();
+      this.#savesInFlight.shift();
       this.#savingBytes -= first.bytes;
       assert(this.#savingBytes >= 0, "no save ends twice");
       if (this.#running) {
@@ -429,18 +484,23 @@ class CoreDriver implements RaftDriver {
         });
       }
     }
-    if (this.#running && this.#gathered !== null && this.#underWay.length < savesInFlightMax) {
-      const next = this.#gathered;
-      this.#gathered = null;
-      this.#guarded(() => this.#begin(next));
+    if (
+      this.#running &&
+      this.#batchedSave !== null &&
+      this.#savesInFlight.length < savesInFlightMax
+    ) {
+      const next = this.#batchedSave;
+      this.#batchedSave = null;
+      this.#guarded(() => this.#startSave(next));
     }
-    // Most saves ask for nothing more: no turn is spent on them. The pump looks itself.
+    // Most saves produce no further work, so the pump is woken only if needed. A running pump
+    // checks for itself.
     if (this.#running && !this.#pumping && (this.#installed || this.#core.hasReady())) this.wake();
-    this.#tellIdle();
+    this.#notifyIdle();
   }
 
-  /** Sends the replies of a save that is durable, with every one before it. */
-  #acknowledge({ token, snapshot, messages }: Awaiting): void {
+  /** Sends the replies of a save, once it and all earlier saves are durable. */
+  #acknowledge({ token, snapshot, messages }: PendingAck): void {
     if (snapshot !== null) this.#install(snapshot);
     if (messages.length > 0) this.#transport.send(messages);
     this.#core.storageAcked(token);
@@ -457,8 +517,8 @@ class CoreDriver implements RaftDriver {
   }
 
   #applySlice(): void {
-    if (this.#sliced || this.#applyFrom === this.#toApply.length) return;
-    this.#sliced = true;
+    if (this.#appliedThisTurn || this.#applyFrom === this.#toApply.length) return;
+    this.#appliedThisTurn = true;
     const first = this.#applyFrom;
     let bytes = 0;
     while (this.#applyFrom < this.#toApply.length && this.#applyFrom - first < appliesPerTurnMax) {
@@ -466,8 +526,8 @@ class CoreDriver implements RaftDriver {
       if (bytes > appliesPerTurnBytesMax && this.#applyFrom > first) break;
       this.#applyFrom += 1;
     }
-    const whole = first === 0 && this.#applyFrom === this.#toApply.length;
-    const slice = whole ? this.#toApply : this.#toApply.slice(first, this.#applyFrom);
+    const isWholeBatch = first === 0 && this.#applyFrom === this.#toApply.length;
+    const slice = isWholeBatch ? this.#toApply : this.#toApply.slice(first, this.#applyFrom);
     if (this.#applyFrom === this.#toApply.length) {
       this.#toApply = [];
       this.#applyFrom = 0;
@@ -490,12 +550,15 @@ class CoreDriver implements RaftDriver {
     if (done.length > 0) this.#machine.reads(done);
   }
 
-  /** Stops for good: after a failed save the disk's content is unknown, so no reply may be sent any more. */
+  /**
+   * Stops the driver permanently. After a failed save the disk's content is unknown, so no more
+   * replies may be sent.
+   */
   readonly fail = (error: unknown): void => {
-    this.#underWay.length = 0;
-    this.#gathered = null;
+    this.#savesInFlight.length = 0;
+    this.#batchedSave = null;
     this.#compacting = false;
-    this.#tellIdle();
+    this.#notifyIdle();
     if (!this.#running) return;
     this.#halt();
     this.#options.onFatal(error instanceof Error ? error : new Error(errorMessage(error)));
@@ -509,14 +572,14 @@ class CoreDriver implements RaftDriver {
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
   }
 
-  #tellIdle(): void {
-    if (this.#underWay.length > 0 || this.#compacting) return;
-    for (const tell of this.#idle.splice(0)) tell();
+  #notifyIdle(): void {
+    if (this.#savesInFlight.length > 0 || this.#compacting) return;
+    for (const notify of this.#idleWaiters.splice(0)) notify();
   }
 }
 
-/** One save that leaves what `first` and then `second` would. */
-function merged(first: SaveChange, second: SaveChange): SaveChange {
+/** Merges two saves into one that has the same effect as `first` followed by `second`. */
+function mergeSaves(first: SaveChange, second: SaveChange): SaveChange {
   const hardState = second.hardState ?? first.hardState;
   // A snapshot from the leader replaces the whole log.
   if (second.snapshot !== null) return { ...second, hardState };
@@ -530,7 +593,7 @@ function merged(first: SaveChange, second: SaveChange): SaveChange {
   };
 }
 
-function bytesOf({ entries, snapshot }: SaveChange): number {
+function saveBytes({ entries, snapshot }: SaveChange): number {
   let bytes = snapshot?.data.length ?? 0;
   for (const entry of entries) bytes += entry.data.length;
   return bytes;

@@ -1,13 +1,18 @@
-/** Goal: a Raft id is good with its own node's certificate only, and nobody is kept out for ever by rows that are old. How: a table of rows and greetings. */
+/**
+ * Checks that a Raft ID is accepted only with its own node's certificate, and that stale rows never
+ * lock out a peer permanently.
+ */
 import { describe, expect, test } from "vitest";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import { peerObjection } from "./raft-identity.ts";
+import { peerRejectionReason } from "./raft-identity.ts";
 import { createTestClock } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
 import { testNode } from "./testing/rows.ts";
 
-/** Nodes m1 and m2 are Raft peers r1 and r2; w was demoted, or is not promoted yet. */
+/**
+ * Nodes m1 and m2 are the Raft peers r1 and r2. Node w was demoted or has not been promoted yet.
+ */
 function view() {
   const store = createStore();
   const proposer = createTestProposer(store, createTestClock());
@@ -21,7 +26,7 @@ function view() {
   return store.view();
 }
 
-describe("peerObjection", () => {
+describe("peerRejectionReason", () => {
   test.each<[what: string, nodeId: string, peer: string, led: string | null, alone: string | null]>(
     [
       ["a manager as itself", "m1", "r1", null, null],
@@ -37,13 +42,13 @@ describe("peerObjection", () => {
       [true, led],
       [false, alone],
     ] as const) {
-      const why = peerObjection(view(), hasLeader, nodeId, peer);
+      const why = peerRejectionReason(view(), hasLeader, nodeId, peer);
       if (words === null) expect(why).toBeNull();
       else expect(why).toContain(words);
     }
   });
 
-  test("without rows everybody with a manager's certificate may greet", () => {
-    expect(peerObjection(createStore().view(), true, "m1", "r1")).toBeNull();
+  test("without any rows, every peer with a manager's certificate is accepted", () => {
+    expect(peerRejectionReason(createStore().view(), true, "m1", "r1")).toBeNull();
   });
 });

@@ -1,16 +1,20 @@
-/** Whether the holder of a manager's certificate may be the Raft peer that it says it is: pure, from the node rows. */
+/**
+ * Uses the node rows to check that the holder of a manager's certificate is the Raft peer that it
+ * claims to be.
+ */
 import type { PeerId } from "../raft/types.ts";
 import type { View } from "../store/types.ts";
 
 /**
- * Why node `nodeId` may not greet as Raft peer `peer`, or null when it may.
+ * Returns the reason why node `nodeId` may not connect as the Raft peer `peer`, or null if it may.
  *
- * A Raft id belongs to one node for ever: a row that gives it to another node is enough, however old the row is. What
- * else the rows say may be old: a manager that is far behind must still accept a leader that was promoted since. So a
- * node that its row does not make a manager, or makes another peer, is refused only while this manager follows a
- * leader (`hasLeader`), who keeps its rows up to date; whoever was promoted rightly dials again until they are.
+ * A Raft ID belongs to one node forever, so even a stale row that assigns it to another node is
+ * conclusive. Other row data may be outdated, and a lagging manager must still accept a leader that
+ * was promoted since. A node whose row has no Raft ID or a different one is therefore rejected only
+ * while this manager has a leader (`hasLeader`). The leader keeps the rows up to date, and a newly
+ * promoted node redials until they are.
  */
-export function peerObjection(
+export function peerRejectionReason(
   view: View,
   hasLeader: boolean,
   nodeId: string,
@@ -21,11 +25,11 @@ export function peerObjection(
     if (node.manager?.raftId !== peer) continue;
     return node.id === nodeId
       ? null
-      : `raft peer ${peer} is node ${node.id}, the certificate is that of node ${nodeId}`;
+      : `raft peer ${peer} is node ${node.id}, but the certificate belongs to node ${nodeId}`;
   }
   const row = nodes.get(nodeId);
   if (row === undefined || !hasLeader) return null;
   return row.manager === null
-    ? `node ${nodeId} is no manager`
+    ? `node ${nodeId} is not a manager`
     : `node ${nodeId} is raft peer ${row.manager.raftId}, not ${peer}`;
 }

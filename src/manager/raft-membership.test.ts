@@ -1,9 +1,9 @@
-// Goal: membership follows the rows one safe step at a time. Method: statuses and rows as values.
+// Checks that the Raft membership converges to the node rows one safe step at a time.
 import { describe, expect, test } from "vitest";
 import type { RaftStatus } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import { nextMembershipStep, successorOf } from "./raft-membership.ts";
+import { chooseSuccessor, nextMembershipStep } from "./raft-membership.ts";
 import { createTestClock } from "./testing/clock.ts";
 import { createTestProposer } from "./testing/proposer.ts";
 import { testNode } from "./testing/rows.ts";
@@ -43,8 +43,8 @@ function statusOf(progress: readonly Progress[]): RaftStatus {
     progress,
   };
 }
-/** A view in which these peers are wanted as managers. */
-function viewOf(...wanted: readonly string[]) {
+/** Creates a view in which these peers should be managers. */
+function viewWithManagers(...wanted: readonly string[]) {
   const store = createStore();
   const proposer = createTestProposer(store, createTestClock());
   for (const id of wanted) {
@@ -55,14 +55,14 @@ function viewOf(...wanted: readonly string[]) {
   return store.view();
 }
 const step = (wanted: readonly string[], progress: readonly Progress[]) =>
-  nextMembershipStep(viewOf(...wanted), statusOf(progress));
+  nextMembershipStep(viewWithManagers(...wanted), statusOf(progress));
 const change = (kind: string, id: string) => ({
   kind: "change",
   change: { changes: [{ kind, id }], transition: "auto" },
 });
 
 describe("nextMembershipStep", () => {
-  test("takes a new manager in as a learner", () => {
+  test("adds a new manager as a learner", () => {
     expect(step(["a", "b"], [peer("a")])).toEqual(change("add-learner", "b"));
   });
 
@@ -79,14 +79,14 @@ describe("nextMembershipStep", () => {
     );
   });
 
-  test("a voter that is wanted no more goes only while the others are a majority", () => {
+  test("removes a demoted voter only if the remaining voters have a quorum", () => {
     const others = [peer("a"), peer("b"), peer("c")];
     expect(step(["a", "b"], others)).toEqual(change("remove", "c"));
     const lonely = [peer("a"), peer("b", { active: false }), peer("c")];
     expect(step(["a", "b"], lonely)).toEqual({ kind: "none" });
   });
 
-  test("a leader that is wanted no more hands over first", () => {
+  test("a demoted leader transfers leadership first", () => {
     expect(step(["b"], [peer("a"), peer("b")])).toEqual({ kind: "transfer", to: "b" });
   });
 });
@@ -97,5 +97,7 @@ test.each<[string, readonly Progress[], string | null]>([
   ["no learner", [peer("b", { learner: true })], null],
   ["no manager that is being demoted", [peer("d")], null],
 ])("the successor of a leader that shuts down is %s", (_, others, successor) => {
-  expect(successorOf(viewOf("a", "b", "c"), statusOf([peer("a"), ...others]))).toBe(successor);
+  expect(chooseSuccessor(viewWithManagers("a", "b", "c"), statusOf([peer("a"), ...others]))).toBe(
+    successor,
+  );
 });

@@ -1,4 +1,7 @@
-/** Makes the Raft membership what the node rows say, one change at a time: pure, so that the simulator and a table can ask it. */
+/**
+ * Plans the changes that make the Raft membership match the node rows, one at a time. It has no
+ * side effects, so the simulator and tests can call it.
+ */
 import { featureLevels, hasLevel } from "../model/feature-level.ts";
 import type { MembershipChange, PeerId, RaftStatus } from "../raft/types.ts";
 import type { View } from "../store/types.ts";
@@ -7,10 +10,13 @@ import { learnerLagMax } from "./limits.ts";
 export type MembershipStep =
   | { readonly kind: "none" }
   | { readonly kind: "change"; readonly change: MembershipChange }
-  /** The leader itself is to go: another one must lead first. */
+  /** The leader itself must be removed, so it transfers leadership first. */
   | { readonly kind: "transfer"; readonly to: PeerId };
 
-/** The next step of the leader `status` towards what the rows want; "none" while one is under way or when all is well. */
+/**
+ * Returns the leader's next step toward the membership in the rows. Returns "none" if a change is
+ * in progress or none is needed.
+ */
 export function nextMembershipStep(view: View, status: RaftStatus): MembershipStep {
   if (status.role !== "leader" || status.transferee !== null) return { kind: "none" };
   const { voters, learners, outgoing } = status.membership;
@@ -19,46 +25,53 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
   for (const node of view.table("nodes").by("manager", "yes")) {
     if (node.manager !== null && node.spec.role === "manager") wanted.add(node.manager.raftId);
   }
-  const one = (kind: MembershipChange["changes"][number]["kind"], id: PeerId): MembershipStep => ({
+  const singleChange = (
+    kind: MembershipChange["changes"][number]["kind"],
+    id: PeerId,
+  ): MembershipStep => ({
     kind: "change",
     change: { changes: [{ kind, id }], transition: "auto" },
   });
-  for (const id of learners) if (!wanted.has(id)) return one("remove", id);
+  for (const id of learners) if (!wanted.has(id)) return singleChange("remove", id);
   for (const progress of status.progress) {
-    // Only one that has answered: a short log does not lag by much, but a voter that is not there may cost the quorum.
-    const answers = progress.state === "replicate" && progress.match > 0;
-    const caughtUp = answers && status.lastIndex - progress.match <= learnerLagMax;
+    // Promote only a learner that has responded. With a short log, even an unreachable one has
+    // little lag, and it could cost the quorum.
+    const isResponding = progress.state === "replicate" && progress.match > 0;
+    const caughtUp = isResponding && status.lastIndex - progress.match <= learnerLagMax;
     if (progress.learner && progress.active && caughtUp && wanted.has(progress.id)) {
-      return one("add-voter", progress.id);
+      return singleChange("add-voter", progress.id);
     }
   }
   for (const id of wanted) {
-    if (!voters.includes(id) && !learners.includes(id)) return one("add-learner", id);
+    if (!voters.includes(id) && !learners.includes(id)) return singleChange("add-learner", id);
   }
   const excess = voters.filter((id) => !wanted.has(id));
   const other = excess.find((id) => id !== status.id);
-  if (other !== undefined && quorumWithout(status, other)) return one("remove", other);
+  if (other !== undefined && quorumWithout(status, other)) return singleChange("remove", other);
   if (excess.includes(status.id) && voters.length > 1) {
-    const heirs = status.progress.filter(
+    const successors = status.progress.filter(
       (progress) =>
         progress.active &&
         !progress.learner &&
         progress.id !== status.id &&
         wanted.has(progress.id),
     );
-    const best = heirs.sort((a, b) => b.match - a.match || (a.id < b.id ? -1 : 1))[0];
+    const best = successors.sort((a, b) => b.match - a.match || (a.id < b.id ? -1 : 1))[0];
     if (best !== undefined) return { kind: "transfer", to: best.id };
   }
   return { kind: "none" };
 }
 
-/** Returns the voter that takes over from a leader whose host is shutting down, or null if there is none. */
-export function successorOf(view: View, status: RaftStatus): PeerId | null {
+/**
+ * Returns the voter that should take over from a leader whose host is shutting down, or null if
+ * there is none.
+ */
+export function chooseSuccessor(view: View, status: RaftStatus): PeerId | null {
   const nodes = [...view.table("nodes").by("manager", "yes")];
   const candidates = status.progress.flatMap(({ id, active, learner, match }) => {
     const node = nodes.find(({ manager }) => manager?.raftId === id);
-    const isFit = node?.state === "ready" && node.spec.role === "manager";
-    if (!isFit || !active || learner || id === status.id) return [];
+    const isEligible = node?.state === "ready" && node.spec.role === "manager";
+    if (!isEligible || !active || learner || id === status.id) return [];
     // A leader of an earlier release would not move the node's tasks.
     return { id, match, level: Number(hasLevel(node, featureLevels.stagedFailover)) };
   });
@@ -66,7 +79,10 @@ export function successorOf(view: View, status: RaftStatus): PeerId | null {
   return candidates[0]?.id ?? null;
 }
 
-/** After `leaving` is gone, those that answer are still a majority (swarmkit's CanRemoveMember). */
+/**
+ * Returns whether the reachable voters still form a quorum without `leaving` (swarmkit's
+ * CanRemoveMember).
+ */
 export function quorumWithout(status: RaftStatus, leaving: PeerId): boolean {
   const rest = status.membership.voters.filter((id) => id !== leaving);
   const reachable = rest.filter(

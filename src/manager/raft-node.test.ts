@@ -1,4 +1,5 @@
-// Goal: a leader's snapshot that comes while entries are under way is no reason to stop. Method: a core that says what one says then.
+// Checks that a snapshot from the leader can arrive while entries are being applied. The tests use
+// a scripted core.
 import { expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
 import type { RaftCore, RaftStatus, Ready, Snapshot, Storage, Transport } from "../raft/types.ts";
@@ -10,7 +11,7 @@ import { createTestClock, settle } from "./testing/clock.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode } from "./testing/rows.ts";
 
-/** A follower with so many rows that applies entry 2, at which a snapshot is due. */
+/** Creates a follower with `rows` rows that applies entry 2, at which point a snapshot is due. */
 function follower(rows: number) {
   const membership = {
     voters: ["a", "b"],
@@ -117,7 +118,7 @@ function follower(rows: number) {
   return { node, start, store, clock, status, ready, compacted, fatal };
 }
 
-test("encodes a large snapshot over several turns, with the rows of the first", async () => {
+test("encodes a large snapshot over several turns, with the rows as of the first turn", async () => {
   const { node, start, store, clock, compacted } = follower(1_100);
   start();
   await settle();
@@ -133,19 +134,23 @@ test("encodes a large snapshot over several turns, with the rows of the first", 
   await node.stop();
 });
 
-test.each(["a newer one comes", "it stops"])("drops a snapshot half made when %s", async (what) => {
-  const { node, start, clock, status, compacted, fatal } = follower(1_100);
-  start();
-  await settle();
-  if (what === "it stops") await node.stop();
-  else Object.assign(status, { firstIndex: 10 });
-  await clock.advance(10);
-  expect([compacted.length, fatal]).toEqual([0, []]);
-});
+test.each(["a newer one comes", "it stops"])(
+  "discards a partly encoded snapshot when %s",
+  async (what) => {
+    const { node, start, clock, status, compacted, fatal } = follower(1_100);
+    start();
+    await settle();
+    if (what === "it stops") await node.stop();
+    else Object.assign(status, { firstIndex: 10 });
+    await clock.advance(10);
+    expect([compacted.length, fatal]).toEqual([0, []]);
+  },
+);
 
 test("takes no snapshot of its own while a newer one waits to be installed", async () => {
   const { node, start, store, status, compacted, fatal } = follower(0);
-  // The core dropped its log for a snapshot up to 9; the entry it had handed out before counts as covered by it.
+  // The core replaced its log with a snapshot up to index 9, which covers the entry that it
+  // returned earlier.
   start();
   Object.assign(status, { applied: 0, firstIndex: 10 });
   await settle();
@@ -155,7 +160,7 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
   await node.stop();
 });
 
-test("decodes a large snapshot from the leader over several turns, and installs it at once", async () => {
+test("decodes a large snapshot from the leader over several turns, and installs it atomically", async () => {
   const { node, start, store, clock, status, ready, fatal } = follower(0);
   const source = createStore();
   const groups = Array.from({ length: 4_000 }, (_, at) => [insertRow("nodes", testNode(`n${at}`))]);

@@ -1,4 +1,7 @@
-/** A manager's Raft: the replicated store as the driver's state machine, with writes, reads, leadership and snapshots. */
+/**
+ * A manager's Raft node. It connects the store to the Raft driver, and provides writes, reads,
+ * leadership events and snapshots.
+ */
 
 import { assert, present } from "../lib/assert.ts";
 import { after, type Clock, monotonic, sleep } from "../lib/clock.ts";
@@ -31,7 +34,7 @@ import { snapshotDue } from "./snapshot-due.ts";
 
 export interface RaftNodeOptions {
   readonly core: RaftCore;
-  /** The snapshot that the core started from, if any; it is loaded into the store. */
+  /** The snapshot that the core started from, if any. It is loaded into the store. */
   readonly snapshot: Snapshot | null;
   readonly storage: Storage & { roomFor?(bytes: number): Promise<boolean> };
   readonly transport: Transport;
@@ -41,36 +44,50 @@ export interface RaftNodeOptions {
   readonly log: Log;
   /** See RaftDriverOptions.endOfTurn. */
   readonly endOfTurn: (work: () => void) => void;
-  /** Entries between snapshots, and entries kept behind one for slow followers; asked before each look. */
+  /**
+   * Returns the number of entries between snapshots, and the number kept for slow followers. It is
+   * called before each check.
+   */
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
-  /** The log can not be written any more: the manager must stop. Called once. */
+  /** Called once if the log can no longer be written. The manager must then stop. */
   readonly onFatal: (error: Error) => void;
-  /** The daemon's timeouts. Absent: this component has its own. */
+  /** The daemon's timeouts. If absent, the Raft node creates its own. */
   readonly timeouts?: Timeouts | undefined;
 }
 export interface RaftNode extends Proposer {
-  /** With `term` the groups enter the log only while this manager leads in that term. */
+  /**
+   * If `term` is set, the groups are appended only while this manager is the leader in that term.
+   */
   propose(groups: readonly ActionGroup[], term?: number): Promise<Committed>;
   start(): void;
   stop(): Promise<void>;
   status(): RaftStatus;
-  /** This manager leads, and has applied everything that earlier leaders committed. */
+  /**
+   * Returns whether this manager is the leader and has applied everything that earlier leaders
+   * committed.
+   */
   isLeader(): boolean;
-  /** Time since Raft last heard from another manager; 0 for the only voter. */
+  /** Returns the time since the last Raft message from another manager, or 0 for the only voter. */
   peersSilentMs(): number;
-  /** Told when isLeader() or the leader's id changed. */
+  /** Registers a callback for changes of isLeader() or of the leader's ID. */
   onLeadership(observe: () => void): () => void;
-  /** Told after a membership entry was applied. */
+  /** Registers a callback that runs after a membership entry is applied. */
   onMembership(observe: () => void): () => void;
   proposeMembership(change: MembershipChange): ProposeResult;
   transferLeadership(to: PeerId): void;
-  /** Resolves when this manager's store holds everything that was committed when it was asked. Rejects with ShoalError("unavailable"). */
+  /**
+   * Resolves when the local store contains everything that was committed at the time of the call.
+   * Rejects with ShoalError("unavailable").
+   */
   linearize(): Promise<void>;
-  /** From a proposal to its commit here, in seconds. */
+  /** The time from a proposal until it is applied locally, in seconds. */
   readonly latency: Histogram;
 }
 
-/** The Raft of one manager on `options.core`, which is made with asyncStorageWrites. Nothing happens before start(). */
+/**
+ * Creates a Raft node for `options.core`, which must use asyncStorageWrites. It does nothing until
+ * start() is called.
+ */
 export function createRaftNode(options: RaftNodeOptions): RaftNode {
   return new StoreRaftNode(options);
 }
@@ -86,7 +103,10 @@ class StoreRaftNode implements RaftNode {
   readonly #membershipObservers = new Set<() => void>();
   #leading = false;
   #knownLeader: PeerId | null = null;
-  /** Term of the newest applied entry: this manager leads for good once one of its own term is applied. */
+  /**
+   * The term of the last applied entry. A leader is fully established once it has applied an entry
+   * of its own term.
+   */
   #appliedTerm = 0;
   #membershipApplied = false;
   #started = false;
@@ -95,7 +115,7 @@ class StoreRaftNode implements RaftNode {
   #lastSnapshotIndex: number;
   /** Functions that complete the loading of a snapshot that was decoded in slices. */
   readonly #prepared = new WeakMap<Snapshot, () => void>();
-  #cancelDiskLook: () => void = () => {};
+  #cancelDiskCheck: () => void = () => {};
 
   constructor(options: RaftNodeOptions) {
     const { core, storage, transport, random, endOfTurn } = options;
@@ -119,25 +139,25 @@ class StoreRaftNode implements RaftNode {
         install: (snapshot) => this.#install(snapshot),
         prepare: (snapshot) => this.#prepare(snapshot),
         reads: (readIds) => this.#reads.confirmed(readIds),
-        turned: () => this.#turned(),
+        onTurnEnd: () => this.#onTurnEnd(),
       },
       endOfTurn,
       onFatal: (reason) => this.#fatal(reason),
     });
-    const parts = { core, clock, random, timeouts, wake: () => this.#driver.wake() };
-    this.#proposals = createProposals({ ...parts, clock: options.clock });
-    this.#reads = createReads(parts);
+    const dependencies = { core, clock, random, timeouts, wake: () => this.#driver.wake() };
+    this.#proposals = createProposals({ ...dependencies, clock: options.clock });
+    this.#reads = createReads(dependencies);
   }
 
   start(): void {
     assert(!this.#started, "a Raft node is started once");
     this.#started = true;
     this.#driver.start();
-    this.#lookAtDisk();
+    this.#checkDisk();
   }
 
   async stop(): Promise<void> {
-    this.#cancelDiskLook();
+    this.#cancelDiskCheck();
     const stopped = this.#driver.stop();
     this.#rejectAll(failure("unavailable", "this manager is stopping"));
     await stopped;
@@ -185,14 +205,14 @@ class StoreRaftNode implements RaftNode {
     if (this.#diskFull) {
       throw failure(
         "unavailable",
-        `writing to the cluster's state: the disk of this manager's Raft log has less than ${diskReserveBytes} bytes left; free some room`,
+        `writing to the cluster's state: the disk of this manager's Raft log has less than ${diskReserveBytes} bytes left; free up disk space`,
       );
     }
     const { clock, store } = this.#options;
     requireTables(store.view(), groups);
-    const begun = clock.now();
+    const startedAt = clock.now();
     const committed = await this.#proposals.propose(groups, term);
-    this.latency.observe(Math.max(0, clock.now() - begun) / 1000);
+    this.latency.observe(Math.max(0, clock.now() - startedAt) / 1000);
     return committed;
   }
 
@@ -248,10 +268,11 @@ class StoreRaftNode implements RaftNode {
     this.#lastSnapshotIndex = snapshot.index;
   }
 
-  #turned(): void {
+  #onTurnEnd(): void {
     this.#reads.turned();
     const status = this.status();
-    // The core's membership changes when it hears that the entry is applied, which is before this.
+    // The core has already updated its membership, because it was notified of the applied entry
+    // before this call.
     if (this.#membershipApplied) {
       this.#membershipApplied = false;
       for (const observe of this.#membershipObservers) observe();
@@ -261,12 +282,12 @@ class StoreRaftNode implements RaftNode {
   }
 
   #noteLeadership(status: RaftStatus): void {
-    const leads = status.role === "leader" && this.#appliedTerm === status.term;
-    if (leads === this.#leading && status.leader === this.#knownLeader) return;
-    if (leads !== this.#leading) {
-      this.#options.log.info({ term: status.term, leading: leads }, "leadership changed");
+    const isLeader = status.role === "leader" && this.#appliedTerm === status.term;
+    if (isLeader === this.#leading && status.leader === this.#knownLeader) return;
+    if (isLeader !== this.#leading) {
+      this.#options.log.info({ term: status.term, leading: isLeader }, "leadership changed");
     }
-    this.#leading = leads;
+    this.#leading = isLeader;
     this.#knownLeader = status.leader;
     for (const observe of this.#leadershipObservers) observe();
   }
@@ -278,7 +299,8 @@ class StoreRaftNode implements RaftNode {
     const { id, membership } = status;
     if (!snapshotDue(applied, this.#lastSnapshotIndex, interval, id, membership.voters)) return;
     if (status.applied !== applied) {
-      // A leader's snapshot came while these entries were under way; it is newer than ours, and is about to be installed.
+      // A newer snapshot from the leader arrived while these entries were being applied, and it is
+      // about to be installed.
       assert(status.firstIndex > applied, "the core and the store have applied the same entries");
       return;
     }
@@ -296,7 +318,7 @@ class StoreRaftNode implements RaftNode {
       this.#encoding = true;
       clock.wakeAt(clock.now(), () => {
         this.#encoding = false;
-        // A leader's snapshot that came meanwhile is newer than this one.
+        // Abort if a newer snapshot from the leader has arrived in the meantime.
         if (this.#driver.running && this.status().firstIndex <= applied) encodeSlice();
         else slices.return(new Uint8Array());
       });
@@ -309,7 +331,7 @@ class StoreRaftNode implements RaftNode {
     this.#driver.compact(snapshot, keepFrom).then(
       (room) => {
         if (room || !this.#driver.running) return;
-        // The log is whole and goes on; the next try is an interval away.
+        // The log is intact and still usable. The next attempt follows after another interval.
         log.warn(
           { index: snapshot.index },
           "taking a snapshot failed: the log's disk has no room for it",
@@ -320,26 +342,31 @@ class StoreRaftNode implements RaftNode {
     );
   }
 
-  /** Notices a full disk before a save meets it, and that there is room again. */
-  #lookAtDisk(): void {
+  /**
+   * Polls the free disk space, to detect a full disk before a save fails and to detect recovery.
+   */
+  #checkDisk(): void {
     const { storage, clock, log } = this.#options;
     if (!this.#driver.running || storage.roomFor === undefined) return;
     storage.roomFor(diskReserveBytes).then(
       (room) => {
         if (room === this.#diskFull) {
-          log.warn({ room }, room ? "there is room again" : "the log's disk is full");
+          log.warn(
+            { room },
+            room ? "the log's disk has free space again" : "the log's disk is full",
+          );
         }
         this.#diskFull = !room;
         if (!this.#driver.running) return;
         const next = after(clock.now(), diskCheckMs);
-        this.#cancelDiskLook = clock.wakeAt(next, () => this.#lookAtDisk());
+        this.#cancelDiskCheck = clock.wakeAt(next, () => this.#checkDisk());
       },
       (error: unknown) => this.#driver.fail(error),
     );
   }
 
   #fatal(reason: Error): void {
-    this.#cancelDiskLook();
+    this.#cancelDiskCheck();
     this.#options.log.error({ error: reason.message }, "this manager's Raft stopped");
     this.#rejectAll(failure("unavailable", `this manager stopped: ${reason.message}`, reason));
     this.#options.onFatal(reason);
@@ -351,7 +378,7 @@ class StoreRaftNode implements RaftNode {
   }
 }
 
-/** The address of each Raft peer, from the node rows. */
+/** Returns the address of each Raft peer from the node rows. */
 export function peerAddresses(store: Store): ReadonlyMap<PeerId, string> {
   const addresses = new Map<PeerId, string>();
   for (const node of store.view().table("nodes").by("manager", "yes")) {
@@ -362,7 +389,10 @@ export function peerAddresses(store: Store): ReadonlyMap<PeerId, string> {
   return addresses;
 }
 
-/** Puts a snapshot's rows into the store. One without data is that of a cluster that has no rows yet (raft/bootstrap). */
+/**
+ * Loads a snapshot into the store. A snapshot without data belongs to a cluster that has no rows
+ * yet (raft/bootstrap).
+ */
 export function loadSnapshot(store: Store, snapshot: Snapshot): void {
   if (snapshot.data.byteLength > 0) store.load(decodeStore(snapshot.data));
   else store.skip(snapshot.index);

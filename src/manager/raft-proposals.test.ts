@@ -1,5 +1,5 @@
-// Goal: a write is handed over until it is seen applied, and its caller is never told what may be false. Method: a core
-// that answers as told, and a clock that the test moves.
+// Checks that a proposal is resent until it is applied, and that its caller never gets a result
+// that may be wrong. The tests use a scripted core and a manual clock.
 import { expect, test } from "vitest";
 import type { ProposeResult, RaftCore } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
@@ -40,7 +40,7 @@ class Bench {
     });
   }
 
-  /** The entry that was handed over last is applied. */
+  /** Applies the most recently proposed entry. */
   apply(): void {
     const body = decodeBody(this.handedOver.at(-1) ?? new Uint8Array());
     this.proposals.applied({ proposalId: body.proposalId } as Committed);
@@ -59,7 +59,7 @@ test("resolves when its entry is applied, and leaves no timer", async () => {
   expect(bench.clock.pending).toBe(0);
 });
 
-test("waits for a leader, and is handed to one as soon as there is one", async () => {
+test("waits for a leader, and is sent as soon as there is one", async () => {
   const bench = new Bench();
   bench.result = { ok: false, reason: "no-leader", leader: null };
   const write = bench.proposals.propose(groups);
@@ -95,7 +95,7 @@ test("a leader's own decision is not proposed again in a later term", async () =
   expect(bench.handedOver).toHaveLength(1);
 });
 
-test("a snapshot may cover a forwarded proposal: its outcome is unknown, and it is not sent again", async () => {
+test("a forwarded proposal that a snapshot may cover has an unknown outcome and is not resent", async () => {
   const bench = new Bench();
   const handed = bench.proposals.propose(groups);
   bench.result = { ok: false, reason: "no-leader", leader: null };
@@ -106,14 +106,14 @@ test("a snapshot may cover a forwarded proposal: its outcome is unknown, and it 
   });
   bench.proposals.skipped();
   await unknown;
-  // The other one was in nobody's hands: it goes on.
+  // The other proposal had not been sent yet, so it continues.
   bench.result = { ok: true, index: null, term: null };
   await bench.clock.advance(tickMs);
   bench.apply();
   await waits;
 });
 
-test("after the time limit the caller hears whether the outcome is known", async () => {
+test("after a timeout, the error states whether the outcome is known", async () => {
   const bench = new Bench();
   const handed = bench.proposals.propose(groups);
   const unknown = expect(handed).rejects.toThrow(/whether it was written is unknown/);
@@ -126,7 +126,7 @@ test("after the time limit the caller hears whether the outcome is known", async
   await refused;
 });
 
-test("refuses what is too large, too many, or cannot be written now", async () => {
+test("rejects proposals that are too large, too many, or cannot be written now", async () => {
   const bench = new Bench();
   const large = [
     { actions: [insertRow("nodes", testNode("x".repeat(entryBytesMax)))] },

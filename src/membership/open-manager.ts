@@ -22,7 +22,7 @@ import type { Timeouts } from "../lib/timeouts.ts";
 import type { ManagerContext } from "../manager/admission.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../manager/limits.ts";
 import { createManager, type Manager } from "../manager/manager.ts";
-import { peerObjection } from "../manager/raft-identity.ts";
+import { peerRejectionReason } from "../manager/raft-identity.ts";
 import { createRaftNode, peerAddresses } from "../manager/raft-node.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
 import { defaultClusterSpec } from "../model/defaults.ts";
@@ -76,7 +76,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   /** A leader keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
   const mayNotBe = byCertificate((nodeId, peer) =>
-    peerObjection(store.view(), hasLeader(), nodeId, peer),
+    peerRejectionReason(store.view(), hasLeader(), nodeId, peer),
   );
   const transport = createRaftTransport(
     raftId,

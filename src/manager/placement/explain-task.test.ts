@@ -1,4 +1,7 @@
-/** `shoal service explain` says why a slot stays empty, and the command that it recommends fills the slot. */
+/**
+ * Checks that `shoal service explain` reports why a slot stays empty, and that the recommended
+ * command fills the slot.
+ */
 import { expect, test } from "vitest";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";

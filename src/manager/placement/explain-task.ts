@@ -1,4 +1,4 @@
-/** Why a task is where it is, or what it waits for, for `shoal service explain`. */
+/** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
@@ -12,11 +12,11 @@ import { buildSlot } from "../orchestrator/slots.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
-  /** One sentence. */
+  /** The explanation, as one sentence. */
   readonly reason: string;
-  /** When the task came into the state that the reason tells of. */
+  /** When the task entered the state that the reason describes. */
   readonly since: InstantMs;
-  /** The verdict of every node on the task, as if it were placed now; empty once it is over. */
+  /** The verdict for each node if the task were placed now. It is empty once the task has ended. */
   readonly nodes: readonly NodeVerdict[];
 }
 
@@ -24,14 +24,18 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const nodes = isTerminal(task.status.state)
     ? []
     : explainNodes(task, nodeViewsWithout(view, now, task.id));
-  const reason = [reasonOf(view, task, now), taskNotice(task) ?? [], whyNotReplaced(view, task)]
+  const reason = [
+    describeState(view, task, now),
+    taskNotice(task) ?? [],
+    explainNotReplaced(view, task),
+  ]
     .flat()
     .join("; ");
   return { reason, since: task.status.at, nodes };
 }
 
-/** Returns why the restart policy leaves the slot of this task empty, if it does. */
-function whyNotReplaced(view: View, task: Task): string[] {
+/** Returns the reason why the restart policy leaves this task's slot empty, if it does. */
+function explainNotReplaced(view: View, task: Task): string[] {
   const service = view.table("services").get(task.serviceId);
   if (service === undefined || task.desired !== "shutdown") return [];
   // A task that completed needs no replacement, unless its policy always restarts it.
@@ -49,28 +53,29 @@ function whyNotReplaced(view: View, task: Task): string[] {
   ];
 }
 
-function reasonOf(view: View, task: Task, now: InstantMs): string {
+function describeState(view: View, task: Task, now: InstantMs): string {
   const { state, message, error } = task.status;
-  if (isTerminal(state)) return `the task is over (${state})${error === null ? "" : `: ${error}`}`;
+  if (isTerminal(state))
+    return `the task has ended (${state})${error === null ? "" : `: ${error}`}`;
   if (isBefore(state, "assigned")) {
     if (error !== null) return `${message}: ${error}`;
     return state === "new" ? "waiting for the allocator to give it addresses" : message;
   }
-  const place = `on node ${nodeName(view, task.nodeId)}`;
+  const location = `on node ${nodeName(view, task.nodeId)}`;
   if (isSuspended(task)) {
     return task.suspension?.isOverdue === true
-      ? `${place}, which is down: its replacement has taken over, so it stops when the node returns`
-      : `${place}, which is down: it is out of service, and continues if the node returns in time`;
+      ? `${location}, which is down: its replacement has taken over, so it stops when the node returns`
+      : `${location}, which is down: it is out of service, and continues if the node returns in time`;
   }
-  const wait = waitOf(view, task, now);
-  if (wait !== null && isBefore(state, "starting")) return `${place}: ${wait}`;
+  const waitReason = startDelayReason(view, task, now);
+  if (waitReason !== null && isBefore(state, "starting")) return `${location}: ${waitReason}`;
   if (!isBefore(task.desired, "complete"))
-    return `${place}: ${state}, and is to stop (${task.desired})`;
-  return `${place}: ${error === null ? message : `${message}: ${error}`}`;
+    return `${location}: ${state}, and is being stopped (${task.desired})`;
+  return `${location}: ${error === null ? message : `${message}: ${error}`}`;
 }
 
-/** The reason why a prepared task does not start yet; null when nothing delays it. */
-function waitOf(view: View, task: Task, now: InstantMs): string | null {
+/** Returns the reason why a prepared task has not started yet, or null if nothing delays it. */
+function startDelayReason(view: View, task: Task, now: InstantMs): string | null {
   if (task.desired !== "ready") return null;
   const { startNotBefore, waitsFor } = task;
   if (startNotBefore !== null && startNotBefore > now) {
@@ -78,8 +83,8 @@ function waitOf(view: View, task: Task, now: InstantMs): string | null {
   }
   if (waitsFor !== null) return `starts when task ${waitsFor} has stopped`;
   const service = view.table("services").get(task.serviceId);
-  const wait = service === undefined ? null : dependencyWaitReason(service, view);
-  return wait ?? "prepared, and not to start yet";
+  const waitReason = service === undefined ? null : dependencyWaitReason(service, view);
+  return waitReason ?? "prepared and waiting to start";
 }
 
 function nodeName(view: View, nodeId: string | null): string {

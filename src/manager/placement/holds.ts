@@ -14,17 +14,17 @@ import { isLive } from "../orchestrator/slots.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
 
 export type Hold =
-  /** The task is not placed for now. */
+  /** The task must not be placed yet. */
   | { readonly kind: "wait"; readonly reason: string }
-  /** The task is placed on this node or not at all, until its predecessor has freed the node. */
+  /** The task may be placed only on this node, while its predecessor is still stopping there. */
   | { readonly kind: "pin"; readonly nodeId: string };
 
-/** Returns null if the scheduler may place the task. */
-export function holdOf(task: Task, view: View): Hold | null {
+/** Returns the hold on a task, or null if the scheduler may place it freely. */
+export function findHold(task: Task, view: View): Hold | null {
   const spec = task.slot > 0 ? view.table("services").get(task.serviceId)?.spec : undefined;
   if (spec === undefined) return null;
   const mount = singleWriterMount(spec);
-  // A task that scaling created has no predecessor that matters. Most pending tasks end here.
+  // A task that was created by scaling has no relevant predecessor. This is the common case.
   if (task.startNotBefore === null && task.data === undefined && mount === null) return null;
   const predecessors = [...view.table("tasks").by("slot", `${task.serviceId}/${task.slot}`)].filter(
     (other) => occupiesNode(other) && !isLive(other),
@@ -35,11 +35,11 @@ export function holdOf(task: Task, view: View): Hold | null {
     const node = view.table("nodes").get(other.nodeId ?? "");
     if (node === undefined) continue;
     if (node.state !== "down" && isSuspended(other)) {
-      return wait(`node ${nameOf(node)} came back with task ${other.id}`);
+      return wait(`node ${nodeName(node)} came back with task ${other.id}`);
     }
     if (node.state === "down" && mount !== null && !isDownFor(node, dockerFailoverMs)) {
       return wait(
-        `waiting ${formatMs(dockerFailoverMs)} for node ${nameOf(node)}, whose task may still write to ${mount}`,
+        `waiting ${formatMs(dockerFailoverMs)} for node ${nodeName(node)}, whose task may still write to ${mount}`,
       );
     }
   }
@@ -55,7 +55,7 @@ function holdForData(
   if (task.data === undefined || task.nodeId !== null) return null;
   const node = view.table("nodes").get(task.data.nodeId);
   if (node === undefined || !isEligible(task, node, predecessors.some(isSuspended))) return null;
-  const name = nameOf(node);
+  const name = nodeName(node);
   const volumes = describeVolumes(task.data.volumes, displaySlot(task));
   if (node.state === "down") {
     const waitMs = dataWaitMs(spec, node, view);
@@ -71,20 +71,20 @@ function holdForData(
   if (node.state !== "ready") return wait(`waiting for node ${name}, which has ${volumes}`);
   const holder = predecessors.find(({ nodeId }) => nodeId === node.id);
   if (holder === undefined) return null;
-  // A task that is not to start yet can pull its image while its predecessor stops.
+  // A task that must not start yet can pull its image while its predecessor stops.
   if (task.desired === "ready" && task.waitsFor !== null && !isSuspended(holder)) {
     return { kind: "pin", nodeId: node.id };
   }
   return wait(`waiting for task ${holder.id} on node ${name} to release ${volumes}`);
 }
 
-/** Returns false if the user has ruled the node out for this task. */
+/** Returns false if the node's availability or the task's constraints exclude the node. */
 function isEligible(task: Task, node: Node, mayContinue: boolean): boolean {
   const { availability } = node.spec;
   if (availability === "drain" || node.silence?.hasLeft === true) return false;
   // A paused node takes no new task, but it may return with the old one.
-  const isAway = node.state === "down" || isShuttingDown(node);
-  if (availability === "pause" && !isAway && !mayContinue) return false;
+  const isUnavailable = node.state === "down" || isShuttingDown(node);
+  if (availability === "pause" && !isUnavailable && !mayContinue) return false;
   return firstUnmet(taskRequirements(task).constraints, node) === null;
 }
 
@@ -92,7 +92,7 @@ function wait(reason: string): Hold {
   return { kind: "wait", reason };
 }
 
-function nameOf(node: Node): string {
+function nodeName(node: Node): string {
   return node.description?.hostname ?? node.id;
 }
 

@@ -1,4 +1,7 @@
-/** Tasks that move: to nodes that joined, and away from drained ones, with as many running as before at any time. */
+/**
+ * Checks that tasks move to new nodes and off drained ones without reducing the number of running
+ * tasks.
+ */
 import { describe, expect, test } from "vitest";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { aMount } from "../../model/testing/rows.ts";
@@ -26,8 +29,8 @@ async function worldWith(replicas: number, over: Partial<ServiceSpec> = {}): Pro
 function countOn(world: World, node: string): number {
   return world.running("web").filter(({ nodeId }) => nodeId === node).length;
 }
-/** Lets time pass and answers the fewest tasks that ran at any moment. */
-async function fewestWithin(world: World, seconds: number): Promise<number> {
+/** Advances time and returns the lowest number of running tasks at any moment. */
+async function minRunningDuring(world: World, seconds: number): Promise<number> {
   let fewest = Number.POSITIVE_INFINITY;
   for (let at = 0; at < seconds * second; at += 10) {
     await world.clock.advance(10);
@@ -40,27 +43,27 @@ async function ask(world: World, service: Service): Promise<void> {
 }
 
 describe("rebalancing", () => {
-  test("without being asked for moves nothing", async () => {
+  test("moves nothing unless it is requested", async () => {
     const world = await worldWith(4);
     world.addNodes("n2");
     await world.clock.advance(60 * second);
     expect(countOn(world, "n2")).toBe(0);
   });
 
-  test("once levels the tasks over the nodes and never has fewer", async () => {
+  test("on request spreads the tasks evenly and never reduces their number", async () => {
     const world = await worldWith(6);
     world.addNodes("n2", "n3");
     await ask(world, world.service("web"));
-    expect(await fewestWithin(world, 30)).toBe(6);
+    expect(await minRunningDuring(world, 30)).toBe(6);
     expect(["n1", "n2", "n3"].map((node) => countOn(world, node))).toEqual([2, 2, 2]);
     expect(world.service("web").isRebalancing).toBe(false);
     expect(world.loop.isIdle()).toBe(true);
   });
 
-  test("by a label follows each node that joins or returns", async () => {
+  test("enabled by a label runs whenever a node joins or returns", async () => {
     const world = await worldWith(4, { labels: auto });
     world.addNodes("n2");
-    expect(await fewestWithin(world, 30)).toBe(4);
+    expect(await minRunningDuring(world, 30)).toBe(4);
     expect(countOn(world, "n2")).toBe(2);
     world.setNode("n2", { state: "down" });
     await world.clock.advance(10 * second);
@@ -70,7 +73,7 @@ describe("rebalancing", () => {
     expect(countOn(world, "n2")).toBe(2);
   });
 
-  test("leaves a task where its volume is", async () => {
+  test("does not move a task away from its volume", async () => {
     const mounts = [aMount({ kind: "volume", source: "data" })];
     const { container } = testTaskSpec();
     const world = await worldWith(4, {
@@ -82,14 +85,14 @@ describe("rebalancing", () => {
     expect(countOn(world, "n2")).toBe(0);
   });
 
-  test("keeps the old task when the new one fails, and does not try again at once", async () => {
+  test("keeps the old task when the new one fails, and does not retry immediately", async () => {
     const world = await worldWith(2, { labels: auto });
     world.plan = {
       ...healthy,
       end: ({ nodeId }) => (nodeId === "n2" ? { afterMs: 0, state: "failed" } : null),
     };
     world.addNodes("n2");
-    expect(await fewestWithin(world, 60)).toBe(2);
+    expect(await minRunningDuring(world, 60)).toBe(2);
     expect(world.tasks("web").filter(({ nodeId }) => nodeId === "n2")).toHaveLength(1);
   });
 });
@@ -103,20 +106,20 @@ describe("a drained node", () => {
     world.addNodes("n2");
     const { spec } = world.node("n1");
     world.setNode("n1", { spec: { ...spec, availability: "drain" } });
-    expect(await fewestWithin(world, 20)).toBe(fewest);
+    expect(await minRunningDuring(world, 20)).toBe(fewest);
     expect([countOn(world, "n1"), countOn(world, "n2")]).toEqual([0, 3]);
     expect(world.loop.isIdle()).toBe(true);
   });
 
-  test("keeps its tasks as long as no other node has room, with the reason", async () => {
+  test("keeps its tasks while no other node has room, and reports the reason", async () => {
     const world = await worldWith(1, { labels: startFirst });
     const { spec } = world.node("n1");
     world.setNode("n1", { spec: { ...spec, availability: "drain" } });
-    expect(await fewestWithin(world, 20)).toBe(1);
+    expect(await minRunningDuring(world, 20)).toBe(1);
     const waiting = world.tasks("web").find(({ replaces }) => replaces !== undefined);
     expect(waiting?.status.error).toBe("no suitable node (1 node not available for new tasks)");
     world.addNodes("n2");
-    expect(await fewestWithin(world, 20)).toBe(1);
+    expect(await minRunningDuring(world, 20)).toBe(1);
     expect(countOn(world, "n2")).toBe(1);
   });
 
@@ -126,8 +129,8 @@ describe("a drained node", () => {
     world.addNodes("n2");
     const { spec } = world.node("n1");
     world.setNode("n1", { spec: { ...spec, availability: "drain" } });
-    expect(await fewestWithin(world, 21)).toBe(1);
-    // One every 5 s, the restart delay.
+    expect(await minRunningDuring(world, 21)).toBe(1);
+    // Expect one attempt per restart delay of 5 s.
     expect(world.store.view().index).toBeLessThan(100);
   });
 });

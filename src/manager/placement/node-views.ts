@@ -1,4 +1,4 @@
-/** All nodes as the scheduler sees them, worked out anew only where something changed. */
+/** Builds the scheduler's view of all nodes, and recomputes only those that have changed. */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { finish, type Steps } from "../../lib/steps.ts";
@@ -9,7 +9,7 @@ import type { View } from "../../store/types.ts";
 
 const nodesPerStep = 16;
 
-/** Every node with what the tasks on it leave free, in id order. */
+/** Returns the view of every node, in ID order. */
 export function nodeViews(view: View, now: InstantMs): readonly NodeView[] {
   return finish(nodeViewsInSteps(view, now));
 }
@@ -17,50 +17,57 @@ export function nodeViews(view: View, now: InstantMs): readonly NodeView[] {
 export function* nodeViewsInSteps(view: View, now: InstantMs): Steps<readonly NodeView[]> {
   const views: NodeView[] = [];
   for (const node of view.table("nodes").all()) {
-    if (views.push(remembered(view, node, now)) % nodesPerStep === 0) yield;
+    if (views.push(cachedNodeView(view, node, now)) % nodesPerStep === 0) yield;
   }
   return views;
 }
 
-/** The view as if the task with this id were not there. */
+/** Returns the node views as if the given task did not exist. */
 export function nodeViewsWithout(view: View, now: InstantMs, taskId: string): readonly NodeView[] {
   const tasks = view.table("tasks");
   const nodeId = tasks.get(taskId)?.nodeId;
   return [...view.table("nodes").all()].map((node) =>
     node.id === nodeId
-      ? buildNodeView(node, without(tasks.by("node", node.id), taskId), now)
-      : remembered(view, node, now),
+      ? buildNodeView(node, excludeTask(tasks.by("node", node.id), taskId), now)
+      : cachedNodeView(view, node, now),
   );
 }
 
-interface Known {
-  /** Stands for the tasks that `nodeView` was made from. */
+interface CachedView {
+  /** The store's stamp for the tasks from which `nodeView` was built. */
   readonly stamp: object;
-  readonly madeAt: InstantMs;
+  readonly builtAt: InstantMs;
   readonly nodeView: NodeView;
 }
 /**
- * A memory, not a state: what is in it follows from a node's row, which never changes, and from the tasks that the stamp
- * stands for. Without it each placement would read every task of the cluster.
+ * Caches each node's view, keyed by its immutable row and validated with the stamp of its tasks.
+ * Without the cache, each placement would read every task in the cluster.
  */
-const known = new WeakMap<Node, Known>();
+const viewCache = new WeakMap<Node, CachedView>();
 
-function remembered(view: View, node: Node, now: InstantMs): NodeView {
+function cachedNodeView(view: View, node: Node, now: InstantMs): NodeView {
   const tasks = view.table("tasks");
   const stamp = tasks.stamp("node", node.id);
-  const found = known.get(node);
-  if (found !== undefined && found.stamp === stamp && isGood(found, now)) return found.nodeView;
+  const cached = viewCache.get(node);
+  if (cached !== undefined && cached.stamp === stamp && isValid(cached, now))
+    return cached.nodeView;
   const nodeView = buildNodeView(node, tasks.by("node", node.id), now);
-  known.set(node, { stamp, madeAt: now, nodeView });
+  viewCache.set(node, { stamp, builtAt: now, nodeView });
   return nodeView;
 }
 
-/** From when it was made until the first of its failures is forgotten. */
-function isGood({ madeAt, nodeView: { validUntil: goodUntil } }: Known, now: InstantMs): boolean {
-  return now >= madeAt && (goodUntil === null || now < goodUntil);
+/**
+ * Returns whether a cached view is still valid, which it is until the first of its failures
+ * expires.
+ */
+function isValid(
+  { builtAt: madeAt, nodeView: { validUntil: expiresAt } }: CachedView,
+  now: InstantMs,
+): boolean {
+  return now >= madeAt && (expiresAt === null || now < expiresAt);
 }
 
-function* without(tasks: Iterable<Task>, id: string): Generator<Task> {
+function* excludeTask(tasks: Iterable<Task>, id: string): Generator<Task> {
   for (const task of tasks) {
     if (task.id !== id) yield task;
   }

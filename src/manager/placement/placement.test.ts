@@ -1,4 +1,7 @@
-/** Placement on a real store: what it writes, when it wakes, and that it becomes quiet. */
+/**
+ * Tests the placement controller on a real store: what it writes, what triggers it, and that it
+ * converges.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Node } from "../../model/node.ts";
@@ -44,7 +47,7 @@ const picky = aTaskSpec({
   placement: { constraints: ["node.labels.a==b"], spreadOver: [], maxReplicas: 0, platforms: [] },
 });
 
-test("a pending task goes to a node, in a group of its own", () => {
+test("a pending task is assigned to a node, in its own action group", () => {
   const store = createStore();
   commit(store, [
     putNode(aNode("n")),
@@ -62,7 +65,7 @@ test("a pending task goes to a node, in a group of its own", () => {
   expect(decide(store)).toEqual([]);
 });
 
-test("a task of a global service is held against its node alone", () => {
+test("a task of a global service is checked only against its own node", () => {
   const store = createStore();
   commit(store, [
     putNode(aNode("n")),
@@ -81,7 +84,7 @@ test("a task of a global service is held against its node alone", () => {
   });
 });
 
-test("a task that fits nowhere is told why, once, and keeps since when", () => {
+test("a task that fits nowhere gets a reason once, and keeps its timestamp", () => {
   const store = createStore();
   commit(store, [putNode(aNode("n")), putTask(pending("a", { spec: picky }))]);
   commit(store, ...decide(store));
@@ -105,7 +108,7 @@ test.each<[string, Partial<Task>]>([
   expect(decide(store)).toEqual([]);
 });
 
-test("who waited longest comes first when there is room for one", () => {
+test("the oldest task is placed first when only one fits", () => {
   const store = createStore();
   const spec = aTaskSpec({ reservations: { nanoCpus: 3e9, memoryBytes: 0 } });
   commit(store, [putNode(aNode("n"))]);
@@ -116,7 +119,7 @@ test("who waited longest comes first when there is room for one", () => {
   expect([task(store, "z").nodeId, task(store, "a").nodeId]).toEqual(["n", null]);
 });
 
-describe("placement wakes", () => {
+describe("placement is triggered", () => {
   function waitingStore(): Store {
     const store = createStore();
     const running = aTask("r", { nodeId: "n", status: aStatus({ state: "running" }) });
@@ -155,13 +158,13 @@ describe("placement wakes", () => {
     expect(wakes(store, change(store))).toBe(expected);
   });
 
-  test("for nothing when no task waits", () => {
+  test("by nothing when no task is pending", () => {
     const store = createStore();
     expect(wakes(store, putNode(aNode("n")))).toBe(false);
   });
 });
 
-test("what is remembered of a node gives way when its tasks change or a failure is old enough to forget", () => {
+test("a cached node view is rebuilt when its tasks change or a failure expires", () => {
   const store = createStore();
   const failed = Array.from({ length: 5 }, (_, i) => {
     const status = aStatus({ state: "failed", appliedAt: instant(0) });
@@ -247,12 +250,12 @@ describe("explainTask", () => {
     const explained = explainTask(store.view(), task(store, "t"), now);
     expect(explained).toMatchObject({ reason, since: 0 });
     expect(explained.nodes).toHaveLength(nodes);
-    // Its own weight does not speak against the node it is on.
+    // The task does not count against the node that it is on.
     if (nodes > 0) expect(explained.nodes[0]?.reason).toContain("0 other tasks of this service");
   });
 });
 
-test("from any state placement becomes quiet after one round, with equal nodes level", () => {
+test("placement converges after one round from any state, and spreads tasks evenly over equal nodes", () => {
   const shape = fc.record({
     nodes: fc.integer({ min: 1, max: 6 }),
     tasks: fc.array(fc.tuple(fc.nat(2), fc.constantFrom("pending", "new", "failed" as const)), {

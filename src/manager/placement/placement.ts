@@ -1,4 +1,7 @@
-/** Placement: pending tasks go to the scheduler, and its answer into their rows. */
+/**
+ * The placement controller passes pending tasks to the scheduler and writes the results to their
+ * rows.
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
@@ -14,36 +17,39 @@ import { type Controller, inSteps } from "../controller.ts";
 import { dataLocation } from "../orchestrator/data-location.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { holdOf } from "./holds.ts";
+import { findHold } from "./holds.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 import {
   hasPriorities,
-  nameOf,
   priorityDiffers,
-  scheduleRanked,
+  scheduleWithPriorities,
+  shortTaskName,
   stopVictims,
 } from "./priorities.ts";
 
-/** There is one key: tasks compete for the same nodes, so all that wait are placed together. */
-const everything = "placement";
+/**
+ * The controller has a single key, because tasks compete for the same nodes and must be placed
+ * together.
+ */
+const controllerKey = "placement";
 
 export const placementController: Controller = {
   name: "placement",
-  keysForChange: (change, view) => (matters(change, view) ? [everything] : []),
-  keysAtStart: () => [everything],
+  keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
+  keysAtStart: () => [controllerKey],
   ...inSteps(function* (_key, view, now) {
     return { groups: yield* decide(view, now), requeueAt: null };
   }),
 };
 
-/** A task came to wait, or something changed that may let a waiting one go. */
-function matters(change: Change, view: View): boolean {
+/** Returns whether a task became pending, or a change may allow a pending task to be placed. */
+function isRelevantChange(change: Change, view: View): boolean {
   if (change.table === "tasks") {
     const { before, after } = change;
-    if (after !== null && waits(after)) return !isOnlyTold(before, after);
-    return before !== null && freesSomething(before, after) && someArePending(view);
+    if (after !== null && awaitsPlacement(after)) return !onlyReasonChanged(before, after);
+    return before !== null && freesCapacity(before, after) && hasPendingTasks(view);
   }
-  const isOther =
+  const affectsPlacement =
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||
     (change.table === "services" &&
@@ -51,27 +57,28 @@ function matters(change: Change, view: View): boolean {
       hasDownNode(view)) ||
     (change.table === "clusters" &&
       waitsDiffer(change.before?.spec.labels, change.after?.spec.labels));
-  return isOther && someArePending(view);
+  return affectsPlacement && hasPendingTasks(view);
 }
 
-function waits(task: Task): boolean {
+function awaitsPlacement(task: Task): boolean {
   return task.status.state === "pending" && isBefore(task.desired, "complete");
 }
 
-/** True when a task that waited waits on, with another reason at most. */
-function isOnlyTold(before: Task | null, after: Task): boolean {
-  return before !== null && waits(before) && before.nodeId === after.nodeId;
+/** Returns whether a task was already pending, and at most its reason has changed. */
+function onlyReasonChanged(before: Task | null, after: Task): boolean {
+  return before !== null && awaitsPlacement(before) && before.nodeId === after.nodeId;
 }
 
-function freesSomething(before: Task, after: Task | null): boolean {
+function freesCapacity(before: Task, after: Task | null): boolean {
   if (occupiesNode(before) && (after === null || !occupiesNode(after))) return true;
   if (isSuspended(before) && (after === null || !isSuspended(after))) return true;
-  // Room is also kept for a task that waits or will be replaced (priorities.ts), until it is no longer meant to run.
+  // Room is also reserved for a task that is pending or will be replaced (priorities.ts), until it
+  // should no longer run.
   if (isLive(before) && (after === null || !isLive(after))) return true;
   return isActive(before) && (after === null || !isActive(after));
 }
 
-/** All that a filter looks at. */
+/** Returns whether any node field that the filters read has changed. */
 function nodeDiffers(before: Node | null, after: Node | null): boolean {
   return (
     before?.state !== after?.state ||
@@ -83,19 +90,22 @@ function nodeDiffers(before: Node | null, after: Node | null): boolean {
   );
 }
 
-/** While a node is down, the spec of a service decides how long its tasks wait for it. */
+/** While a node is down, a service's spec determines how long its tasks wait for that node. */
 function hasDownNode(view: View): boolean {
   for (const { state } of view.table("nodes").all()) if (state === "down") return true;
   return false;
 }
 
-function someArePending(view: View): boolean {
+function hasPendingTasks(view: View): boolean {
   return view.table("tasks").by("state", "pending").next().done !== true;
 }
 
 function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const pending = view.table("tasks").by("state", "pending");
-  const waiting = yield* sortInSteps(yield* filterInSteps(pending, waits), isOlder);
+  const waiting = yield* sortInSteps(
+    yield* filterInSteps(pending, awaitsPlacement),
+    compareOldestFirst,
+  );
   if (waiting.length === 0) return [];
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
@@ -103,32 +113,37 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   yield* eachInSteps(waiting, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
-    const hold = holdOf(task, view);
+    const hold = findHold(task, view);
     if (hold === null) placeable.push(task);
     else if (hold.kind === "pin") placeable.push({ ...task, nodeId: hold.nodeId });
-    else if (task.status.error !== hold.reason) groups.push([told(task, hold.reason, now)]);
+    else if (task.status.error !== hold.reason)
+      groups.push([setPendingReason(task, hold.reason, now)]);
   });
-  const ranked = hasPriorities(view) ? yield* scheduleRanked(view, placeable, now) : null;
+  const ranked = hasPriorities(view) ? yield* scheduleWithPriorities(view, placeable, now) : null;
   const { placements, unplaced } =
     ranked ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
   yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
-    if (task !== undefined) groups.push([assigned(task, placement, now)]);
+    if (task !== undefined) groups.push([assignTask(task, placement, now)]);
   });
   yield* eachInSteps(unplaced, ({ taskId, reason }) => {
     const task = tasks.get(taskId);
-    if (task !== undefined && task.status.error !== reason) groups.push([told(task, reason, now)]);
+    if (task !== undefined && task.status.error !== reason)
+      groups.push([setPendingReason(task, reason, now)]);
   });
   for (const eviction of ranked?.evictions ?? []) {
-    const names = eviction.victims.map(nameOf).join(", ");
-    const reason = `${eviction.reason}; room is made by ${names}`;
+    const names = eviction.victims.map(shortTaskName).join(", ");
+    const reason = `${eviction.reason}; evicting ${names} to make room`;
     const task = tasks.get(eviction.task.id) ?? eviction.task;
-    groups.push([told(task, reason, now), ...stopVictims(view, eviction)]);
+    groups.push([setPendingReason(task, reason, now), ...stopVictims(view, eviction)]);
   }
   return groups;
 }
 
-/** An earlier task of the slot may have started on another node since this one was created. */
+/**
+ * Refreshes the task's data location, because an earlier task of the slot may have started on
+ * another node since it was created.
+ */
 function withCurrentData(task: Task, view: View): Task {
   if (task.spec.container.mounts.length === 0) return task;
   const service = view.table("services").get(task.serviceId);
@@ -136,8 +151,11 @@ function withCurrentData(task: Task, view: View): Task {
   return data === null ? task : { ...task, data };
 }
 
-/** Orders tasks by age: the one that waits longest is placed first. Of one age it is by slot, not by ids, which are chance: a rehearsal foretells it. */
-function isOlder(a: Task, b: Task): number {
+/**
+ * Orders tasks from oldest to newest. Ties are broken by service and slot rather than by random
+ * IDs, so that a simulation predicts the same order.
+ */
+function compareOldestFirst(a: Task, b: Task): number {
   return (
     compareCreation(a, b) ||
     compare(a.serviceId, b.serviceId) ||
@@ -150,7 +168,7 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }
 
-function assigned(task: Task, { nodeId, genericResources }: Placement, now: InstantMs): Action {
+function assignTask(task: Task, { nodeId, genericResources }: Placement, now: InstantMs): Action {
   const status = {
     ...task.status,
     state: "assigned",
@@ -165,8 +183,8 @@ function assigned(task: Task, { nodeId, genericResources }: Placement, now: Inst
   return updateRow("tasks", task, { nodeId, genericResources, status });
 }
 
-/** The task waits on; `at` stays, and so tells since when. */
-function told(task: Task, reason: string, now: InstantMs): Action {
+/** Records why a task is still pending. `at` is unchanged, so it shows since when. */
+function setPendingReason(task: Task, reason: string, now: InstantMs): Action {
   const message = "pending task scheduling";
   const status = { ...task.status, message, error: reason, appliedAt: now };
   return updateRow("tasks", task, { status });

@@ -1,5 +1,6 @@
-// Goal: where there is no room, the fewest tasks of the lowest priority make some, come back when there is room, and no
-// two services push each other. Method: the real controllers with simulated nodes of 4 processors.
+// Checks that a task without room evicts the fewest, lowest-priority tasks, that they return when
+// there is room, and that services never evict each other in a loop. The simulated nodes have 4
+// CPUs.
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { servicePriority } from "../../model/placement-labels.ts";
@@ -46,7 +47,7 @@ function counts(world: World, ...names: readonly string[]): readonly number[] {
 }
 
 describe("a task that no node has room for", () => {
-  test("gets the room of the fewest tasks of the lowest priority, which come back with room", async () => {
+  test("evicts the fewest tasks of the lowest priority, which return when there is room", async () => {
     const world = emptyWorld("n1", "n2");
     expect(await create(world, "batch", 4, 1, 0)).toBe(4);
     expect(await create(world, "api", 4, 1, 5)).toBe(4);
@@ -62,7 +63,7 @@ describe("a task that no node has room for", () => {
     expect(world.loop.isIdle()).toBe(true);
   });
 
-  test("stops nobody of its own priority, and nobody where that would not help", async () => {
+  test("evicts no task of equal priority, and none if that would not help", async () => {
     const world = emptyWorld("n1", "n2");
     await create(world, "batch", 8, 1, 3);
     expect(await create(world, "equal", 1, 1, 3)).toBe(0);
@@ -71,7 +72,7 @@ describe("a task that no node has room for", () => {
     expect(counts(world, "batch")).toEqual([8]);
   });
 
-  test("keeps its room when it fails and is started again", async () => {
+  test("keeps its room when it fails and is restarted", async () => {
     const world = emptyWorld("n1");
     await create(world, "batch", 4, 1, 0);
     await create(world, "web", 1, 2, 1);
@@ -92,7 +93,7 @@ describe("a task that no node has room for", () => {
   });
 });
 
-test("the room of a task that ended and is not started again goes to a lower one", async () => {
+test("the room of a task that ended and is not restarted goes to a lower-priority task", async () => {
   const world = emptyWorld("n1");
   const spec = specOf("once", 1, 4, 10);
   const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;
@@ -109,7 +110,7 @@ test("the room of a task that ended and is not started again goes to a lower one
   expect(counts(world, "once", "batch")).toEqual([0, 2]);
 });
 
-test("services of any priorities and sizes come to rest, and none pushes one that is not below it", async () => {
+test("services of any priorities and sizes converge, and only evict lower-priority tasks", async () => {
   const service = fc.record({
     replicas: fc.integer({ min: 1, max: 5 }),
     cpus: fc.integer({ min: 1, max: 4 }),

@@ -1,4 +1,7 @@
-/** Priorities of services as placement needs them: who comes first, who may make room, and who is about to wait. */
+/**
+ * Provides the scheduler with service priorities, evictable tasks, and tasks that will soon be
+ * pending.
+ */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -16,17 +19,21 @@ import type { Action, View } from "../../store/types.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
-/** Without any priority there is nothing to hold back and nobody to stop. */
+/**
+ * Returns whether any service has a priority. If none has, no room is reserved and nothing is
+ * evicted.
+ */
 export function hasPriorities(view: View): boolean {
-  for (const service of view.table("services").all()) if (rankOf(service) !== 0) return true;
+  for (const service of view.table("services").all())
+    if (priorityOrDefault(service) !== 0) return true;
   return false;
 }
 
 export function priorityDiffers(before: Service | null, after: Service | null): boolean {
-  return rankOf(before) !== rankOf(after);
+  return priorityOrDefault(before) !== priorityOrDefault(after);
 }
 
-export function* scheduleRanked(
+export function* scheduleWithPriorities(
   view: View,
   waiting: readonly Task[],
   now: InstantMs,
@@ -40,8 +47,8 @@ export function* scheduleRanked(
     waiting,
     now,
     nodes,
-    upcoming: [...comingIn(view)],
-    getPriority: (task) => rankOfTask(view, task),
+    upcoming: [...upcomingTasks(view)],
+    getPriority: (task) => taskPriority(view, task),
     isEvictable: ({ serviceId }) => {
       const kind = view.table("services").get(serviceId)?.spec.mode.kind;
       return kind === "replicated" || kind === "global";
@@ -49,28 +56,34 @@ export function* scheduleRanked(
   });
 }
 
-/** The victims' rows: their orchestrator gives each slot another task, which waits for room. */
+/**
+ * Returns the actions that stop the victims. The orchestrator then creates replacements, which wait
+ * for room.
+ */
 export function stopVictims(view: View, { task, victims }: Eviction): readonly Action[] {
-  const madeRoomFor = { name: nameOf(task), priority: rankOfTask(view, task) };
+  const madeRoomFor = { name: shortTaskName(task), priority: taskPriority(view, task) };
   return victims.map((victim) => updateRow("tasks", victim, { desired: "shutdown", madeRoomFor }));
 }
 
-/** `web.2`, or `agent` for the task of a global service. */
-export function nameOf(task: Task): string {
+/** Returns a short name such as `web.2`, or only the service name for a global service. */
+export function shortTaskName(task: Task): string {
   return task.slot > 0 ? `${task.serviceName}.${formatSlot(task)}` : task.serviceName;
 }
 
-/** The present label counts, also for tasks that were made before it changed. */
-function rankOfTask(view: View, task: Task): number {
-  return rankOf(view.table("services").get(task.serviceId) ?? null);
+/** Uses the service's current label, even for tasks that were created before it changed. */
+function taskPriority(view: View, task: Task): number {
+  return priorityOrDefault(view.table("services").get(task.serviceId) ?? null);
 }
 
-function rankOf(service: Service | null): number {
+function priorityOrDefault(service: Service | null): number {
   return service === null ? 0 : servicePriority(service.spec.labels);
 }
 
-/** Tasks without address yet, and those that ended and are about to be replaced: nobody of a lower priority takes their room meanwhile. */
-function* comingIn(view: View): Generator<Task> {
+/**
+ * Yields tasks that have no address yet, and ended tasks that are about to be replaced. Their room
+ * is protected from lower-priority tasks.
+ */
+function* upcomingTasks(view: View): Generator<Task> {
   const tasks = view.table("tasks");
   for (const task of tasks.by("state", "new")) if (isLive(task)) yield task;
   for (const state of ["complete", "failed", "rejected", "shutdown"] as const) {

@@ -1,4 +1,7 @@
-/** Rebalancing: running tasks move to nodes that joined or came back, each one only when its replacement runs. */
+/**
+ * The rebalancing controller moves running tasks to nodes that have joined or returned. Each task
+ * stops only after its replacement is running.
+ */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
@@ -17,52 +20,55 @@ import { createTask } from "../orchestrator/rows.ts";
 import { groupBySlot, isLive, type Slot } from "../orchestrator/slots.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
-/** Tasks of the whole cluster that move at a time; of one service as many as its update changes at a time. */
-export const movesAtOnceMax = 10;
-/** Time between two looks at moves that are under way. */
-const lookMs = 1_000;
-/** There is one key: services compete for the same nodes. */
-const everything = "rebalance";
+/**
+ * Maximum number of concurrent moves in the cluster. Each service is also limited by its update
+ * parallelism.
+ */
+export const clusterMovesMax = 10;
+/** The interval between checks of the moves in progress. */
+const pollMs = 1_000;
+/** The controller has a single key, because services compete for the same nodes. */
+const controllerKey = "rebalance";
 
 export const rebalanceController: Controller = {
   name: "rebalance",
-  keysForChange: (change, view) => (matters(change, view) ? [everything] : []),
-  keysAtStart: () => [everything],
+  keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
+  keysAtStart: () => [controllerKey],
   ...inSteps(function* (_key, view, now, random) {
-    const services = rebalancing(view);
+    const services = servicesToRebalance(view);
     if (services.length === 0) return noChange;
-    const later = after(now, lookMs);
+    const nextCheck = after(now, pollMs);
     if ((yield* countMoves(view, services)) > 0) {
-      return { groups: [], requeueAt: later };
+      return { groups: [], requeueAt: nextCheck };
     }
     const settled = services.filter((service) => !isUpdating(service));
-    const moves = yield* planRebalance(view, settled, now, movesAtOnceMax, maxOf);
+    const moves = yield* planRebalance(view, settled, now, clusterMovesMax, concurrentMovesMax);
     if (moves.length === 0) {
-      const requeueAt = settled.length < services.length ? later : null;
-      return { groups: settled.flatMap(done), requeueAt };
+      const requeueAt = settled.length < services.length ? nextCheck : null;
+      return { groups: settled.flatMap(finishRebalance), requeueAt };
     }
     const groups = moves.map(({ service, task, to }): ActionGroup => {
-      const place = { slot: task.slot, nodeId: to, replaces: task.id };
+      const target = { slot: task.slot, nodeId: to, replaces: task.id };
       const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;
       return [
         checkRow("services", service),
         checkRow("tasks", task),
-        createTask(service, { ...place, ...start }, now, random),
+        createTask(service, { ...target, ...start }, now, random),
       ];
     });
-    return { groups, requeueAt: later };
+    return { groups, requeueAt: nextCheck };
   }),
 };
 
 export type ServiceMove = PlannedMove & { readonly service: Service };
 
-/** The moves that would level the tasks of these services. */
+/** Plans the moves that would spread the tasks of these services evenly. */
 export function* planRebalance(
   view: View,
   services: readonly Service[],
   now: InstantMs,
   max: number,
-  maxOfService: (service: Service) => number = () => max,
+  getServiceMax: (service: Service) => number = () => max,
 ): Steps<readonly ServiceMove[]> {
   const rows = new Map<string, { readonly service: Service; readonly task: Task }>();
   const movable: { readonly tasks: Task[]; readonly max: number }[] = [];
@@ -72,10 +78,10 @@ export function* planRebalance(
       const task = movableTask(view, service, slot, now);
       if (task === null) return;
       rows.set(task.id, { service, task });
-      // Its replacement is made from the spec as it is now.
+      // Plan with the current spec, because the replacement is created from it.
       tasks.push({ ...task, spec: service.spec.task, specVersion: service.specVersion });
     });
-    movable.push({ tasks, max: maxOfService(service) });
+    movable.push({ tasks, max: getServiceMax(service) });
   }
   return planMoves(movable, yield* nodeViewsInSteps(view, now), max).flatMap((move) => {
     const row = rows.get(move.task.id);
@@ -102,46 +108,52 @@ function isUpdating({ updateStatus }: Service): boolean {
   return updateStatus?.state === "updating" || updateStatus?.state === "rollback_started";
 }
 
-/** The slot's task if it may move: it runs as its service wants it, and leaves no data behind. */
+/**
+ * Returns the slot's task if it can be moved, which requires that it is running, is up to date and
+ * has no local data.
+ */
 function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): Task | null {
   const [task] = slot.live;
   if (task === undefined || slot.live.length > 1 || service.spec.mode.kind !== "replicated") {
     return null;
   }
-  const runs = task.status.state === "running" && task.desired === "running";
+  const isRunning = task.status.state === "running" && task.desired === "running";
   const node = view.table("nodes").get(task.nodeId ?? "");
-  // Tasks on a drained node move by themselves.
+  // The orchestrator already moves tasks off a drained node.
   if (node?.state !== "ready" || node.spec.availability === "drain") return null;
   if (parseAffinityRules(service.spec.labels).isPacked || isSticky(service.spec)) return null;
-  if (!runs || isDirty(task, service, view) || keepsData(task)) return null;
-  // A move that came to nothing is not tried again at once.
-  const failedOfLate = slot.tasks.some(
+  if (!isRunning || isDirty(task, service, view) || hasNamedVolume(task)) return null;
+  // Do not retry a failed move immediately.
+  const failedRecently = slot.tasks.some(
     (other) =>
       other.replaces !== undefined &&
       !isLive(other) &&
       (other.runningAt ?? null) === null &&
       after(other.meta.createdAt, failureMemoryMs) > now,
   );
-  return failedOfLate ? null : task;
+  return failedRecently ? null : task;
 }
 
-/** A named volume is on the node where its task is. */
-export function keepsData({ spec }: Pick<Task, "spec">): boolean {
+/** Returns whether the task mounts a named volume, which would stay behind on its node. */
+export function hasNamedVolume({ spec }: Pick<Task, "spec">): boolean {
   return spec.container.mounts.some(({ kind, source }) => kind === "volume" && source !== null);
 }
 
-function maxOf({ spec }: Service): number {
+function concurrentMovesMax({ spec }: Service): number {
   const { parallelism } = spec.update ?? defaultUpdate;
-  return parallelism === 0 ? movesAtOnceMax : parallelism;
+  return parallelism === 0 ? clusterMovesMax : parallelism;
 }
 
-function done(service: Service): readonly ActionGroup[] {
+function finishRebalance(service: Service): readonly ActionGroup[] {
   if (service.isRebalancing !== true) return [];
   return [[updateRow("services", service, { isRebalancing: false })]];
 }
 
-/** Services whose tasks are to be level: by their own label, the cluster's, or because a user asked once. */
-function rebalancing(view: View): readonly Service[] {
+/**
+ * Returns the services to rebalance, as selected by their label, the cluster's label or a user's
+ * request.
+ */
+function servicesToRebalance(view: View): readonly Service[] {
   if (!isAutomatic(view)) return [...view.table("services").by("rebalances", "yes")];
   return [...view.table("services").all()].filter(
     ({ spec, isRebalancing }) =>
@@ -154,16 +166,16 @@ function isAutomatic(view: View): boolean {
   return rebalanceMode(cluster?.spec) === "auto";
 }
 
-function matters(change: Change, view: View): boolean {
+function isRelevantChange(change: Change, view: View): boolean {
   if (change.table === "clusters") return true;
   if (change.table === "services") {
     const { before, after: row } = change;
-    const asks = row?.isRebalancing === true && before?.isRebalancing !== true;
-    return asks || rebalanceMode(before?.spec) !== rebalanceMode(row?.spec);
+    const isRequested = row?.isRebalancing === true && before?.isRebalancing !== true;
+    return isRequested || rebalanceMode(before?.spec) !== rebalanceMode(row?.spec);
   }
   if (change.table !== "nodes" || change.after === null) return false;
   const takesTasks = ({ state, spec }: NonNullable<typeof change.after>): boolean =>
     state === "ready" && spec.availability === "active";
-  const came = change.before === null || !takesTasks(change.before);
-  return came && takesTasks(change.after) && rebalancing(view).length > 0;
+  const wasUnavailable = change.before === null || !takesTasks(change.before);
+  return wasUnavailable && takesTasks(change.after) && servicesToRebalance(view).length > 0;
 }

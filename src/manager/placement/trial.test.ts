@@ -1,4 +1,7 @@
-/** A service that is tried goes where it would go if it were created, and nothing of it stays. */
+/**
+ * Checks that a dry run predicts where a service's tasks would be placed, and leaves nothing
+ * behind.
+ */
 
 import { expect, test } from "vitest";
 import { finish } from "../../lib/steps.ts";

@@ -1,4 +1,6 @@
-/** Where the tasks of a service would go if it were created, with nothing written. */
+/**
+ * A dry run that predicts where a new service's tasks would be placed, without writing anything.
+ */
 
 import { assert } from "../../lib/assert.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -14,26 +16,26 @@ import { createTask } from "../orchestrator/rows.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
 export interface Trial {
-  /** Tasks by node id. */
+  /** The number of tasks on each node, by node ID. */
   readonly placed: ReadonlyMap<string, number>;
-  /** How many would wait, by the reason. */
+  /** The number of tasks that would stay pending, by reason. */
   readonly waiting: ReadonlyMap<string, number>;
 }
 
-/** Throws what creating the service would throw. */
+/** Predicts the placement of a service. Throws the same errors as creating it would. */
 export function* tryService(
   view: View,
   spec: ServiceSpec,
   random: Random,
   now: InstantMs,
 ): Steps<Trial> {
-  const [made] = createService(view, spec, random, now).group;
-  assert(made?.table === "services" && made.kind === "put", "a new service is a row");
+  const [action] = createService(view, spec, random, now).group;
+  assert(action?.table === "services" && action.kind === "put", "a new service is a row");
   const meta = { version: 0, createdVersion: view.index + 1, createdAt: now, updatedAt: now };
-  const service = { ...made.row, meta };
-  const tasks = yield* mapInSteps(placesOf(view, service), (place): Task => {
+  const service = { ...action.row, meta };
+  const tasks = yield* mapInSteps(initialSlots(view, service), (target): Task => {
     const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;
-    const task = createTask(service, { ...place, ...start }, now, random);
+    const task = createTask(service, { ...target, ...start }, now, random);
     assert(task.table === "tasks" && task.kind === "put", "a new task is a row");
     return Object.assign({}, task.row, { meta });
   });
@@ -42,13 +44,13 @@ export function* tryService(
     yield* nodeViewsInSteps(view, now),
   );
   return {
-    placed: countsOf(placements.map(({ nodeId }) => nodeId)),
-    waiting: countsOf(unplaced.map(({ reason }) => reason)),
+    placed: countByKey(placements.map(({ nodeId }) => nodeId)),
+    waiting: countByKey(unplaced.map(({ reason }) => reason)),
   };
 }
 
-/** The tasks that the service has at first. */
-function placesOf(view: View, service: Service): readonly Pick<Task, "slot" | "nodeId">[] {
+/** Returns the slots of the service's initial tasks. */
+function initialSlots(view: View, service: Service): readonly Pick<Task, "slot" | "nodeId">[] {
   const { mode } = service.spec;
   if (mode.kind === "global" || mode.kind === "global-job") {
     return [...view.table("nodes").all()]
@@ -59,10 +61,10 @@ function placesOf(view: View, service: Service): readonly Pick<Task, "slot" | "n
     mode.kind === "replicated"
       ? mode.replicas
       : Math.min(mode.maxConcurrent, mode.totalCompletions);
-  return Array.from({ length: count }, (_, at) => ({ slot: at + 1, nodeId: null }));
+  return Array.from({ length: count }, (_, index) => ({ slot: index + 1, nodeId: null }));
 }
 
-function countsOf(keys: readonly string[]): ReadonlyMap<string, number> {
+function countByKey(keys: readonly string[]): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
   for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
   return counts;

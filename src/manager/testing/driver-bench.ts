@@ -209,7 +209,7 @@ export class Bench {
         apply: (list) => did.push(`apply ${list[0]?.index}-${list.at(-1)?.index}`),
         install: (snapshot) => did.push(`install ${snapshot.index}`),
         reads: (readIds) => did.push(`reads ${readIds.join(" ")}`),
-        turned: () => {},
+        onTurnEnd: () => {},
       },
       endOfTurn: (work) => this.#turn.push(work),
       onFatal: (error) => did.push(`fatal ${error.message}`),
