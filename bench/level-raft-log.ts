@@ -3,7 +3,7 @@
  * One synced batch a group of saves. What level drops without a word is noticed by counting: the head names the last entry.
  */
 import { Level } from "level";
-import { getNumber, putNumber, viewOf } from "../src/io/raft-log/bytes.ts";
+import { getNumber, putNumber, toDataView } from "../src/io/raft-log/bytes.ts";
 import { GROUP_BYTES_MAX, WAITING_MAX } from "../src/io/raft-log/segmented-log.ts";
 import { encodeSnapshot, openSnapshot, snapshotFrame } from "../src/io/raft-log/snapshot.ts";
 import { bytesOf, groupOf, type SaveChange } from "../src/io/raft-log/sync/group.ts";
@@ -179,7 +179,7 @@ async function read(level: Level<string, Uint8Array>, directory: string): Promis
       if (snapshot === null) throw damaged("its snapshot's checksum does not hold");
       continue;
     }
-    const sum = value.length < 4 ? null : viewOf(value).getUint32(0, true);
+    const sum = value.length < 4 ? null : toDataView(value).getUint32(0, true);
     if (sum !== crc32c(value.subarray(4))) throw damaged(`the checksum of ${key} does not hold`);
     if (key === HEAD) head = JSON.parse(new TextDecoder().decode(value.subarray(4))) as Head;
     else entries.push(decodeEntry(Number(key.slice(1)), value));
@@ -209,7 +209,7 @@ function removals(from: number, to: number): Operation[] {
 
 function encodeEntry({ term, kind, data }: Entry): Uint8Array {
   const bytes = new Uint8Array(HEADER_BYTES + data.length);
-  const view = viewOf(bytes);
+  const view = toDataView(bytes);
   putNumber(view, 4, term);
   view.setUint8(12, KINDS.indexOf(kind));
   bytes.set(data, HEADER_BYTES);
@@ -218,7 +218,7 @@ function encodeEntry({ term, kind, data }: Entry): Uint8Array {
 }
 
 function decodeEntry(index: number, bytes: Uint8Array): Entry {
-  const view = viewOf(bytes);
+  const view = toDataView(bytes);
   const kind = KINDS[view.getUint8(12)];
   assert(kind !== undefined, "an entry with a good checksum has a known kind");
   return { index, term: getNumber(view, 4), kind, data: bytes.slice(HEADER_BYTES) };
@@ -227,6 +227,6 @@ function decodeEntry(index: number, bytes: Uint8Array): Entry {
 function summed(body: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(4 + body.length);
   bytes.set(body, 4);
-  viewOf(bytes).setUint32(0, crc32c(body), true);
+  toDataView(bytes).setUint32(0, crc32c(body), true);
   return bytes;
 }

@@ -16,7 +16,7 @@ import { readSmallFile } from "../src/io/containers/small-file.ts";
 import { createVolumeStore } from "../src/io/containers/volume-store.ts";
 import { hostFacts } from "../src/io/host/facts.ts";
 import { systemClock } from "../src/io/host/system-clock.ts";
-import { packed } from "../src/io/native/archives.ts";
+import { packArchive } from "../src/io/native/archives.ts";
 import { connectNative, type NativeClient } from "../src/io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../src/io/native/core-supervisor.ts";
 import { silentLog } from "../src/lib/log.ts";
@@ -79,7 +79,7 @@ export async function open(root: string): Promise<EngineNode> {
     unpack: (archive, diffId, destination, digest) =>
       native.call("unpack", { archive, digest, diffId, destination, devices: "make" }),
     pack: async (layer, omitsRoot) =>
-      (await packed(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
+      (await packArchive(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
     clock: systemClock,
     log: silentLog,
     machine: "x86_64",

@@ -23,7 +23,7 @@ import { inspectDataPath } from "../io/host/data-path.ts";
 import { createHostFacts, hostFacts } from "../io/host/facts.ts";
 import { type HostInfo, ipv4Routes } from "../io/host/info.ts";
 import { readNameServers } from "../io/host-inspection/network.ts";
-import { packed } from "../io/native/archives.ts";
+import { packArchive } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../io/native/core-supervisor.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -215,7 +215,7 @@ async function openImages(
         devices: "make",
       }),
     pack: async (layer, omitsRoot) =>
-      (await packed(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
+      (await packArchive(native, "diff", { upper: layer, compression: "none", omitsRoot })).archive,
     clock,
     log,
     machine: host.architecture,

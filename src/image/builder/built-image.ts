@@ -6,7 +6,7 @@ import { Readable } from "node:stream";
 import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { mountLayers } from "../../io/files/layered-root.ts";
-import { packed } from "../../io/native/archives.ts";
+import { packArchive } from "../../io/native/archives.ts";
 import type { StageState } from "../dockerfile/stage-state.ts";
 import type { ImageContents, ImageStore, ImageWorkspace } from "../format/image-store.ts";
 import {
@@ -51,7 +51,7 @@ export function createBuiltImage(
     },
     async *root() {
       const fields = { layers: layers(), upper: null, compression: "none" } as const;
-      yield* (await packed(native, "export", fields)).archive;
+      yield* (await packArchive(native, "export", fields)).archive;
     },
     async storeIn(directory) {
       const contents = await images.contents(id);

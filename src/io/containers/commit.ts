@@ -13,7 +13,7 @@ import type { ImageStore } from "../../image/format/image-store.ts";
 import { familiarReference, parseReference, withDefaultTag } from "../../image/format/reference.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { packed } from "../native/archives.ts";
+import { packArchive } from "../native/archives.ts";
 import { tarWith } from "../tar/tar-filter.ts";
 import { engineMountPoints } from "./files.ts";
 
@@ -104,7 +104,11 @@ async function changedFiles(
   const isChanged =
     (await hasMoreEntries(upper, mountEntries)) || (await files.changes(container.id)).length > 0;
   if (!isChanged) return null;
-  const { archive } = await packed(native, "diff", { upper, compression: "none", omitsRoot: true });
+  const { archive } = await packArchive(native, "diff", {
+    upper,
+    compression: "none",
+    omitsRoot: true,
+  });
   return tarWith(archive, (path) => !engineMountPoints.has(path));
 }
 

@@ -14,7 +14,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { directorySize } from "../files/bytes-below.ts";
 import { followWithin, resolveWithin } from "../files/link-free-path.ts";
-import { packed, unpackStream } from "../native/archives.ts";
+import { packArchive, unpackStream } from "../native/archives.ts";
 import { rootedPath } from "../tar/tar-filter.ts";
 import { firstEntry } from "../tar/tar-header.ts";
 import { readTar } from "../tar/tar-reader.ts";
@@ -69,7 +69,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       // The kernel reports no sizes in these file systems, so an archive would hold empty files.
       if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw fileNotFoundError(path, reference);
       const target = await pathInRoot(root.path, absolute);
-      const { archive } = await packed(native, "export", {
+      const { archive } = await packArchive(native, "export", {
         layers: [root.path],
         upper: null,
         compression: "none",
@@ -136,7 +136,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const { layers } = getLayout(container);
       const upper = await findUpperDirectory(container);
       const request = { layers, upper, compression: "none", omitsRoot: true } as const;
-      return (await packed(native, "export", request)).archive;
+      return (await packArchive(native, "export", request)).archive;
     },
     async sizes(reference) {
       const container = await get(reference);
@@ -148,7 +148,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const { layers } = getLayout(container);
       const upper = await findUpperDirectory(container);
       if (upper === null) return [];
-      const { archive } = await packed(native, "diff", { upper, compression: "none" });
+      const { archive } = await packArchive(native, "diff", { upper, compression: "none" });
       const entries: LayerEntry[] = [];
       for await (const { path, kind, mode, uid, gid } of readTar(archive)) {
         entries.push({ path: rootedPath(path), isDirectory: kind === "5", mode, uid, gid });

@@ -7,9 +7,9 @@ import { errorMessage } from "../../lib/errors.ts";
 
 const request = "shutdown\n";
 const success = "done\n";
-/** While it works, the daemon sends a space at this interval. */
+/** During the shutdown, the daemon sends a space at this interval as a keepalive. */
 const keepAliveMs = 1_000;
-/** A daemon that sends nothing for this long is hung. */
+/** A daemon that sends nothing for this long is considered hung. */
 const silenceMsMax = 20_000;
 
 function socketPath(execRoot: string): string {

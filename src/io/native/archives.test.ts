@@ -1,17 +1,17 @@
-/** Archives over a socket that a test speaks byte by byte. */
+/** Tests archive streaming against a fake core socket whose bytes the test controls. */
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
-import { packed, unpackStream } from "./archives.ts";
+import { packArchive, unpackStream } from "./archives.ts";
 import { connectNative, type NativeClient } from "./client.ts";
 
 let directory: string;
 let server: Server;
 let client: NativeClient;
-/** The handler of a connection's one request. */
+/** Handles the single request of a connection. */
 let serve: (socket: Socket, request: { readonly id: number; readonly call: string }) => void;
 
 const result = { digest: "sha256:a", diffId: "sha256:b", bytes: 3, files: 1 };
@@ -24,7 +24,7 @@ beforeEach(async () => {
   server = createServer({ allowHalfOpen: true }, (socket) => {
     socket.once("data", (bytes) => {
       const request = JSON.parse(bytes.toString("utf8", 4));
-      // The client's own connection, of which nothing is wanted here.
+      // Ignore the client's main connection, which these tests do not use.
       if (request.call !== "hello") serve(socket, request);
     });
     socket.on("error", () => {});
@@ -49,7 +49,7 @@ function piece(bytes: Uint8Array): Buffer {
 const frame = (value: object) => piece(Buffer.from(JSON.stringify(value)));
 const refusal = { ok: false, code: "invalid", errno: null, message: "no tar", doing: "unpacking" };
 
-test("an archive is what comes in pieces, however it is cut, and its result is last", async () => {
+test("an archive is reassembled from arbitrarily split chunks, followed by its result", async () => {
   const big = Buffer.alloc(200_000, 7);
   serve = (socket, { id }) => {
     const all = Buffer.concat([
@@ -62,7 +62,7 @@ test("an archive is what comes in pieces, however it is cut, and its result is l
     for (let at = 0; at < all.byteLength; at += 7919) socket.write(all.subarray(at, at + 7919));
     socket.end();
   };
-  const { archive, result: known } = await packed(client, "diff", fields);
+  const { archive, result: known } = await packArchive(client, "diff", fields);
   expect(known()).toBeNull();
   const hash = createHash("sha256");
   for await (const chunk of archive) hash.update(chunk);
@@ -71,12 +71,12 @@ test("an archive is what comes in pieces, however it is cut, and its result is l
   expect(known()).toEqual({ ...result, size: 9 });
 });
 
-test("an archive that breaks off, or is refused before or in its middle, is an error", async () => {
+test("an archive that is truncated, or rejected before or during the transfer, is an error", async () => {
   serve = (socket, { id }) => {
     socket.end(Buffer.concat([frame({ id, ok: true, value: {} }), length(5), Buffer.from("ab")]));
   };
   const read = async () => {
-    const { archive } = await packed(client, "diff", fields);
+    const { archive } = await packArchive(client, "diff", fields);
     for await (const _ of archive);
   };
   await expect(read()).rejects.toMatchObject({ code: "unavailable" });
@@ -93,7 +93,7 @@ test("an archive that breaks off, or is refused before or in its middle, is an e
   await expect(read()).rejects.toMatchObject({ code: "internal" });
 });
 
-test("a layer is sent to its end, and its result awaited", async () => {
+test("a layer is sent completely, and then its result is awaited", async () => {
   const hash = createHash("sha256");
   serve = (socket, { id, ...request }) => {
     expect(request).toEqual({ call: "unpack", archive: null, ...target });
@@ -113,7 +113,7 @@ test("a layer is sent to its end, and its result awaited", async () => {
   expect(hash.digest("hex")).toBe(sent.digest("hex"));
 });
 
-test("a refused layer ends its source, and a failed source its layer", async () => {
+test("a rejected layer closes its source, and a failed source aborts its layer", async () => {
   let ended = false;
   let closed: () => void = () => {};
   const gone = new Promise<void>((resolve) => {

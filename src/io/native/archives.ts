@@ -1,4 +1,7 @@
-/** Archives to and from the native core: each has a connection of its own, whose last frame is the result (native/crates/core/src/layers.rs). */
+/**
+ * Streams archives to and from the native core. Each archive uses a dedicated connection whose last
+ * frame is the result (native/crates/core/src/layers.rs).
+ */
 import type { Duplex } from "node:stream";
 import { type NativeArguments, NativeError } from "../../engine/native-core.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -10,36 +13,42 @@ import {
 } from "../../wire/native.ts";
 import type { NativeClient } from "./client.ts";
 
-/** Bytes of the length before each piece and frame. */
+/** The size of the length prefix of each chunk and frame. */
 const lengthBytes = 4;
-/** Longest piece that the core sends. */
-const pieceBytesMax: number = 256 * 1024;
+/** The largest chunk that the core sends. */
+const chunkBytesMax: number = 256 * 1024;
 
 /** An archive that the core is writing. */
-export interface Packing {
-  /** To be read to its end; leaving earlier ends the writing. Throws what the core refuses. */
+export interface ArchiveStream {
+  /**
+   * The archive's bytes. Stopping early cancels the core's work. Iteration throws if the core
+   * reports an error.
+   */
   readonly archive: AsyncIterable<Buffer>;
-  /** Digests and sizes, once the archive has been read whole; null before. */
+  /** Returns the digests and sizes, or null until the archive has been read completely. */
   result(): NativePacked | null;
 }
 
-/** An upper directory as a layer, or layers as one root. Rejects before the first byte when the directories cannot be had. */
-export async function packed<C extends "diff" | "export">(
+/**
+ * Asks the core to archive an upper directory as a layer (`diff`), or a stack of layers as one root
+ * (`export`). Rejects before the first byte if the directories cannot be opened.
+ */
+export async function packArchive<C extends "diff" | "export">(
   client: Pick<NativeClient, "stream">,
   call: C,
   fields: NativeArguments<C>,
-): Promise<Packing> {
+): Promise<ArchiveStream> {
   const { stream } = await client.stream(call, fields);
   let result: NativePacked | null = null;
   async function* archive(): AsyncGenerator<Buffer> {
     const bytes = new ByteReader(stream);
     try {
       for (;;) {
-        const length = await bytes.length(pieceBytesMax, call);
+        const length = await bytes.length(chunkBytesMax, call);
         if (length === 0) break;
-        yield await bytes.take(length, call);
+        yield await bytes.readBytes(length, call);
       }
-      result = await lastFrame<NativePacked>(bytes, call);
+      result = await readResultFrame<NativePacked>(bytes, call);
     } finally {
       stream.destroy();
     }
@@ -47,7 +56,10 @@ export async function packed<C extends "diff" | "export">(
   return { archive: archive(), result: () => result };
 }
 
-/** Unpacks a layer while it comes. Rejects with the core's reason, and then takes no more of `archive`. */
+/**
+ * Unpacks a layer as it streams in. If the core reports an error, stops reading `archive` and
+ * rejects with that error.
+ */
 export async function unpackStream(
   client: Pick<NativeClient, "stream">,
   fields: Omit<NativeArguments<"unpack">, "archive">,
@@ -55,28 +67,29 @@ export async function unpackStream(
 ): Promise<NativeUnpacked> {
   const { stream } = await client.stream("unpack", { archive: null, ...fields });
   const bytes = new ByteReader(stream);
-  const answer = lastFrame<NativeUnpacked>(bytes, "unpack");
-  let answered = false;
-  const hear = () => {
-    answered = true;
+  const response = readResultFrame<NativeUnpacked>(bytes, "unpack");
+  let hasResponse = false;
+  const markResponded = () => {
+    hasResponse = true;
   };
-  const done = answer.then(hear, hear);
+  const done = response.then(markResponded, markResponded);
   try {
     for await (const chunk of archive) {
-      if (answered) break;
+      if (hasResponse) break;
       if (!stream.write(chunk)) await Promise.race([drained(stream), done]);
     }
-    if (!answered) stream.end();
-    return await answer;
+    if (!hasResponse) stream.end();
+    return await response;
   } finally {
-    // The reader of the answer then ends too, and `done` has seen the result.
+    // This also stops the pending read of the response. `done` has already attached a handler to
+    // it.
     stream.destroy();
   }
 }
 
-async function lastFrame<T>(bytes: ByteReader, call: string): Promise<T> {
+async function readResultFrame<T>(bytes: ByteReader, call: string): Promise<T> {
   const length = await bytes.length(nativeFrameBytesMax, call);
-  const reply = JSON.parse((await bytes.take(length, call)).toString("utf8")) as NativeReply;
+  const reply = JSON.parse((await bytes.readBytes(length, call)).toString("utf8")) as NativeReply;
   if (!reply.ok) throw new NativeError(`asking the native core to ${call}`, reply);
   return reply.value as T;
 }
@@ -91,35 +104,39 @@ function drained(stream: Duplex): Promise<void> {
   });
 }
 
-/** Bytes of a connection, as many as are asked for. */
+/** Reads exact numbers of bytes from a connection. */
 class ByteReader {
   readonly #chunks: AsyncIterator<Buffer>;
-  #rest: Buffer = Buffer.alloc(0);
+  #buffered: Buffer = Buffer.alloc(0);
 
   constructor(stream: Duplex) {
-    // The iterator passes errors on to the reader; without this listener they would also end the process.
+    // The iterator passes errors to the reader. Without this listener, they would also crash the
+    // process.
     stream.on("error", () => {});
     this.#chunks = stream[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
   }
 
-  async take(count: number, call: string): Promise<Buffer> {
+  async readBytes(count: number, call: string): Promise<Buffer> {
     const parts: Buffer[] = [];
     let missing = count;
     while (missing > 0) {
-      if (this.#rest.byteLength === 0) this.#rest = await this.#next(call);
-      const part = this.#rest.subarray(0, missing);
+      if (this.#buffered.byteLength === 0) this.#buffered = await this.#next(call);
+      const part = this.#buffered.subarray(0, missing);
       parts.push(part);
-      this.#rest = this.#rest.subarray(part.byteLength);
+      this.#buffered = this.#buffered.subarray(part.byteLength);
       missing -= part.byteLength;
     }
-    const [only] = parts;
-    return parts.length === 1 && only !== undefined ? only : Buffer.concat(parts);
+    const [firstPart] = parts;
+    return parts.length === 1 && firstPart !== undefined ? firstPart : Buffer.concat(parts);
   }
 
-  async length(most: number, call: string): Promise<number> {
-    const length = (await this.take(lengthBytes, call)).readUInt32BE(0);
-    if (length <= most) return length;
-    throw failure("internal", `reading from the native core (${call}): ${length} bytes at once`);
+  async length(lengthMax: number, call: string): Promise<number> {
+    const length = (await this.readBytes(lengthBytes, call)).readUInt32BE(0);
+    if (length <= lengthMax) return length;
+    throw failure(
+      "internal",
+      `reading from the native core (${call}): a frame of ${length} bytes is too large`,
+    );
   }
 
   async #next(call: string): Promise<Buffer> {
@@ -134,7 +151,7 @@ class ByteReader {
     }
     throw failure(
       "unavailable",
-      `reading from the native core (${call}): it ended before its answer; it is started again by itself`,
+      `reading from the native core (${call}): it exited before responding and is being restarted automatically`,
     );
   }
 }

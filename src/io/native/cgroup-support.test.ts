@@ -1,4 +1,7 @@
-/** The detection of cgroup controllers, on directories that imitate the kernel's hierarchies. */
+/**
+ * Tests the detection of cgroup controllers, using directories that imitate the kernel's
+ * hierarchies.
+ */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";

@@ -18,7 +18,9 @@ interface CgroupMount {
 
 let detected: CgroupSupport | null = null;
 
-/** Returns the support of this host. It is detected once, as in dockerd. */
+/**
+ * Returns the cgroup features that this host supports. They are detected only once, as in dockerd.
+ */
 export function cgroupSupport(): CgroupSupport {
   detected ??= detectCgroupSupport(readFileSync("/proc/self/mountinfo", "utf8"));
   return detected;
@@ -63,14 +65,16 @@ function detectV1(mounts: readonly CgroupMount[]): CgroupSupport {
 
 function detectV2(root: string): CgroupSupport {
   const controllers = readFileSync(join(root, "cgroup.controllers"), "utf8").split(/\s+/);
-  const children = readdirSync(root, { withFileTypes: true }).filter((one) => one.isDirectory());
+  const children = readdirSync(root, { withFileTypes: true }).filter((entry) =>
+    entry.isDirectory(),
+  );
   const cgroups = [root, ...children.map(({ name }) => join(root, name))];
   // The root cgroup has no limit files, so an optional file is looked up in a cgroup that has the controller enabled.
   // If there is no such cgroup yet, the feature is assumed to exist, so that no limit is discarded without evidence.
-  const hasOptional = (controller: string, always: string, optional: string) => {
+  const hasOptional = (controller: string, requiredFile: string, optionalFile: string) => {
     if (!controllers.includes(controller)) return false;
-    const enabled = cgroups.filter((path) => existsSync(join(path, always)));
-    return enabled.length === 0 || enabled.some((path) => existsSync(join(path, optional)));
+    const enabled = cgroups.filter((path) => existsSync(join(path, requiredFile)));
+    return enabled.length === 0 || enabled.some((path) => existsSync(join(path, optionalFile)));
   };
   return {
     memory: controllers.includes("memory"),

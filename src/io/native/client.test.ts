@@ -54,7 +54,7 @@ function hangUp(): void {
   sockets = [];
 }
 
-test("calls are answered in any order, failures carry the core's words, events come between", async () => {
+test("responses can arrive in any order and between events, and errors carry the core's message", async () => {
   await listen();
   const held: object[] = [];
   answer = (request) => {
@@ -80,7 +80,7 @@ test("calls are answered in any order, failures carry the core's words, events c
   expect(events).toEqual([{ event: "oom", containerId: "c" }]);
 });
 
-test("while the core is away calls fail at once; it is connected again by itself", async () => {
+test("calls fail immediately while the core is down, and the client reconnects automatically", async () => {
   client = connectNative({ socketPath: socketPath(), log: silentLog });
   await expect(client.call("list", {})).rejects.toMatchObject({ code: "unavailable" });
   await listen();
@@ -95,7 +95,7 @@ test("while the core is away calls fail at once; it is connected again by itself
   expect(await client.call("list", {})).toEqual({ containers: [] });
 });
 
-test("a frame that is too long ends the connection, not the client", async () => {
+test("an oversized frame closes the connection but not the client", async () => {
   await listen();
   client = connectNative({ socketPath: socketPath(), log: silentLog });
   await client.ready();
@@ -112,7 +112,7 @@ test("a frame that is too long ends the connection, not the client", async () =>
   expect(client.connected).toBe(true);
 });
 
-test("a stream is what follows the answer of its connection's only request", async () => {
+test("a stream starts after the response to its connection's only request", async () => {
   await listen();
   const asked: string[] = [];
   answer = (request) => {

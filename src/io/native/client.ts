@@ -1,4 +1,7 @@
-/** The client of the native core's socket: framed JSON, pipelined calls, events, connected again whenever it comes back. */
+/**
+ * The client for the native core's socket. It uses length-prefixed JSON frames, pipelines calls,
+ * delivers events, and reconnects automatically.
+ */
 import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import {
@@ -18,18 +21,18 @@ import {
   nativeVersion,
 } from "../../wire/native.ts";
 
-/** First wait before a lost connection is opened again; doubles up to the maximum. */
+/** The initial delay before reconnecting. It doubles up to the maximum. */
 const reconnectMsMin = 5;
 const reconnectMsMax = 500;
-/** Calls that may be under way at once; more are refused. */
+/** The maximum number of calls in flight. Further calls are rejected. */
 const callsMax = 10_000;
-/** Bytes before each frame: its length. */
+/** The size of the length prefix of each frame. */
 const headerBytes = 4;
 
 export interface NativeClient extends NativeCore {
-  /** Resolves at the first connection whose versions agree. */
+  /** Resolves at the first connection to a core with a matching protocol version. */
   ready(): Promise<void>;
-  /** The core that answers, with its versions; null while it is away. */
+  /** The connected core's process ID and version, or null while disconnected. */
   readonly identity: NativeResults["hello"] | null;
   close(): void;
 }
@@ -38,14 +41,17 @@ export interface NativeClientOptions {
   readonly log: Log;
 }
 
-/** Starts connecting at once; calls fail with ShoalError("unavailable") until there is a connection. */
+/**
+ * Starts connecting immediately. Calls fail with ShoalError("unavailable") until the connection is
+ * established.
+ */
 export function connectNative(options: NativeClientOptions): NativeClient {
   const client = new SocketNativeClient(options);
   client.open();
   return client;
 }
 
-interface Pending {
+interface PendingCall {
   readonly call: NativeCall;
   readonly resolve: (value: NativeResults[NativeCall]) => void;
   readonly reject: (error: ShoalError) => void;
@@ -56,11 +62,11 @@ class SocketNativeClient implements NativeClient {
   #socket: Socket | null = null;
   #identity: NativeResults["hello"] | null = null;
   #connections = 0;
-  #pending = new Map<number, Pending>();
+  #pending = new Map<number, PendingCall>();
   #nextId = 1;
   #listeners = new Set<(event: NativeEvent) => void>();
   #connectedListeners = new Set<() => void>();
-  #waitMs = reconnectMsMin;
+  #reconnectDelayMs = reconnectMsMin;
   #timer: NodeJS.Timeout | null = null;
   #closed = false;
 
@@ -85,10 +91,10 @@ class SocketNativeClient implements NativeClient {
     const socket = connect(this.#options.socketPath);
     this.#socket = socket;
     const frames = new FrameReader();
-    socket.on("connect", () => this.#hello(socket));
+    socket.on("connect", () => this.#handshake(socket));
     socket.on("data", (chunk: Buffer) => {
       try {
-        for (const frame of frames.push(chunk)) this.#take(frame);
+        for (const frame of frames.push(chunk)) this.#handleFrame(frame);
       } catch (error) {
         socket.destroy(error instanceof Error ? error : new Error(String(error)));
       }
@@ -96,11 +102,11 @@ class SocketNativeClient implements NativeClient {
     socket.on("error", (error) => {
       this.#options.log.debug({ error: errorMessage(error) }, "native core connection failed");
     });
-    socket.on("close", () => this.#lost(socket));
+    socket.on("close", () => this.#handleDisconnect(socket));
   }
 
   call<C extends NativeCall>(call: C, fields: NativeArguments<C>): Promise<NativeResults[C]> {
-    if (!this.connected) return Promise.reject(this.#away(call));
+    if (!this.connected) return Promise.reject(this.#unavailableError(call));
     return this.#send(call, fields);
   }
 
@@ -121,8 +127,8 @@ class SocketNativeClient implements NativeClient {
 
   ready(): Promise<void> {
     return new Promise((resolve) => {
-      const forget = this.onConnected(() => {
-        forget();
+      const unsubscribe = this.onConnected(() => {
+        unsubscribe();
         resolve();
       });
     });
@@ -133,17 +139,17 @@ class SocketNativeClient implements NativeClient {
     fields: NativeArguments<C>,
   ): Promise<{ readonly value: NativeResults[C]; readonly stream: Duplex }> {
     return new Promise((resolve, reject) => {
-      // Half open, so that the end of stdin is not the end of the output.
+      // Allow half-open, so that closing stdin does not close the output.
       const socket = connect({ path: this.#options.socketPath, allowHalfOpen: true });
       let head: Buffer = Buffer.alloc(0);
-      const broke = () => reject(this.#away(call));
-      const take = (chunk: Buffer) => {
+      const onClose = () => reject(this.#unavailableError(call));
+      const onData = (chunk: Buffer) => {
         head = Buffer.concat([head, chunk]);
         const end = headerBytes + (head.byteLength < headerBytes ? 0 : head.readUInt32BE(0));
         if (end > headerBytes + nativeFrameBytesMax) return void socket.destroy();
         if (head.byteLength < headerBytes || head.byteLength < end) return;
         socket.pause();
-        socket.off("data", take).off("close", broke).off("error", ignore);
+        socket.off("data", onData).off("close", onClose).off("error", ignore);
         const reply = JSON.parse(head.toString("utf8", headerBytes, end)) as NativeReply;
         if (!reply.ok) {
           socket.destroy();
@@ -152,10 +158,10 @@ class SocketNativeClient implements NativeClient {
         if (head.byteLength > end) socket.unshift(head.subarray(end));
         resolve({ value: reply.value as NativeResults[C], stream: socket });
       };
-      // The close that follows an error tells it.
+      // Errors are reported through the close event that follows them.
       const ignore = () => {};
-      socket.on("data", take).on("close", broke).on("error", ignore);
-      socket.write(frameOf({ id: 1, call, ...fields }));
+      socket.on("data", onData).on("close", onClose).on("error", ignore);
+      socket.write(encodeFrame({ id: 1, call, ...fields }));
     });
   }
 
@@ -170,7 +176,7 @@ class SocketNativeClient implements NativeClient {
       return Promise.reject(
         failure(
           "unavailable",
-          `asking the native core to ${call}: ${callsMax} calls are under way`,
+          `asking the native core to ${call}: ${callsMax} calls are already in flight`,
         ),
       );
     }
@@ -180,7 +186,7 @@ class SocketNativeClient implements NativeClient {
       return Promise.reject(
         failure(
           "invalid",
-          `asking the native core to ${call}: ${body.byteLength} bytes are more than a frame's ${nativeFrameBytesMax}`,
+          `asking the native core to ${call}: ${body.byteLength} bytes exceed the frame limit of ${nativeFrameBytesMax}`,
         ),
       );
     }
@@ -197,64 +203,67 @@ class SocketNativeClient implements NativeClient {
     });
   }
 
-  #hello(socket: Socket): void {
+  #handshake(socket: Socket): void {
     this.#send("hello", { version: nativeVersion }).then(
       (identity) => {
         if (identity.version !== nativeVersion) {
           this.#options.log.error(
             { have: identity.version, want: nativeVersion },
-            "native core speaks another version; install the shoal-core of this release",
+            "native core has an incompatible protocol version; install the shoal-core of this release",
           );
           socket.destroy();
           return;
         }
         this.#identity = identity;
         this.#connections++;
-        this.#waitMs = reconnectMsMin;
+        this.#reconnectDelayMs = reconnectMsMin;
         this.#options.log.info({ pid: identity.pid }, "native core connected");
         for (const listener of [...this.#connectedListeners]) listener();
       },
       (error: unknown) => {
-        this.#options.log.warn({ error: errorMessage(error) }, "native core refused the hello");
+        this.#options.log.warn(
+          { error: errorMessage(error) },
+          "native core rejected the handshake",
+        );
         socket.destroy();
       },
     );
   }
 
-  #take(frame: NativeReply | NativeEvent): void {
+  #handleFrame(frame: NativeReply | NativeEvent): void {
     if ("event" in frame) {
       for (const listener of [...this.#listeners]) listener(frame);
       return;
     }
     const pending = this.#pending.get(frame.id);
-    if (pending === undefined) throw new Error(`answer to unknown request ${frame.id}`);
+    if (pending === undefined) throw new Error(`response to unknown request ${frame.id}`);
     this.#pending.delete(frame.id);
     if (frame.ok) pending.resolve(frame.value);
     else pending.reject(new NativeError(`asking the native core to ${pending.call}`, frame));
   }
 
-  #lost(socket: Socket): void {
+  #handleDisconnect(socket: Socket): void {
     if (this.#socket !== socket) return;
     if (this.#identity !== null) this.#options.log.warn({}, "native core connection lost");
     this.#socket = null;
     this.#identity = null;
     const pending = [...this.#pending.values()];
     this.#pending.clear();
-    for (const { call, reject } of pending) reject(this.#away(call));
+    for (const { call, reject } of pending) reject(this.#unavailableError(call));
     if (this.#closed) return;
-    this.#timer = setTimeout(() => this.open(), this.#waitMs);
-    this.#waitMs = Math.min(this.#waitMs * 2, reconnectMsMax);
+    this.#timer = setTimeout(() => this.open(), this.#reconnectDelayMs);
+    this.#reconnectDelayMs = Math.min(this.#reconnectDelayMs * 2, reconnectMsMax);
   }
 
-  #away(call: NativeCall): ShoalError {
+  #unavailableError(call: NativeCall): ShoalError {
     return failure(
       "unavailable",
-      `asking the native core to ${call}: it does not answer at ${this.#options.socketPath}; it is started again by itself`,
+      `asking the native core to ${call}: it is not responding at ${this.#options.socketPath} and is being restarted automatically`,
     );
   }
 }
 
-function frameOf(request: object): Buffer {
+function encodeFrame(request: object): Buffer {
   const body = Buffer.from(JSON.stringify(request), "utf8");
   const frame = Buffer.allocUnsafe(headerBytes + body.byteLength);
   frame.writeUInt32BE(body.byteLength, 0);
@@ -262,19 +271,21 @@ function frameOf(request: object): Buffer {
   return frame;
 }
 
-/** Cuts a byte stream into frames. */
+/** Splits a byte stream into frames. */
 class FrameReader {
   #parts: Buffer[] = [];
   #bytes = 0;
 
-  /** The frames that `chunk` completes. Throws on a frame that is too long or no JSON. */
+  /**
+   * Yields the frames that `chunk` completes. Throws if a frame is too long or is not valid JSON.
+   */
   *push(chunk: Buffer): Generator<NativeReply | NativeEvent> {
     this.#parts.push(chunk);
     this.#bytes += chunk.byteLength;
     while (this.#bytes >= headerBytes) {
       const length = this.#peekLength();
       if (length > nativeFrameBytesMax) {
-        throw new Error(`a frame of ${length} bytes is more than ${nativeFrameBytesMax}`);
+        throw new Error(`a frame of ${length} bytes exceeds the limit of ${nativeFrameBytesMax}`);
       }
       if (this.#bytes < headerBytes + length) return;
       const all = Buffer.concat(this.#parts);

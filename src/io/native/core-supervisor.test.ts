@@ -1,4 +1,7 @@
-/** Goal: a daemon finds the core that the one before it had just started. How: a core that is refused, beside another that answers a moment later. */
+/**
+ * Tests that a daemon finds a core that the previous daemon had just started. The new core is
+ * refused, and the earlier one responds a moment later.
+ */
 import { existsSync, readFileSync } from "node:fs";
 import { chmod, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -16,7 +19,7 @@ afterEach(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-test("another core keeps ours away, and answers later", async () => {
+test("waits for another core that blocks the new one and responds later", async () => {
   const binary = join(directory, "program");
   const refused = join(directory, "refused");
   await writeFile(binary, `#!/bin/sh\ntouch ${refused}\nexit 1\n`);
@@ -32,16 +35,17 @@ test("another core keeps ours away, and answers later", async () => {
   other.close();
 });
 
-test("a core that is not there is told at once", async () => {
+test("a missing core binary is reported immediately", async () => {
   const options = { execRoot: directory, cgroupParent: "/x", log: silentLog };
   const socketPath = join(directory, "core.sock");
   await expect(spawnCore({ ...options, binary: "/nowhere", socketPath })).rejects.toThrow("ENOENT");
 });
 
-test("a core of another build ends before ours starts, one of this build stays", async () => {
+test("a core from another build is stopped and replaced, and one from this build is kept", async () => {
   const binary = join(directory, "program");
   const socketPath = join(directory, "core.sock");
-  // Speaks as much of the protocol as a start needs, and tells each life.
+  // A fake core that implements just enough of the protocol for a start, and records each of its
+  // runs.
   const program = `#!${process.execPath}
 const { appendFileSync, rmSync } = require("node:fs");
 if (process.argv[2] === "hold-lookups") {

@@ -1,4 +1,7 @@
-/** Keeps a resident `shoal-core serve` running: detached, so that it outlives this process; started again when it is gone. */
+/**
+ * Keeps `shoal-core serve` running. The core is detached so that it outlives the daemon, and it is
+ * restarted when it exits.
+ */
 import { execFile, spawn } from "node:child_process";
 import {
   closeSync,
@@ -17,38 +20,53 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { connectNative } from "./client.ts";
 
-/** First wait before a core that ended is started again; doubles up to the maximum while starts fail. */
+/**
+ * The initial delay before an exited core is restarted. It doubles up to the maximum while starts
+ * keep failing.
+ */
 const restartMsMin = 10;
 const restartMsMax = 250;
-/** A core that lived so long failed for a new reason: the wait begins anew. */
-const settledMs = 1_000;
-/** How long a started core may take to answer while it lives: on an emulated processor that is busy, half a minute. */
+/** The backoff resets after a core has run for this long. */
+const backoffResetMs = 1_000;
+/**
+ * How long a newly started core may take to respond. On a busy, emulated CPU this can take half a
+ * minute.
+ */
 const startTimeoutMs = 120_000;
-/** How long after its end another core may take to answer: one that the daemon before us had started keeps ours away. */
-const otherStartMs = 3_000;
-/** Between two looks whether it answers yet: the first, and the longest, as looks take time from a core that starts slowly. */
+/**
+ * How long to keep waiting after the new core exits. It may have exited because a core from the
+ * previous daemon is still starting.
+ */
+const previousCoreWaitMs = 3_000;
+/**
+ * The initial and maximum intervals for polling a starting core. The interval grows because polling
+ * takes CPU time from a slow core.
+ */
 const startPollMsMin = 5;
 const startPollMsMax = 100;
-/** How long a core of another build may take to end. */
-const endTimeoutMs = 10_000;
+/** How long a core from another build may take to exit. */
+const stopTimeoutMs = 10_000;
 
 export interface CoreOptions {
-  /** Path of shoal-core. */
+  /** The path of the shoal-core binary. */
   readonly binary: string;
   readonly execRoot: string;
   readonly socketPath: string;
-  /** `/NAME` under each cgroup hierarchy. */
+  /** The parent cgroup of containers, as a path `/NAME` in each cgroup hierarchy. */
   readonly cgroupParent: string;
   readonly log: Log;
 }
 export interface CoreSupervisor {
-  /** Stops watching; the core itself goes on, with its containers. */
+  /** Stops supervising. The core and its containers keep running. */
   close(): void;
 }
 
 /**
- * Starts a core unless one answers, and keeps doing so. A core whose program has been replaced since, by an upgrade, ends first: its
- * containers go on, and ours finds them. Resolves when it answers; rejects with what to do when it cannot be started. */
+ * Starts a core unless one is already running, and restarts it whenever it exits. A running core
+ * whose binary has been replaced by an upgrade is stopped first. Its containers keep running, and
+ * the new core adopts them. Resolves when the core responds, and rejects with advice if it cannot
+ * be started.
+ */
 export async function spawnCore(options: CoreOptions): Promise<CoreSupervisor> {
   const supervisor = new ProcessSupervisor(options);
   await supervisor.start();
@@ -58,7 +76,7 @@ export async function spawnCore(options: CoreOptions): Promise<CoreSupervisor> {
 class ProcessSupervisor implements CoreSupervisor {
   readonly #options: CoreOptions;
   #timer: NodeJS.Timeout | null = null;
-  #waitMs = restartMsMin;
+  #restartDelayMs = restartMsMin;
   #startedAt = 0;
   #watched: Socket | null = null;
   #closed = false;
@@ -68,9 +86,9 @@ class ProcessSupervisor implements CoreSupervisor {
   }
 
   async start(): Promise<void> {
-    let socket = await connected(this.#options.socketPath);
-    if (socket !== null && !this.#isOfThisBuild()) {
-      await this.#endCore(socket);
+    let socket = await tryConnect(this.#options.socketPath);
+    if (socket !== null && !this.#isCurrentBuild()) {
+      await this.#stopCore(socket);
       socket = null;
     }
     this.#watch(socket ?? (await this.#launch()));
@@ -82,36 +100,45 @@ class ProcessSupervisor implements CoreSupervisor {
     this.#watched?.destroy();
   }
 
-  /** An idle connection ends with the core: no polling, and no moment lost. */
+  /**
+   * Watches the core through an idle connection, which closes as soon as the core exits. This
+   * avoids polling.
+   */
   #watch(socket: Socket | null): void {
     this.#watched = socket;
     if (this.#closed || socket === null) return void socket?.destroy();
     socket.unref();
-    // Data on this connection is not for us, but unread it would fill the socket.
+    // Discard incoming data, which would otherwise fill the socket's buffer.
     socket.resume();
     socket.on("error", (error) =>
-      this.#options.log.debug({ error: errorMessage(error) }, "native core watch broke"),
+      this.#options.log.debug(
+        { error: errorMessage(error) },
+        "connection for watching the native core failed",
+      ),
     );
-    socket.once("close", () => this.#revive());
+    socket.once("close", () => this.#scheduleRestart());
   }
 
-  #revive(): void {
+  #scheduleRestart(): void {
     if (this.#closed) return;
-    if (performance.now() - this.#startedAt > settledMs) this.#waitMs = restartMsMin;
-    const waitMs = this.#waitMs;
-    this.#waitMs = Math.min(this.#waitMs * 2, restartMsMax);
+    if (performance.now() - this.#startedAt > backoffResetMs) this.#restartDelayMs = restartMsMin;
+    const delayMs = this.#restartDelayMs;
+    this.#restartDelayMs = Math.min(this.#restartDelayMs * 2, restartMsMax);
     this.#timer = setTimeout(() => {
       this.start().catch((error: unknown) => {
         this.#options.log.error({ error: errorMessage(error) }, "starting the native core failed");
-        this.#revive();
+        this.#scheduleRestart();
       });
-    }, waitMs);
+    }, delayMs);
   }
 
-  /** Whether the core was started from the program that is there today. Earlier releases did not write down from which. */
-  #isOfThisBuild(): boolean {
+  /**
+   * Returns true if the running core was started from the current binary. Earlier releases did not
+   * record the binary.
+   */
+  #isCurrentBuild(): boolean {
     try {
-      return readFileSync(this.#buildPath, "utf8") === buildOf(this.#options.binary);
+      return readFileSync(this.#buildPath, "utf8") === buildFingerprint(this.#options.binary);
     } catch {
       return false;
     }
@@ -121,30 +148,33 @@ class ProcessSupervisor implements CoreSupervisor {
     return join(this.#options.execRoot, "core.build");
   }
 
-  async #endCore(socket: Socket): Promise<void> {
+  async #stopCore(socket: Socket): Promise<void> {
     const { log, socketPath } = this.#options;
-    log.info({}, "the native core is of another build: ending it, to start ours");
-    const ended = new Promise<void>((resolve) => socket.once("close", () => resolve()));
+    log.info({}, "the running native core is from another build; replacing it");
+    const closed = new Promise<void>((resolve) => socket.once("close", () => resolve()));
     socket.on("error", () => {}).resume();
     const native = connectNative({ socketPath, log });
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
-      const why = `ending the native core at ${socketPath}: it still runs after ${endTimeoutMs / 1000} s; end the process "shoal-core serve" by hand, containers go on`;
-      timer = setTimeout(() => reject(failure("unavailable", why)), endTimeoutMs);
+    const timeout = new Promise<never>((_, reject) => {
+      const reason = `stopping the native core at ${socketPath}: it is still running after ${stopTimeoutMs / 1000} s; stop the process "shoal-core serve" manually, which does not affect running containers`;
+      timer = setTimeout(() => reject(failure("unavailable", reason)), stopTimeoutMs);
     });
     try {
-      await Promise.race([native.ready(), late]);
-      await Promise.race([this.#holdLookups(native), late]);
-      // Its end may cut the answer off.
+      await Promise.race([native.ready(), timeout]);
+      await Promise.race([this.#holdLookups(native), timeout]);
+      // The core may exit before it sends the response.
       await native.call("shutdown", {}).catch(() => {});
-      await Promise.race([ended, late]);
+      await Promise.race([closed, timeout]);
     } finally {
       clearTimeout(timer);
       native.close();
     }
   }
 
-  /** A core of the first release leaves its containers' name lookups to be refused when it ends; with this they are asked again. */
+  /**
+   * Keeps containers' DNS lookups from failing during an upgrade. When a core of the first release
+   * exits, lookups are refused. After this call they are retried instead.
+   */
   async #holdLookups(native: NativeCore): Promise<void> {
     const { binary, log } = this.#options;
     try {
@@ -165,7 +195,7 @@ class ProcessSupervisor implements CoreSupervisor {
     const logPath = join(execRoot, "core.log");
     const output = openSync(logPath, "a", 0o600);
     const logStart = fstatSync(output).size;
-    let ended: string | null = null;
+    let exitReason: string | null = null;
     let deadline = performance.now() + startTimeoutMs;
     try {
       const child = spawn(
@@ -174,12 +204,12 @@ class ProcessSupervisor implements CoreSupervisor {
         { detached: true, stdio: ["ignore", output, output] },
       );
       child.once("error", (error) => {
-        ended = errorMessage(error);
+        exitReason = errorMessage(error);
         deadline = 0;
       });
       child.once("exit", (code, signal) => {
-        ended = `it ended with ${signal ?? `code ${code}`}`;
-        deadline = Math.min(deadline, performance.now() + otherStartMs);
+        exitReason = `it exited with ${signal ?? `code ${code}`}`;
+        deadline = Math.min(deadline, performance.now() + previousCoreWaitMs);
       });
       child.unref();
       log.info({ pid: child.pid ?? 0 }, "native core started");
@@ -188,21 +218,25 @@ class ProcessSupervisor implements CoreSupervisor {
     }
     this.#startedAt = performance.now();
     for (let pollMs = startPollMsMin; ; pollMs = Math.min(pollMs * 1.2, startPollMsMax)) {
-      const isLate = performance.now() > deadline;
-      const socket = await connected(socketPath);
+      const isPastDeadline = performance.now() > deadline;
+      const socket = await tryConnect(socketPath);
       if (socket !== null || this.#closed) return socket;
-      if (isLate) {
-        const why = ended ?? `no answer at ${socketPath} in ${startTimeoutMs} ms`;
-        const reported = ended === null ? "" : lastLine(logPath, logStart);
-        const detail = reported || `see ${logPath}, and that script/setup has built it`;
-        throw failure("unavailable", `starting ${binary}: ${why}; ${detail}`);
+      if (isPastDeadline) {
+        const reason = exitReason ?? `no response at ${socketPath} within ${startTimeoutMs} ms`;
+        const reported = exitReason === null ? "" : lastLine(logPath, logStart);
+        const detail =
+          reported || `see ${logPath}, and check that script/setup has built the binary`;
+        throw failure("unavailable", `starting ${binary}: ${reason}; ${detail}`);
       }
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
   }
 }
 
-/** Returns the last line that the core wrote to its log after the offset `start`, or "". */
+/**
+ * Returns the last line that the core wrote to its log after the offset `start`, or an empty
+ * string.
+ */
 function lastLine(logPath: string, start: number): string {
   try {
     return readFileSync(logPath).subarray(start).toString().trim().split("\n").at(-1) ?? "";
@@ -212,22 +246,26 @@ function lastLine(logPath: string, start: number): string {
   }
 }
 
-/** Tells two builds of a program apart: an installation replaces the file. */
-function buildOf(binary: string): string {
+/**
+ * Returns a string that identifies a build of the binary. It changes when an installation replaces
+ * the file.
+ */
+function buildFingerprint(binary: string): string {
   const { dev, ino, size, mtimeMs } = statSync(binary);
   return `${dev} ${ino} ${size} ${mtimeMs}\n`;
 }
 
 function writeBuild(path: string, binary: string): void {
   try {
-    writeFileSync(path, buildOf(binary));
+    writeFileSync(path, buildFingerprint(binary));
   } catch {
-    // The start itself says that there is no such program; without the file the next daemon starts another core, which loses nothing.
+    // A missing binary is reported by the start itself. Without this file, the next daemon merely
+    // restarts the core, which is harmless.
   }
 }
 
-/** A connection to whatever listens at the socket; null when nothing does. */
-function connected(socketPath: string): Promise<Socket | null> {
+/** Connects to the socket. Returns null if nothing is listening. */
+function tryConnect(socketPath: string): Promise<Socket | null> {
   return new Promise((resolve) => {
     const socket = connect(socketPath);
     socket.once("connect", () => resolve(socket));

@@ -1,40 +1,60 @@
-/** Encryption at rest as the Raft log sees it: keys that seal and open, one in use, one on its way out. A contract. */
+/**
+ * The interface for encrypting the Raft log at rest, with a current key and, during a rotation, a
+ * previous key.
+ */
 
-/** One data key. */
+/** A data key that encrypts (seals) and decrypts (opens) records. */
 export interface LogKey {
-  /** 16 hexadecimal digits; written in the clear beside what is sealed. Never all zeros, which says "not sealed". */
+  /**
+   * The key's ID as 16 hexadecimal digits, stored in plaintext next to the encrypted data. It is
+   * never all zeros, which means "not encrypted".
+   */
   readonly id: string;
-  /** Bytes that sealing adds. */
+  /** The number of bytes that encryption adds. */
   readonly sealBytes: number;
   /**
-   * Seals `plain` into `into` (plain.length + sealBytes, may hold anything before). `bound` is vouched for and not
-   * hidden. Never uses a nonce twice under one key.
+   * Encrypts `plain` into `into`, which must have `plain.length + sealBytes` bytes and is
+   * overwritten. `associatedData` is authenticated but not encrypted. A nonce is never reused with
+   * the same key.
    */
-  seal(plain: Uint8Array, bound: Uint8Array, into: Uint8Array): void;
-  /** Null when this key did not seal these bytes with this `bound`. */
-  open(sealed: Uint8Array, bound: Uint8Array): Uint8Array | null;
+  seal(plain: Uint8Array, associatedData: Uint8Array, into: Uint8Array): void;
+  /**
+   * Decrypts the data. Returns null if it was not encrypted with this key and this associated data.
+   */
+  open(sealed: Uint8Array, associatedData: Uint8Array): Uint8Array | null;
 }
 
-/** The keys of one node. */
+/** The data keys of one node. */
 export interface LogCipher {
-  /** For messages: the file that holds the keys. */
+  /** The path of the key file, for use in messages. */
   readonly source: string;
-  /** Ids of the keys in that file. */
-  readonly held: readonly string[];
-  /** Seals everything from now on. */
+  /** The IDs of the keys in the key file. */
+  readonly keyIds: readonly string[];
+  /** The key that encrypts all new data. */
   readonly current: LogKey;
-  /** Opens what was sealed before the last rotate(); null when there is no such thing any more. */
+  /**
+   * The key for data that was encrypted before the last `rotate`, or null if no such data remains.
+   */
   readonly previous: LogKey | null;
-  /** Makes the current key durable, if it is new. Asked before anything is sealed, and after what is sealed was read. */
+  /**
+   * Saves the current key durably if it is new. Called after existing data has been read and before
+   * anything is encrypted.
+   */
   ensure(): Promise<void>;
-  /** Makes a new current key; the current one becomes the previous one. Durable when it resolves. Asked only while there is no previous one. */
+  /**
+   * Creates and durably saves a new current key. The old one becomes the previous key. Must not be
+   * called while a previous key exists.
+   */
   rotate(): Promise<void>;
-  /** Forgets the previous key, durably: nothing is sealed with it any more. */
+  /** Durably deletes the previous key once no data is encrypted with it. */
   retire(): Promise<void>;
 }
 
-/** The key of that id among those of `cipher`: null for what is not sealed, undefined when it is not there. */
-export function keyOf(cipher: LogCipher | null, id: string | null): LogKey | null | undefined {
+/**
+ * Finds a key by ID. Returns null for a null ID, which means unencrypted data, and undefined if the
+ * key is not available.
+ */
+export function findKey(cipher: LogCipher | null, id: string | null): LogKey | null | undefined {
   if (id === null) return null;
   if (cipher?.current.id === id) return cipher.current;
   return cipher?.previous?.id === id ? cipher.previous : undefined;

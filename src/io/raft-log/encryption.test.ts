@@ -1,4 +1,7 @@
-/** Goal: what the log writes is sealed, keys change without a moment at which a stop loses anything, and a missing key is no damage. */
+/**
+ * Tests that the log encrypts what it writes, that a crash during key rotation loses nothing, and
+ * that a missing key is not reported as corruption.
+ */
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -18,8 +21,8 @@ import { snapshotFrame } from "./snapshot.ts";
 
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };
 
-describe("what is on the disk", () => {
-  test("holds nothing of entries and snapshots in the clear; the plain log does", async () => {
+describe("the data on disk", () => {
+  test("contains no entries or snapshots in plaintext, unlike an unencrypted log", async () => {
     for (const sealed of [true, false]) {
       const disk = new MemoryLogDisk();
       const cipher = sealed ? await openDataKeyCipher(new MemoryKeyFile()) : null;
@@ -35,7 +38,7 @@ describe("what is on the disk", () => {
     }
   });
 
-  test("no nonce is used twice, over restarts, torn tails and snapshots", async () => {
+  test("no nonce is reused across restarts, torn tails and snapshots", async () => {
     const keys = new MemoryKeyFile();
     const nonces: string[] = [];
     let disk = new MemoryLogDisk();
@@ -54,8 +57,9 @@ describe("what is on the disk", () => {
         await fill(log, index + 1, 1);
       }
       await log.close();
-      nonces.push(...noncesOf(disk));
-      // The last record is torn: the next life writes another one of the same number in its place.
+      nonces.push(...collectNonces(disk));
+      // Tear the last record, so that the next run overwrites it with another record of the same
+      // number.
       const name =
         [...disk.files.keys()]
           .filter((it) => it.startsWith("segment"))
@@ -68,12 +72,12 @@ describe("what is on the disk", () => {
       disk.put(name, bytes);
     }
     expect(nonces.length).toBeGreaterThan(100);
-    // The same record is seen in several lives: nonce and sealed bytes are one pair.
+    // The same record appears in several runs, so deduplicate by nonce and ciphertext.
     const pairs = new Set(nonces);
     expect(new Set([...pairs].map((pair) => pair.slice(0, 24))).size).toBe(pairs.size);
   });
 
-  test("a key draws a new salt when its count is used up, and seals nothing alike", () => {
+  test("a key generates a new salt when its counter is exhausted, and never repeats a ciphertext", () => {
     let salts = 0;
     const key = logKey(new Uint8Array(32).fill(7), () => {
       salts += 1;
@@ -92,35 +96,38 @@ describe("what is on the disk", () => {
   });
 });
 
-describe("a key that is not at hand", () => {
+describe("a missing key", () => {
   test.each([
     ["another key", async () => await openDataKeyCipher(new MemoryKeyFile(keysForChange(9)))],
     ["no key in the file", async () => await openDataKeyCipher(new MemoryKeyFile())],
     ["no key file", async () => null],
-  ])("%s: an error that names file, key and remedy; nothing is cut", async (_name, other) => {
-    const disk = new MemoryLogDisk();
-    const cipher = await openDataKeyCipher(new MemoryKeyFile(keysForChange(1)));
-    const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
-    await fill(log, 1, 3);
-    await log.close();
-    const before = disk.get(segmentName(1)).slice();
-    const wrong = await other();
-    const error = await openLogOn(disk, silentLog, { ...SMALL, cipher: wrong }).catch(
-      (e: unknown) => e,
-    );
-    expect(error).toBeInstanceOf(ShoalError);
-    expect(String(error)).toContain(
-      `${disk.path}/${segmentName(1)} is encrypted with data key ${cipher.current.id}`,
-    );
-    expect(String(error)).toContain("join again");
-    expect(String(error)).not.toContain("damaged");
-    expect(disk.get(segmentName(1))).toEqual(before);
-    expect(wrong?.held ?? [], "no key was made up").toEqual(
-      _name === "another key" ? [dataKeyId(keysForChange(9).current)] : [],
-    );
-  });
+  ])(
+    "%s: the error names the file, the key and the remedy, and nothing is truncated",
+    async (_name, other) => {
+      const disk = new MemoryLogDisk();
+      const cipher = await openDataKeyCipher(new MemoryKeyFile(keysForChange(1)));
+      const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
+      await fill(log, 1, 3);
+      await log.close();
+      const before = disk.get(segmentName(1)).slice();
+      const wrong = await other();
+      const error = await openLogOn(disk, silentLog, { ...SMALL, cipher: wrong }).catch(
+        (e: unknown) => e,
+      );
+      expect(error).toBeInstanceOf(ShoalError);
+      expect(String(error)).toContain(
+        `${disk.path}/${segmentName(1)} is encrypted with data key ${cipher.current.id}`,
+      );
+      expect(String(error)).toContain("join again");
+      expect(String(error)).not.toContain("damaged");
+      expect(disk.get(segmentName(1))).toEqual(before);
+      expect(wrong?.keyIds ?? [], "no key was made up").toEqual(
+        _name === "another key" ? [dataKeyId(keysForChange(9).current)] : [],
+      );
+    },
+  );
 
-  test("a record that another log sealed with the same key is told from damage", async () => {
+  test("a record from another log with the same key is distinguished from corruption", async () => {
     const keys = new MemoryKeyFile();
     const disks: MemoryLogDisk[] = [];
     for (const first of [1, 3]) {
@@ -136,7 +143,8 @@ describe("a key that is not at hand", () => {
     const from = frameAt(source, SEGMENT_HEADER_BYTES);
     const second = frameAt(target, frameAt(target, SEGMENT_HEADER_BYTES)?.next ?? 0);
     expect(from?.payload.length).toBe(second?.payload.length);
-    // Its checksum is made to hold, as one who tampers would: the number in the header is the second's.
+    // Fix up the checksum as an attacker would, after setting the header's number to that of the
+    // second record.
     const patched = target.slice();
     const at = frameAt(target, SEGMENT_HEADER_BYTES)?.next ?? 0;
     patched.set(from?.payload ?? new Uint8Array(0), at + 32);
@@ -151,7 +159,7 @@ describe("a key that is not at hand", () => {
 });
 
 describe("rotation", () => {
-  test("ends when a snapshot covers the last entry of the old key", async () => {
+  test("completes when a snapshot covers the last entry that uses the old key", async () => {
     const disk = new MemoryLogDisk();
     const keys = new MemoryKeyFile();
     const log = await openLogOn(disk, silentLog, {
@@ -178,7 +186,7 @@ describe("rotation", () => {
     expect(state.entries).toEqual([9, 10, 11].map((index) => entry(index)));
   });
 
-  test("the key file is written by one at a time: a key that just became the old one is not forgotten", async () => {
+  test("key file writes are serialized, so a key that has just become the previous key is not deleted", async () => {
     const disk = new MemoryLogDisk();
     const keys = new MemoryKeyFile();
     const cipher = await openDataKeyCipher(keys);
@@ -186,7 +194,8 @@ describe("rotation", () => {
     await fill(log, 1, 8);
     await log.rotateKey();
     await fill(log, 9, 3);
-    // Two things are removed at once, and both times the old key is found to be needed no more.
+    // Two files are removed concurrently, and both removals find that the old key is no longer
+    // needed.
     let writes = 0;
     let most = 0;
     const save = keys.saveDataKeys.bind(keys);
@@ -216,7 +225,7 @@ describe("rotation", () => {
     expect(state.entries.at(-1)?.index).toBe(14);
   });
 
-  test("a log of two keys is read, with and without a rotation that a stop interrupted", async () => {
+  test("a log with two keys is readable, whether or not a crash interrupted the rotation", async () => {
     const disk = new MemoryLogDisk();
     const keys = new MemoryKeyFile();
     const log = await openLogOn(disk, silentLog, {
@@ -233,7 +242,7 @@ describe("rotation", () => {
     await expect(loaded(disk, lost)).rejects.toThrow("is encrypted with data key");
   });
 
-  test("a log from before encryption is read, and re-covered by the next snapshot", async () => {
+  test("a log from before encryption is readable, and the next snapshot replaces its plaintext", async () => {
     const disk = new MemoryLogDisk();
     const plain = await openLogOn(disk, silentLog, SMALL);
     await fill(plain, 1, 5);
@@ -254,7 +263,7 @@ describe("rotation", () => {
     expect((await loaded(disk, keys)).snapshot).toEqual(snapshot(6));
   });
 
-  test("a key file that cannot be written leaves everything as it was", async () => {
+  test("a failure to write the key file changes nothing", async () => {
     const disk = new MemoryLogDisk();
     const keys = new MemoryKeyFile();
     const log = await openLogOn(disk, silentLog, {
@@ -276,7 +285,7 @@ describe("rotation", () => {
     await log.close();
   });
 
-  test("a stop at any step of a rotation loses nothing and needs no other key", async () => {
+  test("a crash at any step of a rotation loses nothing and needs no other key", async () => {
     const disk = new MemoryLogDisk();
     const keys = new MemoryKeyFile();
     let acknowledged = 0;
@@ -334,7 +343,7 @@ describe("rotation", () => {
 });
 
 describe("nodeKeyFile()", () => {
-  test("keeps data keys over a new certificate, and finds damage in them", async () => {
+  test("keeps the data keys when the certificate changes, and detects their corruption", async () => {
     const directory = await mkdtemp(join(tmpdir(), "shoal-key-file-"));
     try {
       const path = join(directory, "swarm-node.pem");
@@ -345,7 +354,7 @@ describe("nodeKeyFile()", () => {
         "CERT 1\n",
       );
       const keys: DataKeys = { ...keysForChange(1), previous: keysForChange(2).current };
-      // At once: neither undoes the other.
+      // Concurrent saves must not overwrite each other.
       await Promise.all([file.saveDataKeys(keys), file.saveIdentity("KEY 2", "CERT 2")]);
       expect(await file.dataKeys()).toEqual(keys);
       const text = await readFile(path, "utf8");
@@ -395,8 +404,8 @@ async function loaded(disk: MemoryLogDisk, keys: MemoryKeyFile): Promise<SavedSt
   return state;
 }
 
-/** Nonce and first sealed bytes of every record and snapshot, in hexadecimal. */
-function noncesOf(disk: MemoryLogDisk): string[] {
+/** Returns the nonce and first ciphertext bytes of every record and snapshot, in hexadecimal. */
+function collectNonces(disk: MemoryLogDisk): string[] {
   const found: string[] = [];
   const note = (payload: Uint8Array): void => {
     found.push(Buffer.from(payload.subarray(0, 28)).toString("hex"));

@@ -1,92 +1,108 @@
-/** The few file operations that the Raft log needs, as a contract, and Node's files behind it. One flat directory. */
+/**
+ * The file operations that the Raft log needs on one flat directory, and their implementation with
+ * Node.js.
+ */
 import { close, fsync, open, writeSync } from "node:fs";
 import { mkdir, open as openHandle, readdir, readFile, rename, rm, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { type SyncThread, startSyncThread } from "./sync/sync-thread.ts";
 
-/** An open file that is written at given places. */
+/** An open file that is written at explicit offsets. */
 export interface LogFile {
-  /** Hands the bytes to the operating system at once, and keeps none of them; they are durable only after sync(). Throws the system's error. */
+  /**
+   * Writes the bytes synchronously to the operating system and keeps no reference to them. They are
+   * durable only after `sync`. Throws the system error.
+   */
   write(bytes: Uint8Array, offset: number): void;
   /**
-   * Resolves when everything written is on the device. Rejects with the system's error; then nothing is known of it.
-   * With `patient` the event loop may be held up for it, for at most patienceMs (sync-thread.ts).
+   * Resolves when all written data is on the device. If it rejects with a system error, the state
+   * of that data is unknown. If `mayBlock` is true, the event loop may be blocked briefly while
+   * waiting (see sync-thread.ts).
    */
-  sync(patient?: boolean): Promise<void>;
-  /** Whether syncNow() may be called: no sync is under way, and the device is steadily quick (sync-pace.ts). */
+  sync(mayBlock?: boolean): Promise<void>;
+  /**
+   * Returns true if `syncNow` may be called: no sync is in flight, and the device has been
+   * consistently fast (see sync-pace.ts).
+   */
   isQuick(): boolean;
-  /** Like sync(), with the event loop held up until it is over. Throws the system's error. */
+  /** Like `sync`, but blocks the event loop until it finishes. Throws the system error. */
   syncNow(): void;
   close(): Promise<void>;
 }
 
-/** One directory on a device. A created, renamed or removed name is durable only after syncDirectory(). */
+/**
+ * One directory on a device. Creating, renaming or removing a file is durable only after
+ * `syncDirectory`.
+ */
 export interface LogDisk {
-  /** For messages: where this is. */
+  /** The directory's path, for use in messages. */
   readonly path: string;
   list(): Promise<string[]>;
   read(name: string): Promise<Uint8Array>;
   open(name: string): Promise<LogFile>;
-  /** A new file of `bytes`, all of it allocated, written and synced; replaces an old one of that name. */
+  /**
+   * Creates or replaces a file of `bytes` bytes that starts with `contents`. The whole file is
+   * allocated, written and synced.
+   */
   create(name: string, contents: Uint8Array, bytes: number): Promise<void>;
   rename(from: string, to: string): Promise<void>;
   remove(name: string): Promise<void>;
   syncDirectory(): Promise<void>;
-  /** Bytes that an unprivileged writer could still allocate. */
+  /** Returns the space that is available to an unprivileged writer. */
   freeBytes(): Promise<number>;
 }
 
-/** A LogDisk of this machine. */
+/** A LogDisk on the local file system. */
 export interface OpenLogDisk extends LogDisk {
-  /** Ends what the disk runs; its files are closed. */
+  /** Stops the disk's sync thread. Its files must already be closed. */
   close(): Promise<void>;
 }
 
-/** Zeros are written in pieces of this size, in bytes, so that no piece holds the event loop's thread pool for long. */
+/** Zeros are written in chunks of this size, so that no write occupies the thread pool for long. */
 const ZERO_BYTES = 1024 * 1024;
 
 const openFd = promisify(open);
 const closeFd = promisify(close);
 const syncAll = promisify(fsync);
 
-/** The directory `path`, made if it is not there. */
+/** Opens the directory `path`, creating it if necessary. */
 export async function openLogDisk(path: string): Promise<OpenLogDisk> {
-  const made = await mkdir(path, { recursive: true, mode: 0o700 });
-  // A new directory is itself a name in another one.
-  if (made !== undefined) await syncDirectoryAt(dirname(made));
-  const at = (name: string): string => join(path, name);
-  // Only who writes needs one.
-  let started: SyncThread | null = null;
-  const thread = (): SyncThread => {
-    started ??= startSyncThread();
-    return started;
+  const firstCreated = await mkdir(path, { recursive: true, mode: 0o700 });
+  // Sync the parent to make the new directory durable.
+  if (firstCreated !== undefined) await syncDirectoryAt(dirname(firstCreated));
+  const filePath = (name: string): string => join(path, name);
+  // The sync thread is started lazily, because only writers need it.
+  let syncThread: SyncThread | null = null;
+  const getSyncThread = (): SyncThread => {
+    syncThread ??= startSyncThread();
+    return syncThread;
   };
   return {
     path,
-    close: async () => started?.close(),
+    close: async () => syncThread?.close(),
     list: () => readdir(path),
     read: async (name) => {
-      const bytes = await readFile(at(name));
+      const bytes = await readFile(filePath(name));
       return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     },
-    open: async (name) => logFile(await openFd(at(name), "r+"), thread),
+    open: async (name) => logFile(await openFd(filePath(name), "r+"), getSyncThread),
     create: async (name, contents, bytes) => {
-      const file = await openHandle(at(name), "w", 0o600);
+      const file = await openHandle(filePath(name), "w", 0o600);
       try {
         await writeWhole(file, contents, 0);
         const zeros = new Uint8Array(ZERO_BYTES);
         for (let offset = contents.length; offset < bytes; offset += ZERO_BYTES) {
-          const piece = zeros.subarray(0, Math.min(ZERO_BYTES, bytes - offset));
-          await writeWhole(file, piece, offset);
+          const chunk = zeros.subarray(0, Math.min(ZERO_BYTES, bytes - offset));
+          await writeWhole(file, chunk, offset);
         }
         await file.sync();
       } finally {
         await file.close();
       }
     },
-    rename: (from, to) => rename(at(from), at(to)),
-    remove: (name) => rm(at(name), { force: true }),
+    rename: (from, to) => rename(filePath(from), filePath(to)),
+    remove: (name) => rm(filePath(name), { force: true }),
     syncDirectory: () => syncDirectoryAt(path),
     freeBytes: async () => {
       const { bavail, bsize } = await statfs(path);
@@ -104,28 +120,33 @@ async function syncDirectoryAt(path: string): Promise<void> {
   }
 }
 
-function logFile(fd: number, thread: () => SyncThread): LogFile {
+function logFile(fd: number, getSyncThread: () => SyncThread): LogFile {
   return {
     write: (bytes, offset) => {
-      for (let done = 0; done < bytes.length; ) {
-        done += writeSync(fd, bytes, done, bytes.length - done, offset + done);
+      for (let written = 0; written < bytes.length; ) {
+        written += writeSync(fd, bytes, written, bytes.length - written, offset + written);
       }
     },
-    sync: (patient) => thread().sync(fd, patient),
-    isQuick: () => thread().isQuick(),
-    syncNow: () => thread().syncNow(fd),
+    sync: (mayBlock) => getSyncThread().sync(fd, mayBlock),
+    isQuick: () => getSyncThread().isQuick(),
+    syncNow: () => getSyncThread().syncNow(fd),
     close: () => closeFd(fd),
   };
 }
 
-/** A full disk makes a write short before it makes one fail. */
+/** Writes all bytes. On a full disk, a write can be short before the next one fails. */
 async function writeWhole(
   file: Awaited<ReturnType<typeof openHandle>>,
   bytes: Uint8Array,
   offset: number,
 ): Promise<void> {
-  for (let done = 0; done < bytes.length; ) {
-    const { bytesWritten } = await file.write(bytes, done, bytes.length - done, offset + done);
-    done += bytesWritten;
+  for (let written = 0; written < bytes.length; ) {
+    const { bytesWritten } = await file.write(
+      bytes,
+      written,
+      bytes.length - written,
+      offset + written,
+    );
+    written += bytesWritten;
   }
 }

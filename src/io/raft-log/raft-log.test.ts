@@ -1,4 +1,7 @@
-/** Goal: what was acknowledged is there after any stop, or the log refuses to start and says where it is damaged. */
+/**
+ * Tests that acknowledged data survives any crash, or else that the log refuses to start and
+ * reports where it is corrupt.
+ */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,7 +19,7 @@ import { openLogOn, openRaftLog } from "./raft-log.ts";
 import { segmentName, snapshotName } from "./recovery.ts";
 import type { RaftLog } from "./segmented-log.ts";
 
-/** Small, so that a handful of saves rotates. */
+/** The segments are small, so that a few saves cause a rotation. */
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };
 const modes: readonly (readonly [string, LogCipher | null])[] = [
   ["plain", null],
@@ -37,7 +40,7 @@ describe.each(modes)("%s", (mode, cipher) => {
     let losses = 0;
     return {
       open: () => {
-        // A sync that takes a while, so that saves pile up behind it.
+        // Slow down the sync, so that saves queue up behind it.
         disk.beforeSync = async () => {
           for (let turn = 0; turn < 3; turn += 1) await Promise.resolve();
         };
@@ -59,7 +62,7 @@ describe.each(modes)("%s", (mode, cipher) => {
 });
 
 describe.each(modes)("after a power failure, %s", (_mode, cipher) => {
-  test("everything that save() resolved for is there, at every moment", async () => {
+  test("every save that resolved survives, wherever the failure occurs", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     const saved: Entry[] = [];
@@ -81,7 +84,7 @@ describe.each(modes)("after a power failure, %s", (_mode, cipher) => {
   });
 
   test.each([512, 8192])(
-    "a stop at any step of snapshots leaves what was acknowledged, segments of %d bytes",
+    "a crash at any step of a snapshot preserves acknowledged data, with segments of %d bytes",
     async (segmentBytes) => {
       const disk = new MemoryLogDisk();
       const log = await openLogOn(disk, silentLog, { segmentBytes, freeMarginBytes: 0, cipher });
@@ -122,7 +125,7 @@ describe.each(modes)("after a power failure, %s", (_mode, cipher) => {
     },
   );
 
-  test("a log that was cut goes on and is whole", async () => {
+  test("a truncated log accepts new saves and stays intact", async () => {
     const { disk } = await fourSaves(cipher);
     const name = segmentName(1);
     disk.put(name, disk.get(name).slice(0, usedBytes(disk.get(name)) - 5));
@@ -143,8 +146,8 @@ describe.each(modes)("after a power failure, %s", (_mode, cipher) => {
   });
 });
 
-describe.each(modes)("damage, %s", (_mode, cipher) => {
-  test("truncation at every byte gives a prefix of the saves, or an error that names the file", async () => {
+describe.each(modes)("corruption, %s", (_mode, cipher) => {
+  test("truncation at any byte yields a prefix of the saves, or an error that names the file", async () => {
     const { disk, ends } = await fourSaves(cipher);
     const bytes = disk.get(segmentName(1));
     for (let length = 0; length <= (ends.at(-1) ?? 0) + 8; length += 1) {
@@ -156,7 +159,9 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
         expect(outcome.message).toContain(segmentName(1));
         continue;
       }
-      const whole = ends.filter((end) => end <= length + 7 && padded(bytes, end, length)).length;
+      const whole = ends.filter(
+        (end) => end <= length + 7 && lostOnlyPadding(bytes, end, length),
+      ).length;
       expect(outcome.entries).toEqual([1, 2, 3, 4].slice(0, whole).map((index) => entry(index)));
     }
   });
@@ -188,7 +193,7 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     expect(refused).toBeGreaterThan(100);
   });
 
-  test("a flipped bit anywhere in an earlier segment is an error or harmless", async () => {
+  test("a flipped bit anywhere in an earlier segment is either an error or harmless", async () => {
     const disk = await manySegments(cipher);
     const before = await loaded(disk.copy(), cipher);
     const bytes = disk.get(segmentName(2));
@@ -207,17 +212,17 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     expect(refused).toBeGreaterThan(100);
   });
 
-  test.each([1, 2, 3])("segment %d missing is an error that names it", async (number) => {
+  test.each([1, 2, 3])("a missing segment %d is an error that names it", async (number) => {
     const disk = await manySegments(cipher);
     disk.files.delete(segmentName(number));
     const outcome = await openedOrRefused(disk, cipher);
     expect(outcome).toBeInstanceOf(ShoalError);
-    // The first one's absence shows in the one that is now first.
+    // A missing first segment is reported on the segment that is now first.
     const named = number === 1 ? segmentName(2) : segmentName(number);
     expect(String(outcome)).toContain(named);
   });
 
-  test("a snapshot that is spoiled, cut or gone is an error that names it", async () => {
+  test("a corrupt, truncated or missing snapshot is an error that names it", async () => {
     const disk = await compacted(cipher);
     const name = snapshotName({ index: 8, term: 1 });
     const bytes = disk.get(name);
@@ -234,14 +239,14 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     expect(String(await openedOrRefused(disk, cipher))).toContain(name);
   });
 
-  test("segments gone beside a snapshot are an error, not a new log", async () => {
+  test("a snapshot without any segments is an error, not a new log", async () => {
     const disk = await compacted(cipher);
     for (const name of [...disk.files.keys()])
       if (name.startsWith("segment")) disk.files.delete(name);
     expect(String(await openedOrRefused(disk, cipher))).toContain("without any segment");
   });
 
-  test("a stop between a segment's creation and its first record is no damage", async () => {
+  test("a crash between a segment's creation and its first record is not corruption", async () => {
     const disk = await manySegments(cipher);
     const before = await loaded(disk.copy(), cipher);
     const next = [...disk.files.keys()].filter((name) => name.startsWith("segment")).length + 1;
@@ -255,7 +260,7 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     expect((await loaded(disk, cipher)).entries.at(-1)?.index).toBe(index);
   });
 
-  test("a torn tail is cut to its last byte: what is written over it is whole, and it is told once", async () => {
+  test("a torn tail is erased completely and logged once, and later writes over it are intact", async () => {
     const disk = new MemoryLogDisk();
     const first = await openLogOn(disk, silentLog, { cipher });
     const long = { ...entry(1), data: new Uint8Array(3000).fill(7) };
@@ -274,7 +279,7 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     expect(warnings).toEqual([]);
   });
 
-  test("a good record of another number is damage, not the next one", async () => {
+  test("a valid record with an unexpected number counts as corruption", async () => {
     const disk = new MemoryLogDisk();
     const keyId = cipher?.current.id ?? null;
     const header = { number: 1, firstRecord: 1, lastIndexBefore: 0, keyId };
@@ -300,7 +305,7 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
     );
   });
 
-  test("a torn tail is told in the log, with file and offset", async () => {
+  test("a torn tail is logged with its file and offset", async () => {
     const { disk, ends } = await fourSaves(cipher);
     const bytes = disk.get(segmentName(1)).slice();
     bytes[(ends[3] ?? 0) - 9] = (bytes[(ends[3] ?? 0) - 9] ?? 0) ^ 1;
@@ -313,7 +318,7 @@ describe.each(modes)("damage, %s", (_mode, cipher) => {
 });
 
 describe("a failing disk", () => {
-  test("a failed sync kills the log for ever; nothing is tried again", async () => {
+  test("a failed sync disables the log permanently and is not retried", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, SMALL);
     await log.save({ hardState: null, entries: [entry(1)], snapshot: null });
@@ -330,7 +335,7 @@ describe("a failing disk", () => {
     expect((await loaded(disk.afterPowerLoss())).entries).toEqual([entry(1)]);
   });
 
-  test("what a failed sync left in the system's cache only is written again before it is built on", async () => {
+  test("data that a failed sync left only in the page cache is rewritten before the log continues", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
     await fill(log, 2);
@@ -339,7 +344,8 @@ describe("a failing disk", () => {
     await expect(failed).rejects.toThrow("EIO");
     await log.close();
     expect((await loaded(disk.afterPowerLoss())).entries).toHaveLength(2);
-    // The manager starts again, without a power failure: the cache still shows what the device does not hold.
+    // The manager restarts without a power failure, so the page cache still holds data that is not
+    // on the device.
     const again = await openLogOn(disk, silentLog);
     expect((await again.load()).entries).toHaveLength(3);
     await again.save({ hardState: null, entries: [entry(4)], snapshot: null });
@@ -347,14 +353,14 @@ describe("a failing disk", () => {
     await again.close();
   });
 
-  test("a disk that fills up is told before saves fail, and again when there is room", async () => {
+  test("a disk that is filling up is reported before saves fail, and again when it has space", async () => {
     const disk = new MemoryLogDisk();
     disk.capacityBytes = 4 * 512;
     const log = await openLogOn(disk, silentLog, SMALL);
     expect(await log.roomFor(100)).toBe(true);
     disk.capacityBytes = 2 * 512;
     expect(await log.roomFor(100)).toBe(false);
-    // These saves still fit into the segment that is allocated ahead.
+    // These saves still fit into the preallocated segment.
     for (let index = 1; index <= 5; index += 1) {
       await log.save({ hardState: null, entries: [entry(index)], snapshot: null });
     }
@@ -367,7 +373,7 @@ describe("a failing disk", () => {
     expect((await loaded(disk)).entries).toHaveLength(5);
   });
 
-  test("a save with no room left at all is unavailable, and the log is dead", async () => {
+  test("a save on a completely full disk fails as unavailable and disables the log", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, SMALL);
     await log.roomFor(0);
@@ -386,7 +392,7 @@ describe("a failing disk", () => {
 });
 
 describe("openRaftLog()", () => {
-  test("refuses a directory that another living opener has, and takes over a dead one's", async () => {
+  test("refuses a directory that a running process has locked, and takes over a stale lock", async () => {
     const directory = await mkdtemp(join(tmpdir(), "shoal-raft-log-"));
     try {
       const log = await openRaftLog({ directory, log: silentLog });
@@ -394,7 +400,7 @@ describe("openRaftLog()", () => {
         code: "conflict",
       });
       await log.close();
-      // A process that is gone: same number, another start.
+      // Simulate a dead process with the same PID but a different start time.
       await writeFile(join(directory, "lock"), JSON.stringify({ pid: process.pid, started: "1" }));
       await (await openRaftLog({ directory, log: silentLog })).close();
     } finally {
@@ -421,7 +427,7 @@ describe("openRaftLog()", () => {
 });
 
 describe("group commit", () => {
-  test("saves that arrive while a sync runs become one write and one sync", async () => {
+  test("saves that arrive during a sync are combined into one write and one sync", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
     let release = (): void => {};
@@ -445,7 +451,7 @@ describe("group commit", () => {
     expect((await loaded(disk)).entries).toHaveLength(501);
   });
 
-  test("a failed sync rejects its saves and all behind it, in order", async () => {
+  test("a failed sync rejects its saves and all later ones, in order", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
     disk.failNextSync = system("EIO", "i/o error");
@@ -462,7 +468,7 @@ describe("group commit", () => {
     await log.close();
   });
 
-  test("saves go on while a snapshot is written", async () => {
+  test("saves continue while a snapshot is written", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
     await fill(log, 4);
@@ -486,7 +492,7 @@ describe("group commit", () => {
     expect(state.entries.map(({ index }) => index)).toEqual([3, 4, 5]);
   });
 
-  test("segments that a power failure brought back before a gap are removed, not missed", async () => {
+  test("deleted segments that reappear after a power failure are removed, and the gap after them is not an error", async () => {
     const disk = await manySegments(null);
     const old = [1, 2, 3].map(
       (number) => [segmentName(number), disk.get(segmentName(number))] as const,
@@ -503,7 +509,7 @@ describe("group commit", () => {
   });
 });
 
-/** Four saves of one entry each, and where each ends in the one segment. */
+/** Makes four saves of one entry each, and returns the offset at which each ends in the segment. */
 async function fourSaves(
   cipher: LogCipher | null,
 ): Promise<{ disk: MemoryLogDisk; ends: number[] }> {
@@ -586,12 +592,14 @@ function snapshot(index: number): Snapshot {
   return { index, term: 1, membership, data: new TextEncoder().encode(`state ${index}`) };
 }
 
-/** Bytes up to the last that is not zero. */
+/** Returns the length up to the last non-zero byte. */
 function usedBytes(bytes: Uint8Array): number {
   return bytes.findLastIndex((byte) => byte !== 0) + 1;
 }
 
-/** Whether what a cut at `length` took of the record that ends at `end` was only its padding. */
-function padded(bytes: Uint8Array, end: number, length: number): boolean {
+/**
+ * Returns true if truncating at `length` removed only the padding of the record that ends at `end`.
+ */
+function lostOnlyPadding(bytes: Uint8Array, end: number, length: number): boolean {
   return length >= end || usedBytes(bytes.subarray(0, end)) <= length;
 }

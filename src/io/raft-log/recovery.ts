@@ -5,7 +5,7 @@
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Entry, HardState, SavedState, Snapshot } from "../../raft/types.ts";
-import { keyOf, type LogCipher, type LogKey } from "./cipher.ts";
+import { findKey, type LogCipher, type LogKey } from "./cipher.ts";
 import {
   decodeFrame,
   decodeSegmentHeader,
@@ -66,7 +66,7 @@ export function damage(disk: LogDisk, name: string, offset: number, why: string)
 
 /** Why what is sealed with this key cannot be read. The file may well be whole: it is not called damaged. */
 export function keyMissing(path: string, keyId: string, cipher: LogCipher | null): ShoalError {
-  const held = cipher?.held ?? [];
+  const held = cipher?.keyIds ?? [];
   const where =
     cipher === null
       ? "no key was given"
@@ -144,7 +144,7 @@ async function readSnapshot(
   if (frame === null || frame.index !== mark.index || frame.term !== mark.term) {
     throw damage(disk, name, 0, "the snapshot's checksum does not hold");
   }
-  const key = keyOf(cipher, frame.keyId);
+  const key = findKey(cipher, frame.keyId);
   if (key === undefined) throw keyMissing(`${disk.path}/${name}`, frame.keyId ?? "", cipher);
   const snapshot = openSnapshot(frame, key);
   if (snapshot === null) throw damage(disk, name, 0, changedText(frame.keyId));
@@ -257,7 +257,7 @@ class Replay {
   }
 
   #key(name: string, keyId: string | null): LogKey | null {
-    const key = keyOf(this.#cipher, keyId);
+    const key = findKey(this.#cipher, keyId);
     if (key === undefined)
       throw keyMissing(`${this.#disk.path}/${name}`, keyId ?? "", this.#cipher);
     return key;

@@ -6,7 +6,7 @@ import { assert, present } from "../../lib/assert.ts";
 import { type ErrorCode, errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { HardState, SavedState, Snapshot, Storage } from "../../raft/types.ts";
-import { keyOf, type LogCipher, type LogKey } from "./cipher.ts";
+import { findKey, type LogCipher, type LogKey } from "./cipher.ts";
 import {
   encodeRecord,
   encodeSegmentHeader,
@@ -426,7 +426,7 @@ export class SegmentedLog implements RaftLog {
   }
 
   #keyOfLast(): LogKey | null {
-    const key = keyOf(this.#options.cipher, last(this.#segments).keyId);
+    const key = findKey(this.#options.cipher, last(this.#segments).keyId);
     assert(key !== undefined, "the key of the segment that is written is at hand");
     return key;
   }

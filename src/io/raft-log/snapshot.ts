@@ -1,7 +1,7 @@
 /** The bytes of a snapshot file: a header, a checksum over all of it, and membership and data, sealed when the log is. */
 import { crc32c } from "../../lib/crc32c.ts";
 import type { Membership, Snapshot } from "../../raft/types.ts";
-import { getNumber, putNumber, viewOf } from "./bytes.ts";
+import { getNumber, putNumber, toDataView } from "./bytes.ts";
 import type { LogKey } from "./cipher.ts";
 
 const SNAPSHOT_MAGIC = 0x4e535348; // "HSSN"
@@ -40,7 +40,7 @@ export function* encodingSnapshot(
   const membership = new TextEncoder().encode(JSON.stringify(snapshot.membership));
   const plainBytes = membership.length + snapshot.data.length;
   const bytes = new Uint8Array(HEADER_BYTES + plainBytes + (key?.sealBytes ?? 0));
-  const view = viewOf(bytes);
+  const view = toDataView(bytes);
   view.setUint32(0, SNAPSHOT_MAGIC, true);
   view.setUint32(4, VERSION, true);
   putNumber(view, 16, snapshot.index);
@@ -65,7 +65,7 @@ export function* encodingSnapshot(
 /** The snapshot file in `bytes`, or null when they are not a whole and undamaged one. */
 export function snapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
   if (bytes.length < OLD_HEADER_BYTES) return null;
-  const view = viewOf(bytes);
+  const view = toDataView(bytes);
   if (view.getUint32(0, true) !== SNAPSHOT_MAGIC) return null;
   const version = view.getUint32(4, true);
   if (version === 1) return oldFrame(bytes, view);

@@ -92,11 +92,11 @@ export async function beginAlone(
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
   const keys = await openDataKeyCipher(files.keyFile);
-  const { source, held, current } = keys;
+  const { source, keyIds: held, current } = keys;
   // The old log may still need the key before this one: it is not forgotten here.
   const cipher: LogCipher = {
     source,
-    held,
+    keyIds: held,
     current,
     previous: null,
     ensure: () => keys.ensure(),

@@ -5,7 +5,7 @@ import { nodeKeyFile } from "../../io/cluster/node-key-file.ts";
 import { lockDirectory, refuseIfLocked } from "../../io/files/directory-lock.ts";
 import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
 import { type OpenLogDisk, openLogDisk } from "../../io/raft-log/log-disk.ts";
-import { type Checked, checkLog, type LogReport } from "../../io/raft-log/offline/check.ts";
+import { type CheckResult, checkLog, type LogReport } from "../../io/raft-log/offline/check.ts";
 import { planRepair, type RepairStep, repairLog } from "../../io/raft-log/offline/repair.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { readUnlockKey } from "../../manager/ca/unlock-key.ts";
@@ -63,7 +63,7 @@ export async function repairRaft(
 async function looked<T>(
   directory: string,
   files: RaftFiles,
-  use: (disk: OpenLogDisk, checked: Checked) => Promise<T>,
+  use: (disk: OpenLogDisk, checked: CheckResult) => Promise<T>,
 ): Promise<T> {
   const keyPath = files.keyFile ?? join(dirname(directory), "certificates", "swarm-node.pem");
   if (files.keyFile !== null) await mustBe(files.keyFile, "isFile");

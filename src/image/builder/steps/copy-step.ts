@@ -7,7 +7,7 @@ import { chmod, chown, lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
-import { packed, unpackStream } from "../../../io/native/archives.ts";
+import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { archiveKey, changedArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
@@ -175,7 +175,7 @@ async function archiveSource(
   native: NativeCore,
   { root, path, name, isDirectory }: CopySource,
 ): Promise<AsyncIterable<Uint8Array>> {
-  const { archive } = await packed(native, "export", {
+  const { archive } = await packArchive(native, "export", {
     layers: [root],
     upper: null,
     compression: "none",

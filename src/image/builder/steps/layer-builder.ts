@@ -9,7 +9,7 @@ import type { BuildClient } from "../../../backend/builds.ts";
 import type { ContainerControl } from "../../../backend/containers.ts";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { type LayeredRoot, mountLayers } from "../../../io/files/layered-root.ts";
-import { packed } from "../../../io/native/archives.ts";
+import { packArchive } from "../../../io/native/archives.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
@@ -98,7 +98,7 @@ export class LayerBuilder {
   async #commitLayer(upper: string) {
     if ((await readdir(upper)).length === 0) return { diffId: null, bytes: 0 };
     const { native, work } = this.context;
-    const { archive, result } = await packed(native, "diff", {
+    const { archive, result } = await packArchive(native, "diff", {
       upper,
       compression: "none",
       omitsRoot: true,

@@ -3,7 +3,7 @@
 import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { mountTargets } from "../../../io/containers/files.ts";
-import { packed, unpackStream } from "../../../io/native/archives.ts";
+import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { commandLine } from "../../dockerfile/configure.ts";
 import { expandWord } from "../../dockerfile/expand.ts";
 import type { Instruction, RunInstruction } from "../../dockerfile/instructions.ts";
@@ -129,7 +129,7 @@ function applyCacheNamespace(mount: RunMount, namespace: string): RunMount {
 async function copyLayer(layerBuilder: LayerBuilder, upper: string): Promise<string> {
   const { native } = layerBuilder.context;
   const destination = layerBuilder.place("layer");
-  const { archive } = await packed(native, "diff", { upper, compression: "none" });
+  const { archive } = await packArchive(native, "diff", { upper, compression: "none" });
   await unpackStream(native, { digest: null, diffId: null, devices: "make", destination }, archive);
   return destination;
 }

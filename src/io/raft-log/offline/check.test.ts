@@ -1,4 +1,7 @@
-/** Goal: check says of every log what a manager's start would, file and byte, and repair never loses what was acknowledged. */
+/**
+ * Tests that the check reaches the same verdict as a manager's start, including file and offset,
+ * and that a repair never loses acknowledged data.
+ */
 import { describe, expect, test } from "vitest";
 import { silentLog } from "../../../lib/log.ts";
 import type { SavedState } from "../../../raft/types.ts";
@@ -18,8 +21,8 @@ const modes: readonly (readonly [string, LogCipher | null])[] = [
 ];
 
 describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
-  test("tells segments, records, entries, hard state, snapshot and key of a whole log", async () => {
-    const { report } = await checkLog(await made(cipher), cipher);
+  test("reports the segments, records, entries, hard state, snapshot and key of an intact log", async () => {
+    const { report } = await checkLog(await createLog(cipher), cipher);
     expect(report.problems).toEqual([]);
     expect(report.state).toMatchObject({
       hardState: { term: 2, vote: "n1", commit: 5 },
@@ -33,10 +36,10 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
     expect(report.spareBytes).toBe(512);
   });
 
-  test("agrees with a manager's start on every truncation and every flipped bit, and repair keeps that", {
+  test("agrees with a manager's start for every truncation and flipped bit, before and after repair", {
     timeout: 30_000,
   }, async () => {
-    const whole = await made(cipher);
+    const whole = await createLog(cipher);
     const names = [...whole.files.keys()].filter((name) => name !== "spare");
     const seen = { clean: 0, repaired: 0, refused: 0 };
     for (const name of names) {
@@ -70,8 +73,8 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
     expect(Math.min(seen.clean, seen.repaired, seen.refused)).toBeGreaterThan(10);
   });
 
-  test("a torn last save is cut, its bytes are kept, and what it held is told first", async () => {
-    const disk = await made(cipher);
+  test("a torn last save is reported with its contents, then truncated and kept as a copy", async () => {
+    const disk = await createLog(cipher);
     const name =
       [...disk.files.keys()]
         .filter((it) => it.startsWith("segment"))
@@ -94,8 +97,8 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
     expect((await start(disk, cipher))?.entries.at(-1)?.index).toBe(13);
   });
 
-  test("a stop at any moment of a repair leaves a log that is repaired again", async () => {
-    const whole = await made(cipher);
+  test("a crash at any point of a repair leaves a log that can be repaired again", async () => {
+    const whole = await createLog(cipher);
     whole.put("snapshot-9.tmp", new Uint8Array(7));
     whole.put(snapshotName({ index: 1, term: 1 }), new Uint8Array(9));
     const before = await start(whole.copy(), cipher);
@@ -118,8 +121,8 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
   });
 });
 
-test("every broken place is told, not only the first", async () => {
-  const disk = await made(null);
+test("reports every corrupt location, not only the first", async () => {
+  const disk = await createLog(null);
   const names = [...disk.files.keys()].filter((it) => it.startsWith("segment")).sort();
   for (const name of names.slice(0, 2)) {
     const bytes = disk.get(name).slice();
@@ -132,9 +135,9 @@ test("every broken place is told, not only the first", async () => {
   expect(report.problems[0]?.remedy).toContain("join again as a new node");
 });
 
-test("without the key the checksums are checked all the same, and nothing is repaired", async () => {
+test("without the key, checksums are still verified and nothing is repaired", async () => {
   const cipher = await openDataKeyCipher(new MemoryKeyFile());
-  const disk = await made(cipher);
+  const disk = await createLog(cipher);
   const checked = await checkLog(disk, null);
   expect(checked.report.problems.length).toBeGreaterThan(0);
   expect(new Set(checked.report.problems.map(({ kind }) => kind))).toEqual(new Set(["sealed"]));
@@ -143,8 +146,8 @@ test("without the key the checksums are checked all the same, and nothing is rep
   expect(() => planRepair(checked)).toThrow("--key-file");
 });
 
-test("damage in a segment is no torn save when the next one was begun and its first record torn", async () => {
-  const whole = await made(null);
+test("corruption in a segment is not treated as a torn save if the next segment exists with a torn first record", async () => {
+  const whole = await createLog(null);
   const names = [...whole.files.keys()].filter((name) => name.startsWith("segment-")).sort();
   const last = names.at(-1) ?? "";
   const before = names.at(-2) ?? "";
@@ -161,7 +164,7 @@ test("damage in a segment is no torn save when the next one was begun and its fi
     const started = await start(disk.copy(), null);
     const { report } = await checkLog(disk, null);
     expect(report.state === null, `byte ${at}`).toBe(started === null);
-    // Between records there are bytes that nothing reads.
+    // The padding between records is never read.
     if (started !== null) expect(started, `byte ${at}`).toEqual(unspoiled);
     else refused += 1;
   }
@@ -169,8 +172,8 @@ test("damage in a segment is no torn save when the next one was begun and its fi
   expect(before).not.toBe(segmentName(1));
 });
 
-/** Fourteen entries, a snapshot of the first five, several segments. */
-async function made(cipher: LogCipher | null): Promise<MemoryLogDisk> {
+/** Creates a log with 14 entries in several segments and a snapshot of the first five. */
+async function createLog(cipher: LogCipher | null): Promise<MemoryLogDisk> {
   const disk = new MemoryLogDisk();
   const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
   const data = (index: number): Uint8Array => new TextEncoder().encode(`entry ${index}`);
@@ -194,7 +197,7 @@ async function made(cipher: LogCipher | null): Promise<MemoryLogDisk> {
   return disk;
 }
 
-/** The state that a manager would start with, or null when it refuses to. */
+/** Returns the state that a manager would start with, or null if it would refuse to start. */
 async function start(disk: MemoryLogDisk, cipher: LogCipher | null): Promise<SavedState | null> {
   try {
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });

@@ -1,43 +1,49 @@
-/** Repairing a Raft log that nobody uses: only what loses nothing that was acknowledged. */
+/**
+ * Repairs a Raft log that is not in use. Only repairs that lose no acknowledged data are performed.
+ */
 import { assert } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { LogDisk } from "../log-disk.ts";
 import { lostLogRemedy, SPARE_NAME } from "../recovery.ts";
-import type { Checked, LogProblem } from "./check.ts";
+import type { CheckResult, LogProblem } from "./check.ts";
 
-/** One thing that a repair does. */
+/** One step of a repair: `what` describes the action, and `loses` the data that it discards. */
 export interface RepairStep {
   readonly what: string;
   readonly loses: string;
 }
 
 /**
- * The steps of repairLog(), in order; empty when there is nothing to repair.
- * Throws ShoalError("failed-precondition") when the log is broken before its tail or cannot be opened: no repair can
- * bring back what was acknowledged, and to go on without it could undo what the cluster decided.
+ * Returns the steps that `repairLog` performs, in order, or an empty list if there is nothing to
+ * repair. Throws ShoalError("failed-precondition") if the log is corrupt before its tail or cannot
+ * be decrypted. A repair cannot restore acknowledged data, and continuing without it could undo the
+ * cluster's decisions.
  */
-export function planRepair(checked: Checked): readonly RepairStep[] {
+export function planRepair(checked: CheckResult): readonly RepairStep[] {
   const { report } = checked;
   const broken = report.problems.filter(({ kind }) => kind === "damage" || kind === "sealed");
   const [first] = broken;
   if (first !== undefined) {
-    const way = first.kind === "sealed" ? first.remedy : lostLogRemedy;
+    const remedy = first.kind === "sealed" ? first.remedy : lostLogRemedy;
     throw failure(
       "failed-precondition",
-      `repairing ${report.directory}: ${first.file}, byte ${first.offset}: ${first.why}${more(broken)}. ` +
-        `This is not repaired: what was acknowledged would be lost, and nothing was changed. ${way}`,
+      `repairing ${report.directory}: ${first.file}, byte ${first.offset}: ${first.why}${formatOtherCount(broken)}. ` +
+        `This cannot be repaired without losing acknowledged data, so nothing was changed. ${remedy}`,
     );
   }
-  const steps = report.problems.map((problem) => stepOf(problem, checked));
+  const steps = report.problems.map((problem) => toRepairStep(problem, checked));
   if (steps.length > 0 && report.spareBytes > 0) {
-    const what = `remove ${SPARE_NAME} (${report.spareBytes} bytes, allocated ahead; the next start makes it again)`;
+    const what = `remove ${SPARE_NAME} (${report.spareBytes} bytes, preallocated; the next start recreates it)`;
     steps.push({ what, loses: "nothing" });
   }
   return steps;
 }
 
-/** Does what planRepair() said. What is cut is kept beside the log. A stop at any moment leaves a log that can be repaired again. */
-export async function repairLog(disk: LogDisk, checked: Checked): Promise<void> {
+/**
+ * Performs the steps of `planRepair`. Truncated bytes are saved in a file next to the log. If the
+ * repair is interrupted, it can be run again.
+ */
+export async function repairLog(disk: LogDisk, checked: CheckResult): Promise<void> {
   const { found, report } = checked;
   if (planRepair(checked).length === 0) return;
   assert(found !== null, "a log that can be repaired can be read");
@@ -59,7 +65,7 @@ export async function repairLog(disk: LogDisk, checked: Checked): Promise<void> 
   await disk.syncDirectory();
 }
 
-function stepOf(problem: LogProblem, { found, report }: Checked): RepairStep {
+function toRepairStep(problem: LogProblem, { found, report }: CheckResult): RepairStep {
   const name = problem.file.slice(report.directory.length + 1);
   if (problem.kind === "torn") {
     const what = `cut ${name} at byte ${problem.offset}: ${found?.cutBytes ?? 0} bytes, kept as ${copyName(name, problem.offset)}`;
@@ -68,12 +74,12 @@ function stepOf(problem: LogProblem, { found, report }: Checked): RepairStep {
   return { what: `remove ${name}: ${problem.why}`, loses: problem.loss };
 }
 
-/** A name that the log itself never reads. */
+/** Returns the file name for truncated bytes. The log never reads files with such a name. */
 function copyName(segment: string, offset: number): string {
   return `cut-${segment}-${offset}`;
 }
 
-function more(problems: readonly LogProblem[]): string {
+function formatOtherCount(problems: readonly LogProblem[]): string {
   return problems.length === 1
     ? ""
     : ` (and ${problems.length - 1} more, see \`shoal raft check\`)`;
