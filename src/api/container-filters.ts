@@ -8,7 +8,7 @@ import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { ApiContext } from "./context.ts";
 import { connectedNetworks, networkMode } from "./convert/container-networks.ts";
-import { healthStatusOf, isActive, statusOf } from "./convert/container-state.ts";
+import { getHealthStatus, getStatus, isActive } from "./convert/container-state.ts";
 import { portRange } from "./convert/port-bindings.ts";
 import { parseTimestamp } from "./convert/time.ts";
 import {
@@ -89,8 +89,8 @@ export async function matchingContainers(
       matchesId(container.id) &&
       (matchesName(container.name) || matchesName(`/${container.name}`)) &&
       matchesLabels(filters, "label", container.labels) &&
-      matchesExactly(filters, "status", statusOf(container)) &&
-      matchesExactly(filters, "health", healthStatusOf(container)) &&
+      matchesExactly(filters, "status", getStatus(container)) &&
+      matchesExactly(filters, "health", getHealthStatus(container)) &&
       (isTask === null || Object.hasOwn(container.labels, taskLabel) === isTask) &&
       (!filters.has("exited") ||
         (container.state === "exited" &&

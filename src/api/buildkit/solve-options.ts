@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 import { hostnameArgument, inlineCacheArgument } from "../convert/build-request.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
-import type { Machine } from "../convert/host-resources.ts";
+import type { HostCapabilities } from "../convert/host-resources.ts";
 
 /** Options that are purely informational or that are handled by the caller. */
 const informational = /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
@@ -46,7 +46,7 @@ const hostNumberFields: ReadonlyMap<string, string> = new Map([
 export function readSolveOptions(
   options: Readonly<Record<string, string>>,
   inputs: ReadonlyMap<string, string>,
-  machine: Machine,
+  machine: HostCapabilities,
 ): Omit<BuildRequest, "context" | "client" | "take" | "signal"> {
   const args = new Map<string, string>();
   const labels: Record<string, string> = {};

@@ -10,7 +10,7 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials } from "../../model/registry-auth.ts";
 import type { Query } from "../request.ts";
 import { readCreateRequest } from "./create-container.ts";
-import type { Machine } from "./host-resources.ts";
+import type { HostCapabilities } from "./host-resources.ts";
 
 /** Maps numeric query parameters to the HostConfig fields of the build containers. */
 const hostNumberFields = {
@@ -39,7 +39,7 @@ const hostStringFields = {
 export function readBuildQuery(
   query: Query,
   registryConfig: string,
-  machine: Machine,
+  machine: HostCapabilities,
 ): Omit<BuildRequest, "context" | "signal"> {
   if (query.flag("squash")) {
     throw failure("invalid", "squash is only supported with experimental mode");
@@ -91,7 +91,7 @@ export function readCacheSources(query: Query): readonly string[] {
   throw failure("invalid", `build: cachefrom=${query.get("cachefrom")} is not a list of images`);
 }
 
-function readContainerSettings(query: Query, machine: Machine): BuildRequest["container"] {
+function readContainerSettings(query: Query, machine: HostCapabilities): BuildRequest["container"] {
   const host: Record<string, unknown> = {
     NetworkMode: query.get("networkmode") || "default",
     ExtraHosts: query

@@ -1,22 +1,25 @@
-/** The state of a container in docker's words (moby daemon/container/state.go). */
+/** Formats the state of a container as Docker does. See daemon/container/state.go in moby. */
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Container, ContainerHealth } from "../../model/container.ts";
 import { humanDuration, timeText } from "./time.ts";
 
-/** True while `docker ps` lists it: it runs, or starts again soon. */
+/**
+ * Returns whether the container is running or waiting to restart. `docker ps` lists such containers
+ * by default.
+ */
 export function isActive({ state, restarting = false }: Container): boolean {
   return state === "running" || restarting;
 }
 
-/** Docker's word for the state. */
-export function statusOf({ state, paused, restarting = false }: Container): string {
+/** Returns Docker's name for the container's state. */
+export function getStatus({ state, paused, restarting = false }: Container): string {
   if (restarting) return "restarting";
   return state === "running" && paused ? "paused" : state;
 }
 
-/** The text that `docker ps` shows. */
+/** Returns the text for the STATUS column of `docker ps`. */
 export function statusText(container: Container, now: InstantMs): string {
   const ago = `${humanDuration(now - (container.finishedAt ?? now))} ago`;
   if (container.restarting) return `Restarting (${container.exitCode}) ${ago}`;
@@ -34,10 +37,10 @@ export function statusText(container: Container, now: InstantMs): string {
   }
 }
 
-/** `State` of an inspected container. */
+/** Returns the `State` field of an inspected container. */
 export function writeState(container: Container): object {
   return {
-    Status: statusOf(container),
+    Status: getStatus(container),
     Running: isActive(container),
     Paused: container.paused,
     Restarting: container.restarting ?? false,
@@ -52,21 +55,24 @@ export function writeState(container: Container): object {
   };
 }
 
-/** As docker says it behind the time: `(healthy)`, `(health: starting)`. */
+/** Returns the suffix that follows the uptime, such as `(healthy)` or `(health: starting)`. */
 function healthText({ health }: Container): string {
   if (health === null) return "";
   return health.status === "starting" ? " (health: starting)" : ` (${health.status})`;
 }
 
-/** As in Docker, a container whose checks do not run, because it is stopped or paused, is unhealthy. */
-export function healthStatusOf({ health, state, paused }: Container): string {
+/**
+ * Returns the health status. As in Docker, a stopped or paused container with a health check is
+ * unhealthy.
+ */
+export function getHealthStatus({ health, state, paused }: Container): string {
   if (health === null) return "none";
   return state === "running" && !paused ? health.status : "unhealthy";
 }
 
 function writeHealthState(container: Container, health: ContainerHealth): object {
   return {
-    Status: healthStatusOf(container),
+    Status: getHealthStatus(container),
     FailingStreak: health.failingStreak,
     Log: health.results.map((result) => ({
       Start: timeText(result.startedAtMs as InstantMs),

@@ -7,8 +7,8 @@ import { readCreateRequest } from "./create-container.ts";
 
 const ids = new Map([["host", "h1"]]);
 const machine = { cpus: 2, cgroupVersion: "1" } as const;
-/** A container that was made from the body of a request, as the engine would make it. */
-function made(body: object, over: Partial<Container> = {}): Container {
+/** Builds a container from a request body, as the engine would. */
+function buildContainer(body: object, overrides: Partial<Container> = {}): Container {
   const { request } = readCreateRequest({ Image: "busybox", ...body }, machine);
   const { spec, host, limits } = request;
   const [some] = aWorld().containers;
@@ -26,7 +26,7 @@ function made(body: object, over: Partial<Container> = {}): Container {
       isAnonymous: mount.kind === "volume" && mount.source === null,
       hostPath: mount.kind === "volume" ? "/volumes/v/_data" : null,
     })),
-    ...over,
+    ...overrides,
   });
 }
 interface Inspected {
@@ -60,22 +60,24 @@ const HostConfig = {
   Annotations: { a: "b" },
 };
 
-describe("a user's container", () => {
-  test("shows the paths that are hidden from it, and of its stop only what somebody chose", () => {
-    const usual = inspect(made({}, { stopSignal: "SIGTERM" }));
+describe("a standalone container", () => {
+  test("reports its masked paths, and only the stop settings that were set explicitly", () => {
+    const usual = inspect(buildContainer({}, { stopSignal: "SIGTERM" }));
     expect(usual.HostConfig["MaskedPaths"]).toContain("/proc/kcore");
     expect(usual.HostConfig["ReadonlyPaths"]).toContain("/proc/sys");
     expect(Object.keys(usual.Config)).not.toContain("StopSignal");
     expect(Object.keys(usual.Config)).not.toContain("StopTimeout");
-    const all = inspect(made({ HostConfig: { Privileged: true } }, { stopSignal: "SIGQUIT" }));
+    const all = inspect(
+      buildContainer({ HostConfig: { Privileged: true } }, { stopSignal: "SIGQUIT" }),
+    );
     expect(all.HostConfig).toMatchObject({ MaskedPaths: null, ReadonlyPaths: null });
     expect(all.Config["StopSignal"]).toBe("SIGQUIT");
-    const own = inspect(made({ StopTimeout: 3, HostConfig: { MaskedPaths: [] } }));
+    const own = inspect(buildContainer({ StopTimeout: 3, HostConfig: { MaskedPaths: [] } }));
     expect(own).toMatchObject({ Config: { StopTimeout: 10 }, HostConfig: { MaskedPaths: [] } });
   });
 
-  test("shows its host configuration as it was asked for", () => {
-    const written = inspect(made({ HostConfig, Volumes: { "/anonymous": {} } }));
+  test("reports its host configuration as requested", () => {
+    const written = inspect(buildContainer({ HostConfig, Volumes: { "/anonymous": {} } }));
     const { Links: _, ...expected } = HostConfig;
     expect(written.HostConfig).toMatchObject({
       ...expected,
@@ -93,8 +95,8 @@ describe("a user's container", () => {
     ]);
   });
 
-  test("is made again from what inspect tells", () => {
-    const first = made({ HostConfig, Cmd: ["a", "b c"], ExposedPorts: { "81/tcp": {} } });
+  test("can be recreated from its inspect output", () => {
+    const first = buildContainer({ HostConfig, Cmd: ["a", "b c"], ExposedPorts: { "81/tcp": {} } });
     const { Config, HostConfig: host } = inspect(first);
     const again = readCreateRequest(
       { ...Config, HostConfig: { ...host, Links: ["db"] } },
@@ -117,8 +119,8 @@ describe("a user's container", () => {
     mode: "host",
     hostAddress: "127.0.0.1",
   } as const;
-  test("has its ports while it runs, exposed ones too", () => {
-    const running = made(
+  test("lists its published and exposed ports while it is running", () => {
+    const running = buildContainer(
       { ExposedPorts: { "80/tcp": {}, "81/udp": {} } },
       { state: "running", ports: [published] },
     );
@@ -135,19 +137,22 @@ describe("a user's container", () => {
     expect(inspect({ ...running, state: "exited" }).NetworkSettings.Ports).toEqual({});
   });
 
-  test("is on its networks before it has started", () => {
+  test("lists its networks before it has started", () => {
     const host = { NetworkMode: "front" };
     const endpoints = { front: { Aliases: ["www"], IPAMConfig: { IPv4Address: "10.1.0.5" } } };
-    const created = made({ HostConfig: host, NetworkingConfig: { EndpointsConfig: endpoints } });
+    const created = buildContainer({
+      HostConfig: host,
+      NetworkingConfig: { EndpointsConfig: endpoints },
+    });
     expect(inspect(created).NetworkSettings.Networks).toMatchObject({
       front: { IPAddress: "", Aliases: ["www"], IPAMConfig: { IPv4Address: "10.1.0.5" } },
     });
-    const none = made({ HostConfig: { NetworkMode: "none" } });
+    const none = buildContainer({ HostConfig: { NetworkMode: "none" } });
     expect(Object.keys(inspect(none).NetworkSettings.Networks)).toEqual(["none"]);
   });
 
-  test("that starts again soon is restarting", () => {
-    const restarting = made(
+  test("is reported as restarting while it waits for a restart", () => {
+    const restarting = buildContainer(
       {},
       {
         state: "exited",

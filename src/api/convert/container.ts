@@ -1,4 +1,4 @@
-/** Containers as `docker ps` and `docker inspect` show them. */
+/** Converts containers to the JSON for `docker ps` and `docker inspect`. */
 import { posix } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
@@ -14,12 +14,12 @@ import {
   writePublishedPorts,
 } from "./container-networks.ts";
 import { writeHealth } from "./container-spec.ts";
-import { statusOf, statusText, writeState } from "./container-state.ts";
+import { getStatus, statusText, writeState } from "./container-state.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
 import { writeHostConfig } from "./write-host-config.ts";
 
-/** A container of a list. */
+/** Converts a container to a list entry. */
 export function writeContainerSummary(
   container: Container,
   now: InstantMs,
@@ -36,7 +36,7 @@ export function writeContainerSummary(
     Created: Math.floor(container.createdAt / 1000),
     Ports: writePublishedPorts(container),
     Labels: container.labels,
-    State: statusOf(container),
+    State: getStatus(container),
     Status: statusText(container, now),
     HostConfig: {
       NetworkMode: networkMode(container),
@@ -47,7 +47,7 @@ export function writeContainerSummary(
   };
 }
 
-/** An inspected container. */
+/** Converts a container to an inspect response. */
 export function writeContainer(
   container: Container,
   storageDriver: string,
@@ -55,10 +55,10 @@ export function writeContainer(
   networkIds: NodeNetworkIds,
 ): object {
   const directory = container.directory ?? container.logPath.replace(/\/[^/]*$/, "");
-  const own = (name: string) => (directory === "" ? "" : `${directory}/${name}`);
-  // A container in the network namespace of another one uses that one's files.
+  const containerPath = (name: string) => (directory === "" ? "" : `${directory}/${name}`);
+  // A container that joins another container's network namespace uses that container's /etc files.
   const owner = /^container:(.+)$/.exec(container.host?.networkMode ?? "")?.[1] ?? container.id;
-  const etc = (name: string) => own(name).replace(container.id, owner);
+  const etcPath = (name: string) => containerPath(name).replace(container.id, owner);
   const [path = "", ...args] = [...container.entrypoint, ...container.args];
   return {
     Id: container.id,
@@ -67,9 +67,9 @@ export function writeContainer(
     Args: args,
     State: writeState(container),
     Image: container.imageId,
-    ResolvConfPath: etc("resolv.conf"),
-    HostnamePath: etc("hostname"),
-    HostsPath: etc("hosts"),
+    ResolvConfPath: etcPath("resolv.conf"),
+    HostnamePath: etcPath("hostname"),
+    HostsPath: etcPath("hosts"),
     LogPath: container.logPath,
     Name: `/${container.name}`,
     RestartCount: container.restartCount ?? 0,
@@ -82,9 +82,9 @@ export function writeContainer(
     HostConfig: writeHostConfig(container),
     GraphDriver: {
       Data: omitEmpty({
-        UpperDir: own("rootfs/upper"),
-        WorkDir: own("rootfs/work"),
-        // The root is mounted for the container alone.
+        UpperDir: containerPath("rootfs/upper"),
+        WorkDir: containerPath("rootfs/work"),
+        // The root filesystem is mounted only in the container's mount namespace.
         MergedDir: container.state === "running" ? `/proc/${container.pid}/root` : "",
       }),
       Name: storageDriver,
@@ -97,10 +97,10 @@ export function writeContainer(
 
 function writeConfig(container: Container): object {
   const { host, spec, entrypoint, args } = container;
-  // Docker's own is told by nobody.
+  // The default, SIGTERM, is reported only if it was set explicitly.
   const stopSignal = spec.stopSignal || container.stopSignal.replace(/^SIGTERM$/, "");
   const volumes = declaredVolumes(container);
-  const set = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
+  const toGoSet = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
   return {
     Hostname: container.hostname,
     Domainname: host?.domainname ?? "",
@@ -108,7 +108,7 @@ function writeConfig(container: Container): object {
     AttachStdin: host?.attachStdin ?? false,
     AttachStdout: host?.attachStdout ?? false,
     AttachStderr: host?.attachStderr ?? false,
-    ...omitEmpty({ ExposedPorts: set(getExposedPorts(container)) }),
+    ...omitEmpty({ ExposedPorts: toGoSet(getExposedPorts(container)) }),
     Tty: spec.tty,
     OpenStdin: spec.openStdin,
     StdinOnce: host?.stdinOnce ?? false,
@@ -116,7 +116,7 @@ function writeConfig(container: Container): object {
     Cmd: args.length === 0 ? null : args,
     ...(container.healthcheck !== null && { Healthcheck: writeHealth(container.healthcheck) }),
     Image: container.imageRef,
-    Volumes: volumes.length === 0 ? null : set(volumes),
+    Volumes: volumes.length === 0 ? null : toGoSet(volumes),
     WorkingDir: container.workingDir,
     Entrypoint: entrypoint.length === 0 ? null : entrypoint,
     ...omitEmpty({ MacAddress: configuredMac(container) }),
@@ -128,7 +128,7 @@ function writeConfig(container: Container): object {
   };
 }
 
-/** A tmpfs of `--tmpfs` is told in HostConfig only, as in docker. */
+/** Returns the `Mounts` field. As in Docker, a `--tmpfs` mount appears only in HostConfig. */
 function writeMountPoints(container: Container): readonly object[] {
   const { mounts, host, spec } = container;
   const modes = bindModes(host?.binds ?? []);

@@ -25,7 +25,7 @@ describe("readCreateRequest", () => {
     );
   });
 
-  test("takes a body without HostConfig, as docker-py may send it", () => {
+  test("accepts a body without HostConfig, which docker-py may send", () => {
     const { request, warnings } = readCreateRequest({ Image: "a", HostConfig: null }, machine);
     expect(warnings).toEqual([]);
     expect(request).toMatchObject({
@@ -40,7 +40,7 @@ describe("readCreateRequest", () => {
     });
   });
 
-  test("warns of a volume driver that mounts do not heed", () => {
+  test("warns that the volume driver does not apply to mounts", () => {
     const warningsOf = (VolumeOptions: object) =>
       read({ VolumeDriver: "local", Mounts: [{ Type: "volume", Target: "/v", VolumeOptions }] })
         .warnings;
@@ -48,7 +48,7 @@ describe("readCreateRequest", () => {
     expect(warningsOf({ DriverConfig: { Name: "local" } })).toEqual([]);
   });
 
-  test("the network with the highest gateway priority comes first, then that of the mode", () => {
+  test("orders networks by gateway priority, then puts the network of the network mode first", () => {
     const EndpointsConfig = { a: {}, b: {}, c: { GwPriority: 1 }, d: { GwPriority: -1 } };
     const { host } = read({ NetworkMode: "b" }, { NetworkingConfig: { EndpointsConfig } }).request;
     const found = host.endpoints.map(({ gatewayPriority, networkName }) => [
@@ -200,11 +200,11 @@ describe("readCreateRequest", () => {
       { NetworkingConfig: { EndpointsConfig: { host: {}, n: {} } } },
     ],
   ];
-  test.each(refusals)("says %s", (message, host, config = {}) => {
+  test.each(refusals)("fails with %s", (message, host, config = {}) => {
     expect(() => read(host, config)).toThrow(message);
   });
 
-  test("warns of what has no effect", () => {
+  test("warns about options that have no effect", () => {
     expect(
       read({ NetworkMode: "host", PortBindings: { "80/tcp": [{ HostPort: "80" }] } }),
     ).toMatchObject({

@@ -1,4 +1,7 @@
-/** The body of `POST /containers/create`: a container's configuration with `HostConfig` and `NetworkingConfig` in it. */
+/**
+ * Parses the body of `POST /containers/create`, which is a container configuration with nested
+ * `HostConfig` and `NetworkingConfig`.
+ */
 import { isIP } from "node:net";
 import type { CreateRequest } from "../../backend/containers.ts";
 import { nsPerMs } from "../../lib/clock.ts";
@@ -11,43 +14,46 @@ import { readContainerMounts } from "./binds.ts";
 import { readHealth, readUlimits } from "./container-spec.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { readHostConfig } from "./host-config.ts";
-import type { Machine } from "./host-resources.ts";
+import type { HostCapabilities } from "./host-resources.ts";
 import { readMounts } from "./mount.ts";
 import { refuseAny } from "./refusals.ts";
 import { readSecurityOptions } from "./security-options.ts";
 
-/** The request, and the warnings that docker's command shows. */
-export interface ReadRequest {
+/** The parsed request, and the warnings for the Docker CLI to display. */
+export interface ParsedCreateRequest {
   readonly request: Omit<CreateRequest, "name" | "platform">;
   readonly warnings: readonly string[];
 }
 
-/** Reads the body as dockerd does. Throws ShoalError("invalid") in its words, ("not-implemented") for an option that does not exist here. */
-export function readCreateRequest(body: unknown, machine: Machine): ReadRequest {
+/**
+ * Parses the body as dockerd does. Throws ShoalError("invalid") with dockerd's message for an
+ * invalid value, and ShoalError("not-implemented") for an unsupported option.
+ */
+export function readCreateRequest(body: unknown, machine: HostCapabilities): ParsedCreateRequest {
   if (body === null) {
     throw failure("invalid", "config cannot be empty in order to create a container");
   }
   const type = "ContainerConfigWrapper";
   const config = GoJsonReader.root(body, "container create", type);
   const host = config.object("HostConfig") ?? GoJsonReader.root(null, "container create", type);
-  const read = readHostConfig(config, host, machine);
-  const spec = readSpec(config, host, read.host.volumeDriver);
-  validateEtcEntries(spec, read.host.domainname);
+  const parsed = readHostConfig(config, host, machine);
+  const spec = readSpec(config, host, parsed.host.volumeDriver);
+  validateEtcEntries(spec, parsed.host.domainname);
   const logDriver = readLogConfig(host);
-  const warnings = [...read.warnings, ...readLateWarnings(config, host)];
-  // For Windows, for builds, or of the client itself: dockerd does nothing with them either.
+  const warnings = [...parsed.warnings, ...readDeprecationWarnings(config, host)];
+  // These fields are for Windows, for builds, or for the client itself. dockerd also ignores them.
   config.ignore("OnBuild", "ArgsEscaped", "PortSpecs");
   config.ignore("name", "platform", "authconfig", "abortSignal");
   host.done();
   config.done();
   return {
-    request: { spec, limits: read.limits, logDriver, host: read.host },
+    request: { spec, limits: parsed.limits, logDriver, host: parsed.host },
     warnings,
   };
 }
 
-/** Warnings of fields that others have replaced. */
-function readLateWarnings(config: GoJsonReader, host: GoJsonReader): readonly string[] {
+/** Returns warnings for fields that have been superseded by other fields. */
+function readDeprecationWarnings(config: GoJsonReader, host: GoJsonReader): readonly string[] {
   const isIgnored =
     host.text("VolumeDriver") !== "" &&
     readMounts(host).some(({ kind, volume }) => kind === "volume" && !volume?.driver?.name);
@@ -93,11 +99,14 @@ function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string
     configs: [],
     registryAuth: null,
   };
-  requireSpec(spec);
+  validateSpec(spec);
   return spec;
 }
 
-/** Entrypoint and command as dockerd merges them with the image's: an empty entrypoint clears the image's, and one of an empty text its command, too. */
+/**
+ * Reads the entrypoint and command with dockerd's semantics. An entrypoint of `[]` clears the
+ * image's entrypoint, and `[""]` also clears the image's command.
+ */
 function readCommand(
   config: GoJsonReader,
 ): Pick<ContainerSpec, "command" | "ignoresEntrypoint" | "args"> {
@@ -111,11 +120,11 @@ function readCommand(
     : { command: entrypoint, args };
 }
 
-function requireSpec(spec: ContainerSpec): void {
+function validateSpec(spec: ContainerSpec): void {
   const { hostname, dir, oomScoreAdj } = spec;
   const badVariable = spec.env.find((variable) => variable === "" || variable.startsWith("="));
   refuseAny([
-    [spec.image === "", "container create: the request names no image"],
+    [spec.image === "", "container create: no image specified"],
     [
       dir !== null && !dir.startsWith("/"),
       `the working directory '${dir}' is invalid, it needs to be an absolute path`,
@@ -139,18 +148,18 @@ function requireSpec(spec: ContainerSpec): void {
       ],
     ]);
   }
-  if (spec.health !== null) requireHealth(spec.health);
+  if (spec.health !== null) validateHealth(spec.health);
 }
 
-function requireHealth(health: HealthConfig): void {
-  const times = {
+function validateHealth(health: HealthConfig): void {
+  const durations = {
     Interval: health.intervalNs,
     Timeout: health.timeoutNs,
     StartPeriod: health.startPeriodNs,
     StartInterval: health.startIntervalNs,
   };
   refuseAny([
-    ...Object.entries(times).map(
+    ...Object.entries(durations).map(
       ([name, ns]) =>
         [ns !== 0 && ns < nsPerMs, `${name} in Healthcheck cannot be less than 1ms`] as const,
     ),
@@ -158,7 +167,7 @@ function requireHealth(health: HealthConfig): void {
   ]);
 }
 
-/** `NAME:ADDRESS` or `NAME=ADDRESS` as a line of /etc/hosts. */
+/** Converts `NAME:ADDRESS` or `NAME=ADDRESS` to an /etc/hosts line. */
 function readExtraHost(text: string): string {
   const [, name = "", address = ""] = /^([^:=]+)[:=](.*)$/s.exec(text) ?? [];
   const bare = address.replace(/^\[(.*)\]$/, "$1");
@@ -178,8 +187,8 @@ function readDns(host: GoJsonReader): ContainerSpec["dns"] {
     search: host.texts("DnsSearch"),
     options: host.texts("DnsOptions"),
   };
-  const wrong = dns.nameservers.find((server) => isIP(server) === 0);
-  refuseAny([[wrong !== undefined, `bad nameserver address: ${wrong}`]]);
+  const invalid = dns.nameservers.find((server) => isIP(server) === 0);
+  refuseAny([[invalid !== undefined, `bad nameserver address: ${invalid}`]]);
   return Object.values(dns).every((list) => list.length === 0) ? null : dns;
 }
 
@@ -191,7 +200,10 @@ function readCapabilities(host: GoJsonReader, name: "CapAdd" | "CapDrop"): reado
   throw failure("invalid", `invalid ${name}: unknown capability: ${JSON.stringify(full)}`);
 }
 
-/** The driver is checked where it is used, with the daemon's own options in it. */
+/**
+ * Reads `LogConfig`. The driver is validated later, after the daemon's default options have been
+ * merged in.
+ */
 function readLogConfig(host: GoJsonReader): TaskSpec["logDriver"] {
   const log = host.object("LogConfig");
   const name = log?.text("Type") ?? "";

@@ -1,4 +1,4 @@
-/** The defaults of a new container that depend on the API version or on the cgroup version. */
+/** Applies the container defaults that depend on the API version or the cgroup version. */
 import type { CreateRequest } from "../../backend/containers.ts";
 import type { ClientVersion } from "../version.ts";
 
@@ -13,7 +13,7 @@ export function withCreateDefaults<R extends Request>(
   const sharesIpc = host.ipcMode === "" && !version.has("1.40");
   const sharesCgroups =
     host.cgroupnsMode === "" && cgroupVersion === "1" && (host.privileged || !version.has("1.41"));
-  // Before API 1.44 the mounts below a read-only bind stay writable.
+  // Before API 1.44, the submounts of a read-only bind mount stay writable.
   const mounts = spec.mounts.map((mount) =>
     mount.kind === "bind" && mount.readOnly && !version.has("1.44")
       ? { ...mount, writableBelow: true }

@@ -1,4 +1,7 @@
-/** The networks that a user's container asks for, from docker's JSON (moby daemon/container_operations.go, runconfig). */
+/**
+ * Parses the network endpoints of a standalone container from Docker's JSON. See
+ * daemon/container_operations.go and runconfig in moby.
+ */
 import { isIPv4 } from "node:net";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { formatIpv6, parseIpv6 } from "../../lib/ipv6.ts";
@@ -13,25 +16,28 @@ import { refuseAny } from "./refusals.ts";
 
 const defaultNetwork = "bridge";
 
-/** `NetworkMode` of a host configuration; the default network has its own name here. */
+/** Reads `NetworkMode`, and resolves "default" to the name of the default network. */
 export function readNetworkMode(config: GoJsonReader, host: GoJsonReader): string {
   const mode = host.text("NetworkMode");
   if (config.flag("NetworkDisabled")) return "none";
   return mode === "" || mode === "default" ? defaultNetwork : mode;
 }
 
-/** True for `container:ID`. */
+/** Returns whether the mode has the form `container:ID`. */
 export function isContainerMode(mode: string): boolean {
   return mode.startsWith("container:");
 }
 
-/** Reads `EndpointSettings` of a network, also those of `docker network connect`. The network itself is not looked for. */
+/**
+ * Reads the `EndpointSettings` of a create or `docker network connect` request. Does not check that
+ * the network exists.
+ */
 export function readEndpoint(networkName: string, settings: GoJsonReader): EndpointConfig {
   const addresses = settings.object("IPAMConfig");
   const ipv6Address = addresses?.textOrNull("IPv6Address") ?? null;
   const linkLocal = [...new Set(addresses?.texts("LinkLocalIPs"))];
   if (linkLocal.some((address) => address.includes(":"))) {
-    throw settings.unsupported("link-local addresses of IPv6 are not supported");
+    throw settings.unsupported("IPv6 link-local addresses are not supported");
   }
   const gatewayPriority = settings.number("GwPriority");
   const endpoint: EndpointConfig = {
@@ -39,7 +45,7 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
     networkName,
     aliases: settings.texts("Aliases"),
     address: addresses?.textOrNull("IPv4Address") ?? null,
-    ...(ipv6Address !== null && { ipv6Address: normalized(ipv6Address) }),
+    ...(ipv6Address !== null && { ipv6Address: normalizeIpv6(ipv6Address) }),
     ...(linkLocal.length > 0 && { linkLocal }),
     mac: readMac(settings),
     links: settings.texts("Links").map(readLink),
@@ -47,12 +53,12 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
     ...(gatewayPriority !== 0 && { gatewayPriority }),
   };
   addresses?.done();
-  // Of the state that an inspected container has; clients send it back.
+  // These fields are runtime state from an inspect response, which clients send back.
   settings.ignore("NetworkID", "EndpointID", "Gateway", "IPAddress", "IPPrefixLen", "DNSNames");
   settings.ignore("IPv6Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen");
   settings.done();
   try {
-    requireEndpoint(endpoint);
+    validateEndpoint(endpoint);
     validateEndpointOptions(endpoint.driverOptions);
   } catch (error) {
     throw failure(
@@ -63,14 +69,17 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
   return endpoint;
 }
 
-/** The endpoints of a new container, that of its network mode first: the way out leads through the first one, unless `GwPriority` says otherwise. */
+/**
+ * Returns the endpoints of a new container. The first endpoint provides the default route. It is
+ * the one for the network mode, unless `GwPriority` selects another.
+ */
 export function readEndpoints(
   config: GoJsonReader,
   host: GoJsonReader,
   mode: string,
 ): readonly EndpointConfig[] {
   const networking = config.object("NetworkingConfig");
-  const asked = (networking?.entries("EndpointsConfig") ?? []).map(({ key, entry }) => {
+  const requested = (networking?.entries("EndpointsConfig") ?? []).map(({ key, entry }) => {
     const name = key === "default" ? defaultNetwork : key;
     return { name, settings: entry.object(key) };
   });
@@ -78,25 +87,25 @@ export function readEndpoints(
   const links = host.texts("Links").map(readLink);
   const mac = readMac(config);
   if (["host", "none"].includes(mode) || isContainerMode(mode)) {
-    const others = asked.some(({ name }) => name !== mode);
+    const hasOtherNetworks = requested.some(({ name }) => name !== mode);
     refuseAny([
       [
-        others && mode === "none",
+        hasOtherNetworks && mode === "none",
         "container cannot be connected to multiple networks with one of the networks in private (none) mode",
       ],
       [
-        others,
+        hasOtherNetworks,
         "container sharing network namespace with another container or host cannot be connected to any other network",
       ],
     ]);
     return [];
   }
-  if (asked.length === 0) return [{ ...plainEndpoint(mode), links, mac }];
-  const endpoints = asked
+  if (requested.length === 0) return [{ ...defaultEndpoint(mode), links, mac }];
+  const endpoints = requested
     .toSorted((a, b) => Number(b.name === mode) - Number(a.name === mode))
     .map(({ name, settings }) => {
-      const endpoint = settings === null ? plainEndpoint(name) : readEndpoint(name, settings);
-      if (name !== mode && asked.length > 1) return endpoint;
+      const endpoint = settings === null ? defaultEndpoint(name) : readEndpoint(name, settings);
+      if (name !== mode && requested.length > 1) return endpoint;
       if (mac !== null && endpoint.mac !== null && mac !== endpoint.mac) {
         throw failure(
           "invalid",
@@ -119,7 +128,7 @@ export function refuseMultipleEndpoints({ endpoints }: HostConfig): void {
   throw failure("invalid", `Container cannot be created with multiple network endpoints: ${names}`);
 }
 
-function plainEndpoint(networkName: string): EndpointConfig {
+function defaultEndpoint(networkName: string): EndpointConfig {
   return {
     networkId: "",
     networkName,
@@ -131,7 +140,7 @@ function plainEndpoint(networkName: string): EndpointConfig {
   };
 }
 
-/** Reads `MacAddress` in any of its usual spellings, and returns it in lower case with colons. */
+/** Reads `MacAddress` in any common notation, and returns it in lowercase with colons. */
 function readMac(fields: GoJsonReader): string | null {
   const text = fields.textOrNull("MacAddress");
   if (text === null) return null;
@@ -144,18 +153,23 @@ function readMac(fields: GoJsonReader): string | null {
     .replace(/..(?!$)/g, "$&:");
 }
 
-/** An IPv6 address in the one form that addresses are compared in; another text as it is. */
-function normalized(text: string): string {
+/**
+ * Returns an IPv6 address in canonical form, so that it can be compared. Returns any other string
+ * unchanged.
+ */
+function normalizeIpv6(text: string): string {
   const address = parseIpv6(text);
   return address === null ? text : formatIpv6(address);
 }
 
-function requireEndpoint(endpoint: EndpointConfig): void {
+function validateEndpoint(endpoint: EndpointConfig): void {
   const { networkName, address, aliases, ipv6Address = null } = endpoint;
   const isPredefined = networkName === defaultNetwork;
-  const foreign = endpoint.linkLocal?.find((one) => !isIPv4(one) || !one.startsWith("169.254."));
+  const invalidLinkLocal = endpoint.linkLocal?.find(
+    (candidate) => !isIPv4(candidate) || !candidate.startsWith("169.254."),
+  );
   refuseAny([
-    [foreign !== undefined, `invalid link-local IP address: ${foreign}`],
+    [invalidLinkLocal !== undefined, `invalid link-local IP address: ${invalidLinkLocal}`],
     [
       isPredefined && (address !== null || ipv6Address !== null),
       "user specified IP address is supported on user defined networks only",
@@ -172,13 +186,13 @@ function requireEndpoint(endpoint: EndpointConfig): void {
   ]);
 }
 
-/** `CONTAINER[:ALIAS]`, always with its alias. */
+/** Parses `CONTAINER[:ALIAS]` and returns `CONTAINER:ALIAS`. */
 function readLink(text: string): string {
-  const [name = "", alias = name, more] = text.split(":");
-  if (name === "" || more !== undefined) {
+  const [name = "", alias = name, extra] = text.split(":");
+  if (name === "" || extra !== undefined) {
     throw failure("invalid", `bad format for links: ${text}`);
   }
-  // The alias becomes a word of /etc/hosts.
+  // The alias is written to /etc/hosts, where whitespace is a separator.
   if (/[\s\p{Cc}]/u.test(text)) {
     throw failure(
       "invalid",

@@ -1,7 +1,10 @@
-/** Events as `docker events` reads them, one JSON line each. */
+/** Serializes events for `docker events` as JSON lines. */
 import type { EngineEvent } from "../../model/event.ts";
 
-/** The line of an event, with its line end. Nanoseconds are more than a JSON number of ours can hold, so they are written as digits. */
+/**
+ * Returns the JSON line for an event, including the newline. The timestamps are appended as text
+ * because nanoseconds exceed the precision of a JavaScript number.
+ */
 export function eventLine(event: EngineEvent, hasLegacyFields = true): string {
   const seconds = event.timeNs / 1_000_000_000n;
   const legacy =

@@ -1,4 +1,7 @@
-/** Generic resources in docker's JSON: a number of a kind, or one by its name. */
+/**
+ * Converts a generic resource, which is either a discrete count or a named instance, to Docker's
+ * JSON.
+ */
 import type { GenericResource } from "../../model/resources.ts";
 
 export function writeGenericResource({ kind, value, name }: GenericResource): object {

@@ -1,55 +1,61 @@
-/** Reads an object of docker's JSON field by field as Go would: any case, null is unset, and nothing set is ever ignored. */
+/**
+ * Reads a Docker JSON object field by field with Go's semantics: field names are case-insensitive,
+ * and null means unset. Unlike Go, it rejects unknown fields that are set.
+ */
 
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { requireAtMost } from "../../model/spec-limits.ts";
 import { listObjectsMax, mapEntriesMax } from "../limits.ts";
 
-/** Where a value stands, for messages. */
-interface Place {
-  /** "service create" */
+/** The location of a value, for error messages. */
+interface JsonLocation {
+  /** The operation, such as "service create". */
   readonly operation: string;
-  /** "ServiceSpec" */
+  /** The Go type of the request body, such as "ServiceSpec". */
   readonly type: string;
-  /** "TaskTemplate.ContainerSpec"; empty at the root. */
+  /** The field path, such as "TaskTemplate.ContainerSpec". Empty at the root. */
   readonly path: string;
 }
 type NumberKind = "int64" | "uint64" | "float64";
 
-/** One JSON object that is being read. Everything read counts as known; `done` refuses the rest. */
+/**
+ * A reader for one JSON object. It records which fields were read, and `done` rejects the others.
+ */
 export class GoJsonReader {
-  readonly #place: Place;
+  readonly #location: JsonLocation;
   readonly #values: Map<string, { readonly name: string; readonly value: unknown }>;
-  readonly #read = new Set<string>();
+  readonly #readKeys = new Set<string>();
 
   /** Throws ShoalError("invalid") when `value` is neither an object nor null. */
-  constructor(value: unknown, place: Place) {
-    this.#place = place;
+  constructor(value: unknown, location: JsonLocation) {
+    this.#location = location;
     this.#values = new Map();
     if (value === null || value === undefined) return;
-    if (typeof value !== "object" || Array.isArray(value)) throw mismatch(value, place, "object");
-    for (const [name, held] of Object.entries(value)) {
-      this.#values.set(name.toLowerCase(), { name, value: held });
+    if (typeof value !== "object" || Array.isArray(value))
+      throw typeMismatch(value, location, "object");
+    for (const [name, item] of Object.entries(value)) {
+      this.#values.set(name.toLowerCase(), { name, value: item });
     }
   }
 
-  /** The body of a request. `type` is Go's name of it, for messages. */
+  /** Creates a reader for a request body. `type` is the body's Go type name, for error messages. */
   static root(value: unknown, operation: string, type: string): GoJsonReader {
     return new GoJsonReader(value, { operation, type, path: "" });
   }
 
-  /** True for a field that is there and not null. */
+  /** Returns whether the field is present and not null. */
   has(name: string): boolean {
-    return this.#take(name) !== null;
+    return this.#consume(name) !== null;
   }
 
   text(name: string): string {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return "";
-    if (typeof value !== "string") throw mismatch(value, this.#at(name), "string");
+    if (typeof value !== "string") throw typeMismatch(value, this.#fieldLocation(name), "string");
     return value;
   }
 
-  /** A text, or null where it is unset or empty. */
+  /** Reads a string. Returns null if it is unset or empty. */
   textOrNull(name: string): string | null {
     const text = this.text(name);
     return text === "" ? null : text;
@@ -60,9 +66,9 @@ export class GoJsonReader {
   }
 
   flagOrNull(name: string): boolean | null {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return null;
-    if (typeof value !== "boolean") throw mismatch(value, this.#at(name), "bool");
+    if (typeof value !== "boolean") throw typeMismatch(value, this.#fieldLocation(name), "bool");
     return value;
   }
 
@@ -71,17 +77,17 @@ export class GoJsonReader {
   }
 
   numberOrNull(name: string, kind: NumberKind = "int64"): number | null {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return null;
-    if (typeof value !== "number") throw mismatch(value, this.#at(name), kind);
-    const whole = kind === "float64" || Number.isInteger(value);
+    if (typeof value !== "number") throw typeMismatch(value, this.#fieldLocation(name), kind);
+    const fitsKind = kind === "float64" || Number.isInteger(value);
     if (
-      !whole ||
+      !fitsKind ||
       !Number.isFinite(value) ||
       Math.abs(value) >= 2 ** 64 ||
       (kind === "uint64" && value < 0)
     ) {
-      throw mismatch(value, this.#at(name), kind);
+      throw typeMismatch(value, this.#fieldLocation(name), kind);
     }
     return value;
   }
@@ -89,22 +95,25 @@ export class GoJsonReader {
   texts(name: string): readonly string[] {
     const values = this.#list(name, "string");
     for (const value of values) {
-      if (typeof value !== "string") throw mismatch(value, this.#at(name), "string");
+      if (typeof value !== "string") throw typeMismatch(value, this.#fieldLocation(name), "string");
     }
     return values as readonly string[];
   }
 
-  /** A list of texts or a single one, as the API takes commands; null where it is unset. */
+  /**
+   * Reads a string or a list of strings, as the API allows for commands. Returns null if the field
+   * is unset.
+   */
   textOrTexts(name: string): readonly string[] | null {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return null;
     return typeof value === "string" ? [value] : this.texts(name);
   }
 
-  /** A list of lists of texts. */
+  /** Reads a list of string lists. */
   lists(name: string): readonly (readonly string[])[] {
     return this.#list(name, "[]string").map((value) =>
-      new GoJsonReader({ [name]: value }, this.#at(name)).texts(name),
+      new GoJsonReader({ [name]: value }, this.#fieldLocation(name)).texts(name),
     );
   }
 
@@ -112,117 +121,129 @@ export class GoJsonReader {
     const values = this.#list(name, "uint");
     for (const value of values) {
       if (!Number.isInteger(value) || Number(value) < 0) {
-        throw mismatch(value, this.#at(name), "uint");
+        throw typeMismatch(value, this.#fieldLocation(name), "uint");
       }
     }
     return values as readonly number[];
   }
 
   textMap(name: string): Readonly<Record<string, string>> {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return {};
     if (typeof value !== "object" || Array.isArray(value)) {
-      throw mismatch(value, this.#at(name), "map[string]string");
+      throw typeMismatch(value, this.#fieldLocation(name), "map[string]string");
     }
     const values = Object.values(value);
-    requireAtMost(mapEntriesMax, `entries in ${this.#at(name).path}`, values.length);
-    for (const held of values) {
-      if (typeof held !== "string") throw mismatch(held, this.#at(name), "string");
+    requireAtMost(mapEntriesMax, `entries in ${this.#fieldLocation(name).path}`, values.length);
+    for (const item of values) {
+      if (typeof item !== "string") throw typeMismatch(item, this.#fieldLocation(name), "string");
     }
     return value as Readonly<Record<string, string>>;
   }
 
-  /** An object; null where it is unset. */
+  /** Reads a nested object. Returns null if it is unset. */
   object(name: string): GoJsonReader | null {
-    const value = this.#take(name);
-    return value === null ? null : new GoJsonReader(value, this.#at(name));
+    const value = this.#consume(name);
+    return value === null ? null : new GoJsonReader(value, this.#fieldLocation(name));
   }
 
   objects(name: string): readonly GoJsonReader[] {
     const values = this.#list(name, "struct");
-    const place = this.#at(name);
-    requireAtMost(listObjectsMax, `entries in ${place.path}`, values.length);
-    return values.map((value) => new GoJsonReader(value, place));
+    const location = this.#fieldLocation(name);
+    requireAtMost(listObjectsMax, `entries in ${location.path}`, values.length);
+    return values.map((value) => new GoJsonReader(value, location));
   }
 
-  /** The entries of a map. Each has a reader with that one entry, because keys, unlike fields, differ by their case. */
+  /**
+   * Reads the entries of a map. Each entry gets its own reader, because map keys are case-sensitive
+   * but field names are not.
+   */
   entries(name: string): readonly { readonly key: string; readonly entry: GoJsonReader }[] {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return [];
     if (typeof value !== "object" || Array.isArray(value)) {
-      throw mismatch(value, this.#at(name), "map[string]struct");
+      throw typeMismatch(value, this.#fieldLocation(name), "map[string]struct");
     }
-    const place = this.#at(name);
+    const location = this.#fieldLocation(name);
     return Object.keys(value).map((key) => {
-      const entry = new GoJsonReader(null, place);
+      const entry = new GoJsonReader(null, location);
       entry.#values.set(key.toLowerCase(), { name: key, value: Reflect.get(value, key) });
       return { key, entry };
     });
   }
 
-  /** The keys of a map that is used as a set. */
+  /** Reads the keys of a map that is used as a set. */
   keys(name: string): readonly string[] {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return [];
     if (typeof value === "object" && !Array.isArray(value)) return Object.keys(value);
-    throw mismatch(value, this.#at(name), "map[string]struct");
+    throw typeMismatch(value, this.#fieldLocation(name), "map[string]struct");
   }
 
-  /** Accepted and of no effect, as the API's documents say of it. */
+  /** Accepts fields that have no effect, as the API documentation specifies. */
   ignore(...names: readonly string[]): void {
-    for (const name of names) this.#take(name);
+    for (const name of names) this.#consume(name);
   }
 
-  /** Refuses a field that is set, because what it asks for does not exist yet. `what` is a plural: "secrets". */
-  refuse(name: string, what: string): void {
-    if (!isSet(this.#take(name))) return;
-    throw this.unsupported(`${what} are not supported yet (${this.#at(name).path})`);
+  /**
+   * Throws if a field for an unsupported feature is set. `feature` is a plural noun, such as
+   * "secrets".
+   */
+  refuse(name: string, feature: string): void {
+    if (!isSet(this.#consume(name))) return;
+    throw this.unsupported(`${feature} are not supported yet (${this.#fieldLocation(name).path})`);
   }
 
-  /** Returns a field as it was sent, or null if it is absent. */
+  /** Returns the unparsed value of a field, or null if it is absent. */
   raw(name: string): unknown {
-    return this.#take(name);
+    return this.#consume(name);
   }
 
-  /** A refusal in the name of this operation. */
-  unsupported(what: string): ShoalError {
-    return failure("not-implemented", `${this.#place.operation}: ${what}`);
+  /** Creates a "not-implemented" error that is prefixed with the operation. */
+  unsupported(reason: string): ShoalError {
+    return failure("not-implemented", `${this.#location.operation}: ${reason}`);
   }
 
-  /** Refuses what was set and not read: a misspelt option must not pass as accepted. */
+  /**
+   * Throws if a field was set but not read, so that a misspelled option is not silently accepted.
+   */
   done(): void {
     for (const [key, { name, value }] of this.#values) {
-      if (this.#read.has(key) || !isSet(value)) continue;
-      // Docker's fields begin with a capital. Libraries for JavaScript leave their own options (`hijack`) beside them.
+      if (this.#readKeys.has(key) || !isSet(value)) continue;
+      // Docker's fields are capitalized. JavaScript client libraries also send their own options,
+      // such as `hijack`.
       if (/^[a-z_]/.test(name)) continue;
-      const where = this.#place.path === "" ? "" : ` in ${this.#place.path}`;
+      const where = this.#location.path === "" ? "" : ` in ${this.#location.path}`;
       throw failure(
         "invalid",
-        `${this.#place.operation}: unknown field "${name}"${where}; this version of shoal does not know it`,
+        `${this.#location.operation}: unknown field "${name}"${where}; this version of shoal does not support it`,
       );
     }
   }
 
-  #take(name: string): unknown {
+  #consume(name: string): unknown {
     const key = name.toLowerCase();
-    this.#read.add(key);
+    this.#readKeys.add(key);
     return this.#values.get(key)?.value ?? null;
   }
 
   #list(name: string, element: string): readonly unknown[] {
-    const value = this.#take(name);
+    const value = this.#consume(name);
     if (value === null) return [];
-    if (!Array.isArray(value)) throw mismatch(value, this.#at(name), `[]${element}`);
+    if (!Array.isArray(value)) throw typeMismatch(value, this.#fieldLocation(name), `[]${element}`);
     return value as readonly unknown[];
   }
 
-  #at(name: string): Place {
-    const { path } = this.#place;
-    return { ...this.#place, path: path === "" ? name : `${path}.${name}` };
+  #fieldLocation(name: string): JsonLocation {
+    const { path } = this.#location;
+    return { ...this.#location, path: path === "" ? name : `${path}.${name}` };
   }
 }
 
-/** False for Go's zero values and for what holds nothing else: null, false, 0, "", [], {} and objects of them. */
+/**
+ * Returns false for Go's zero values (null, false, 0, "", [] and {}) and for objects that contain
+ * only zero values.
+ */
 export function isSet(value: unknown): boolean {
   if (value === null || value === undefined || value === false || value === 0 || value === "") {
     return false;
@@ -232,14 +253,17 @@ export function isSet(value: unknown): boolean {
   return true;
 }
 
-/** In the words of Go's encoding/json, behind those of moby's httputils.ReadJSON. */
-function mismatch(value: unknown, place: Place, wanted: string): ShoalError {
+/**
+ * Creates a type error with the message of Go's encoding/json, prefixed as in moby's
+ * httputils.ReadJSON.
+ */
+function typeMismatch(value: unknown, location: JsonLocation, expectedType: string): ShoalError {
   const kind = Array.isArray(value) ? "array" : typeof value === "boolean" ? "bool" : typeof value;
   const found =
-    typeof value === "number" && /^u?int|^float/.test(wanted) ? `number ${value}` : kind;
+    typeof value === "number" && /^u?int|^float/.test(expectedType) ? `number ${value}` : kind;
   const target =
-    place.path === ""
-      ? `Go value of type ${place.type}`
-      : `Go struct field ${place.type}.${place.path} of type ${wanted}`;
+    location.path === ""
+      ? `Go value of type ${location.type}`
+      : `Go struct field ${location.type}.${location.path} of type ${expectedType}`;
   return failure("invalid", `invalid JSON: json: cannot unmarshal ${found} into ${target}`);
 }

@@ -1,19 +1,27 @@
-/** `HostConfig` of a user's container, checked as dockerd checks it (moby runconfig, daemon/container.go). */
+/**
+ * Parses the `HostConfig` of a standalone container and validates it as dockerd does. See runconfig
+ * and daemon/container.go in moby.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { ContainerRestart, HostConfig } from "../../model/host-config.ts";
 import { readConsoleSize } from "../terminal-size.ts";
 import { isContainerMode, readEndpoints, readNetworkMode } from "./endpoints.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
-import { type Machine, type ReadResources, readResources } from "./host-resources.ts";
+import { type HostCapabilities, type ParsedResources, readResources } from "./host-resources.ts";
 import { readExposedPorts, readPortBindings } from "./port-bindings.ts";
 import { refuseAny } from "./refusals.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
-/** The one runtime that there is. */
+/** The name of the only runtime. */
 export const defaultRuntime = "shoal-core";
-/** Names by which clients ask for it. The engine checks that "nvidia" is configured. */
+/**
+ * The names that clients may use for the runtime. The engine checks that "nvidia" is configured.
+ */
 const runtimes = ["", "runc", "io.containerd.runc.v2", "nvidia", defaultRuntime];
-/** Which words each namespace option knows beside `container:ID`, and how docker calls the option. */
+/**
+ * For each namespace option: its name in Docker's error messages, followed by its valid values
+ * other than `container:ID`.
+ */
 const namespaceModes = {
   PidMode: ["PID mode", "", "host"],
   IpcMode: ["IPC mode", "", "private", "shareable", "none", "host"],
@@ -22,20 +30,23 @@ const namespaceModes = {
   CgroupnsMode: ["cgroup namespace mode", "", "private", "host"],
 } as const;
 
-/** Reads everything that is no part of a container's spec. `config` is the whole request, `host` its HostConfig. */
+/**
+ * Reads the settings that are not part of the container spec. `config` is the whole request, and
+ * `host` is its HostConfig.
+ */
 export function readHostConfig(
   config: GoJsonReader,
   host: GoJsonReader,
-  machine: Machine,
-): { readonly host: HostConfig } & Omit<ReadResources, "resources"> {
+  machine: HostCapabilities,
+): { readonly host: HostConfig } & Omit<ParsedResources, "resources"> {
   const networkMode = readNetworkMode(config, host);
   requireNoConflict(config, host, networkMode);
   const { limits, resources, warnings } = readResources(host, machine);
   const ports = readPortBindings(host);
-  const isDiscarded = networkMode === "host" && ports.length > 0;
+  const discardsPorts = networkMode === "host" && ports.length > 0;
   const restart = readContainerRestart(host);
   const autoRemove = host.flag("AutoRemove");
-  // docker-py has it beside HostConfig.
+  // docker-py sends this field at the top level instead of in HostConfig.
   const runtime = host.text("Runtime") || config.text("Runtime");
   const storageOptions = host.textMap("StorageOpt");
   refuseAny([
@@ -60,7 +71,7 @@ export function readHostConfig(
   ]);
   host.ignore("ContainerIDFile", "Cgroup");
   const terminalSize = readConsoleSize(host);
-  const read: HostConfig = {
+  const parsed: HostConfig = {
     restart,
     autoRemove,
     privileged: host.flag("Privileged"),
@@ -71,7 +82,7 @@ export function readHostConfig(
     utsMode: readMode(host, "UTSMode"),
     cgroupnsMode: readMode(host, "CgroupnsMode"),
     usernsMode: readMode(host, "UsernsMode"),
-    ports: isDiscarded ? [] : ports,
+    ports: discardsPorts ? [] : ports,
     publishAll: host.flag("PublishAllPorts"),
     exposedPorts: readExposedPorts(config),
     binds: host.texts("Binds"),
@@ -96,17 +107,21 @@ export function readHostConfig(
     stdinOnce: config.flag("StdinOnce"),
     ...(terminalSize !== null && { terminalSize }),
   };
-  const discarded = "Published ports are discarded when using host network mode";
-  return { host: read, limits, warnings: isDiscarded ? [...warnings, discarded] : warnings };
+  const discardWarning = "Published ports are discarded when using host network mode";
+  return {
+    host: parsed,
+    limits,
+    warnings: discardsPorts ? [...warnings, discardWarning] : warnings,
+  };
 }
 
-/** Reads `RestartPolicy`; `no` where it is unset. */
+/** Reads `RestartPolicy`, which defaults to `no`. */
 export function readContainerRestart(fields: GoJsonReader): ContainerRestart {
   const policy = fields.object("RestartPolicy");
   const text = policy?.text("Name") || "no";
   const count = policy?.number("MaximumRetryCount") ?? 0;
   policy?.done();
-  const name = restartNames.find((one) => one === text);
+  const name = restartNames.find((candidate) => candidate === text);
   if (name === undefined) {
     throw failure(
       "invalid",
@@ -124,33 +139,36 @@ export function readContainerRestart(fields: GoJsonReader): ContainerRestart {
 }
 
 function requireNoConflict(config: GoJsonReader, host: GoJsonReader, mode: string): void {
-  const shares = isContainerMode(mode);
+  const sharesNetwork = isContainerMode(mode);
   const hasHostname = config.text("Hostname") !== "";
   refuseAny([
     [
       mode === "container" || mode === "container:",
       "Invalid network mode: invalid container format container:<name|id>",
     ],
-    [shares && hasHostname, "conflicting options: hostname and the network mode"],
+    [sharesNetwork && hasHostname, "conflicting options: hostname and the network mode"],
     [
-      shares && host.texts("Links").length > 0,
+      sharesNetwork && host.texts("Links").length > 0,
       "conflicting options: container type network can't be used with links. This would result in undefined behavior",
     ],
-    [shares && host.texts("Dns").length > 0, "conflicting options: dns and the network mode"],
     [
-      shares && host.texts("ExtraHosts").length > 0,
+      sharesNetwork && host.texts("Dns").length > 0,
+      "conflicting options: dns and the network mode",
+    ],
+    [
+      sharesNetwork && host.texts("ExtraHosts").length > 0,
       "conflicting options: custom host-to-IP mapping and the network mode",
     ],
     [
-      (shares || mode === "host") && config.text("MacAddress") !== "",
+      (sharesNetwork || mode === "host") && config.text("MacAddress") !== "",
       "conflicting options: mac-address and the network mode",
     ],
     [
-      shares && (host.entries("PortBindings").length > 0 || host.flag("PublishAllPorts")),
+      sharesNetwork && (host.entries("PortBindings").length > 0 || host.flag("PublishAllPorts")),
       "conflicting options: port publishing and the container type network mode",
     ],
     [
-      shares && config.entries("ExposedPorts").length > 0,
+      sharesNetwork && config.entries("ExposedPorts").length > 0,
       "conflicting options: port exposing and the container type network mode",
     ],
     [
@@ -166,25 +184,25 @@ function requireNoConflict(config: GoJsonReader, host: GoJsonReader, mode: strin
 
 function readMode(host: GoJsonReader, name: keyof typeof namespaceModes): string {
   const mode = host.text(name);
-  const [what, ...known] = namespaceModes[name];
-  const joins = (name === "PidMode" || name === "IpcMode") && /^container:./.test(mode);
-  if (joins || (known as readonly string[]).includes(mode)) return mode;
-  throw failure("invalid", `invalid ${what}: ${mode}`);
+  const [description, ...validModes] = namespaceModes[name];
+  const joinsContainer = (name === "PidMode" || name === "IpcMode") && /^container:./.test(mode);
+  if (joinsContainer || (validModes as readonly string[]).includes(mode)) return mode;
+  throw failure("invalid", `invalid ${description}: ${mode}`);
 }
 
 function readDevice(device: GoJsonReader): HostConfig["devices"][number] {
   const pathOnHost = device.text("PathOnHost");
-  const read = {
+  const parsed = {
     pathOnHost,
     pathInContainer: device.text("PathInContainer") || pathOnHost,
     permissions: device.text("CgroupPermissions") || "rwm",
   };
   device.done();
-  return read;
+  return parsed;
 }
 
 function readDeviceRequest(request: GoJsonReader): HostConfig["deviceRequests"][number] {
-  const read = {
+  const parsed = {
     driver: request.text("Driver"),
     count: request.number("Count"),
     deviceIds: request.texts("DeviceIDs"),
@@ -192,5 +210,5 @@ function readDeviceRequest(request: GoJsonReader): HostConfig["deviceRequests"][
     options: request.textMap("Options"),
   };
   request.done();
-  return read;
+  return parsed;
 }

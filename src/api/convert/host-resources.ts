@@ -1,41 +1,50 @@
-/** Resource limits of a user's container, checked in dockerd's words (moby daemon/daemon_unix.go). */
+/**
+ * Parses the resource limits of a standalone container and validates them with dockerd's messages.
+ * See daemon/daemon_unix.go in moby.
+ */
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { type Refusal, refuseAny } from "./refusals.ts";
 
-/** Least memory of a container, in bytes: docker's 6 MB. */
+/** The minimum memory limit, which is 6 MB as in Docker. */
 const memoryBytesMin: number = 6 * 1024 * 1024;
 
-const endlessMemory =
+const unlimitedMemoryWarning =
   "OOM killer is disabled for the container, but no memory limit is set, this can result in the system running out of resources.";
 
-/** The parts of this machine that limits depend on. */
-export interface Machine {
+/** The host properties against which limits are validated. */
+export interface HostCapabilities {
   readonly cpus: number;
   readonly cgroupVersion: "1" | "2";
-  /** Numbers of its processors as the kernel lists them: `0-3,8`. Absent: not known, and none is refused. */
+  /**
+   * The available CPUs in the kernel's list format, such as `0-3,8`. If absent, any CPU number is
+   * accepted.
+   */
   readonly processors?: string;
-  /** As `processors`, of its memory. */
+  /** The available NUMA memory nodes, in the same format as `processors`. */
   readonly memoryNodes?: string;
 }
-export interface ReadResources {
+export interface ParsedResources {
   readonly limits: Limits;
   readonly resources: HostResources;
   readonly warnings: readonly string[];
 }
 
-/** Reads the limits among the fields of a host configuration, or of an update: that may change swap alone. */
+/**
+ * Reads the resource limits from a HostConfig or an update request. An update may set swap without
+ * setting memory.
+ */
 export function readResources(
   host: GoJsonReader,
-  machine: Machine,
+  capabilities: HostCapabilities,
   isUpdate = false,
-): ReadResources {
+): ParsedResources {
   const swappiness = host.numberOrNull("MemorySwappiness");
-  const asked: HostResources = {
+  const requested: HostResources = {
     memoryReservationBytes: host.number("MemoryReservation"),
     memorySwapBytes: host.number("MemorySwap"),
-    // Docker's command says -1 for the kernel's own.
+    // The Docker CLI sends -1 to select the kernel's default.
     memorySwappiness: swappiness === -1 ? null : swappiness,
     oomKillDisable: host.flag("OomKillDisable"),
     cpuShares: host.number("CpuShares"),
@@ -55,14 +64,14 @@ export function readResources(
   const limits: Limits = {
     nanoCpus: host.number("NanoCpus"),
     memoryBytes: host.number("Memory"),
-    // Zero and everything below it is no limit.
+    // Zero or a negative value means unlimited.
     pids: Math.max(0, host.number("PidsLimit")),
   };
-  requireMemory(limits, asked, isUpdate);
-  requireCpu(limits, asked, machine);
+  validateMemory(limits, requested, isUpdate);
+  validateCpu(limits, requested, capabilities);
   refuseAny([
     [
-      asked.blockWeight !== 0 && (asked.blockWeight < 10 || asked.blockWeight > 1000),
+      requested.blockWeight !== 0 && (requested.blockWeight < 10 || requested.blockWeight > 1000),
       "Range of blkio weight is from 10 to 1000",
     ],
     [
@@ -70,40 +79,43 @@ export function readResources(
       "Invalid QoS settings: linux does not support Maximum IO Bandwidth or Maximum IO IOps",
     ],
   ]);
-  // Without an effect on linux, or removed from the API.
+  // These fields have no effect on Linux or were removed from the API.
   host.ignore("CpuCount", "CpuPercent", "KernelMemory", "KernelMemoryTCP");
-  return { limits, ...possibleOn(machine, limits, asked) };
+  return { limits, ...dropUnsupported(capabilities, limits, requested) };
 }
 
-/** Leaves out what this machine's kernel cannot do and docker only warns of. */
-function possibleOn(
-  machine: Machine,
+/**
+ * Drops the settings that the host's kernel does not support and for which Docker only prints a
+ * warning.
+ */
+function dropUnsupported(
+  capabilities: HostCapabilities,
   { memoryBytes }: Limits,
-  asked: HostResources,
-): Omit<ReadResources, "limits"> {
-  if (machine.cgroupVersion === "1") {
-    const isEndless = asked.oomKillDisable && memoryBytes === 0;
-    return { resources: asked, warnings: isEndless ? [endlessMemory] : [] };
+  requested: HostResources,
+): Omit<ParsedResources, "limits"> {
+  if (capabilities.cgroupVersion === "1") {
+    const isUnlimited = requested.oomKillDisable && memoryBytes === 0;
+    return { resources: requested, warnings: isUnlimited ? [unlimitedMemoryWarning] : [] };
   }
   const warnings = [
-    ...(asked.memorySwappiness === null
+    ...(requested.memorySwappiness === null
       ? []
       : [
           "Your kernel does not support memory swappiness capabilities or the cgroup is not mounted. Memory swappiness discarded.",
         ]),
-    ...(asked.oomKillDisable
+    ...(requested.oomKillDisable
       ? ["Your kernel does not support OomKillDisable. OomKillDisable discarded."]
       : []),
   ];
-  return { resources: { ...asked, memorySwappiness: null, oomKillDisable: false }, warnings };
+  return { resources: { ...requested, memorySwappiness: null, oomKillDisable: false }, warnings };
 }
 
-function requireMemory(
+function validateMemory(
   { memoryBytes: memory }: Limits,
-  asked: HostResources,
+  requested: HostResources,
   isUpdate: boolean,
 ): void {
-  const { memorySwapBytes: swap, memoryReservationBytes: reserved, memorySwappiness } = asked;
+  const { memorySwapBytes: swap, memoryReservationBytes: reserved, memorySwappiness } = requested;
   refuseAny([
     [memory !== 0 && memory < memoryBytesMin, "Minimum memory limit allowed is 6MB"],
     [
@@ -126,11 +138,15 @@ function requireMemory(
   ]);
 }
 
-function requireCpu({ nanoCpus }: Limits, asked: HostResources, machine: Machine): void {
-  const { cpuPeriod, cpuQuota, cpuShares, cpuRealtimePeriod, cpuRealtimeRuntime } = asked;
+function validateCpu(
+  { nanoCpus }: Limits,
+  requested: HostResources,
+  capabilities: HostCapabilities,
+): void {
+  const { cpuPeriod, cpuQuota, cpuShares, cpuRealtimePeriod, cpuRealtimeRuntime } = requested;
   refuseAny([
     [
-      machine.cgroupVersion === "2" && (cpuRealtimePeriod !== 0 || cpuRealtimeRuntime !== 0),
+      capabilities.cgroupVersion === "2" && (cpuRealtimePeriod !== 0 || cpuRealtimeRuntime !== 0),
       "Your kernel does not support CPU real-time scheduler",
     ],
     [
@@ -146,8 +162,8 @@ function requireCpu({ nanoCpus }: Limits, asked: HostResources, machine: Machine
       "Conflicting options: Nano CPUs and CPU Quota cannot both be set",
     ],
     [
-      nanoCpus < 0 || nanoCpus > machine.cpus * 1e9,
-      `range of CPUs is from 0.01 to ${machine.cpus}.00, as there are only ${machine.cpus} CPUs available`,
+      nanoCpus < 0 || nanoCpus > capabilities.cpus * 1e9,
+      `range of CPUs is from 0.01 to ${capabilities.cpus}.00, as there are only ${capabilities.cpus} CPUs available`,
     ],
     [cpuShares < 0, `invalid CPU shares (${cpuShares}): value must be a positive integer`],
     [
@@ -155,34 +171,34 @@ function requireCpu({ nanoCpus }: Limits, asked: HostResources, machine: Machine
       "CPU cfs period can not be less than 1ms (i.e. 1000) or larger than 1s (i.e. 1000000)",
     ],
     [cpuQuota > 0 && cpuQuota < 1_000, "CPU cfs quota can not be less than 1ms (i.e. 1000)"],
-    ...setRefusals("cpus", "CPUs", asked.cpusetCpus, machine.processors),
-    ...setRefusals("mems", "memory nodes", asked.cpusetMems, machine.memoryNodes),
+    ...cpusetChecks("cpus", "CPUs", requested.cpusetCpus, capabilities.processors),
+    ...cpusetChecks("mems", "memory nodes", requested.cpusetMems, capabilities.memoryNodes),
   ]);
 }
 
-/** Refusals of a text that is no list of numbers, and of a list with one that `available` has not. */
-function setRefusals(
+/** Returns the checks that a cpuset is well-formed and is a subset of `available`. */
+function cpusetChecks(
   field: "cpus" | "mems",
   title: string,
-  asked: string,
+  requested: string,
   available: string | undefined,
 ): readonly Refusal[] {
-  const isSet = /^(?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?$/.test(asked);
-  const has = available === undefined ? null : rangesOf(available);
-  const isThere = ([first, last]: Range) =>
-    has === null || has.some(([from, to]) => from <= first && last <= to);
+  const isWellFormed = /^(?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?$/.test(requested);
+  const availableRanges = available === undefined ? null : parseRanges(available);
+  const isAvailable = ([first, last]: Range) =>
+    availableRanges === null || availableRanges.some(([from, to]) => from <= first && last <= to);
   return [
-    [!isSet, `Invalid value ${asked} for cpuset ${field}: invalid format: ${asked}`],
+    [!isWellFormed, `Invalid value ${requested} for cpuset ${field}: invalid format: ${requested}`],
     [
-      isSet && !rangesOf(asked).every(isThere),
-      `Requested ${title} are not available - requested ${asked}, available: ${available}`,
+      isWellFormed && !parseRanges(requested).every(isAvailable),
+      `Requested ${title} are not available - requested ${requested}, available: ${available}`,
     ],
   ];
 }
 
 type Range = readonly [first: number, last: number];
 
-function rangesOf(set: string): readonly Range[] {
+function parseRanges(set: string): readonly Range[] {
   return set
     .split(",")
     .filter((part) => part !== "")
@@ -198,8 +214,8 @@ function readDeviceLimits(
   value: "Weight" | "Rate",
 ): readonly DeviceLimit[] {
   return host.objects(name).map((limit) => {
-    const read = { path: limit.text("Path"), value: limit.number(value, "uint64") };
+    const parsed = { path: limit.text("Path"), value: limit.number(value, "uint64") };
     limit.done();
-    return read;
+    return parsed;
   });
 }

@@ -1,10 +1,13 @@
-/** Images as docker's JSON tells them. */
+/** Converts images to Docker's JSON. */
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { timeText } from "./time.ts";
 
-/** An image of a list. A count that is not given is -1, which means "not calculated". */
+/**
+ * Converts an image to a list entry. Missing usage values are reported as -1, which means "not
+ * calculated".
+ */
 export function writeImageSummary(image: Image, usage: Partial<ImageUsage>): object {
   return {
     Containers: usage.containers ?? -1,
@@ -16,12 +19,12 @@ export function writeImageSummary(image: Image, usage: Partial<ImageUsage>): obj
     RepoTags: image.tags,
     SharedSize: usage.sharedBytes ?? -1,
     Size: image.sizeBytes,
-    // Gone since API 1.44; older clients show it.
+    // Removed in API 1.44, but older clients display it.
     VirtualSize: image.sizeBytes,
   };
 }
 
-/** An inspected image. */
+/** Converts an image to an inspect response. */
 export function writeImage(image: Image, storageDriver: string): object {
   const config = writeConfig(image.config);
   return {
@@ -29,20 +32,20 @@ export function writeImage(image: Image, storageDriver: string): object {
     RepoTags: image.tags,
     RepoDigests: image.digests,
     Parent: image.parentId ?? "",
-    // As docker: an image that says nothing has the words of its last step.
+    // As in Docker, an image without a comment uses the comment of its last history entry.
     Comment: image.comment || (image.history.at(-1)?.comment ?? ""),
     ...(image.createdAt !== null && { Created: timeText(image.createdAt) }),
     DockerVersion: "",
     Author: image.author,
     Config: config,
-    // Gone since API 1.45; docker-compose 1 cannot make a container anew without it.
+    // Removed in API 1.45, but docker-compose 1 needs it to recreate a container.
     ContainerConfig: { ...config, ...omitEmpty({ Image: image.container?.image }) },
     ...omitEmpty({ Container: image.container?.id }),
     Architecture: image.architecture,
     ...omitEmpty({ Variant: image.variant }),
     Os: image.os,
     Size: image.sizeBytes,
-    // Gone since API 1.44; older clients show it.
+    // Removed in API 1.44, but older clients display it.
     VirtualSize: image.sizeBytes,
     GraphDriver: { Data: {}, Name: storageDriver },
     RootFS: { Type: "layers", ...omitEmpty({ Layers: image.diffIds }) },
@@ -50,7 +53,7 @@ export function writeImage(image: Image, storageDriver: string): object {
   };
 }
 
-/** `docker history`. */
+/** Returns the response for `docker history`. */
 export function writeHistory(steps: readonly ImageStep[]): readonly object[] {
   return steps.map((step) => ({
     Id: step.id ?? "<missing>",
@@ -65,10 +68,10 @@ export function writeHistory(steps: readonly ImageStep[]): readonly object[] {
 function writeConfig(config: ImageConfig): object {
   return {
     User: config.user,
-    ...omitEmpty({ ExposedPorts: keys(config.exposedPorts) }),
+    ...omitEmpty({ ExposedPorts: toGoSet(config.exposedPorts) }),
     Env: config.env,
     Cmd: config.command,
-    ...omitEmpty({ Volumes: keys(config.volumes) }),
+    ...omitEmpty({ Volumes: toGoSet(config.volumes) }),
     WorkingDir: config.workingDir,
     Entrypoint: config.entrypoint,
     Labels: config.labels,
@@ -91,7 +94,7 @@ function writeHealth(health: HealthConfig): object {
   });
 }
 
-/** Go's map[string]struct{} of a list. */
-function keys(names: readonly string[]): Readonly<Record<string, object>> {
+/** Converts a list to the JSON form of Go's map[string]struct{}. */
+function toGoSet(names: readonly string[]): Readonly<Record<string, object>> {
   return Object.fromEntries(names.map((name) => [name, {}]));
 }

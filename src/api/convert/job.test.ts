@@ -1,10 +1,10 @@
-// Goal: docker's command can follow a job. Method: its rows as JSON.
+// Tests that the JSON of a job's service and tasks lets the Docker CLI follow its progress.
 import { expect, test } from "vitest";
 import { aService, aStatus, aTask, instant } from "../../model/testing/rows.ts";
 import { writeService } from "./service.ts";
 import { taskText } from "./task.ts";
 
-test("a service tells which run of its job this is", () => {
+test("a service reports its current job iteration", () => {
   const written = (iteration: number, startedAt: number | null) =>
     writeService(
       aService("s", {
@@ -30,13 +30,13 @@ test.each([
   [{ desired: "shutdown", status: aStatus({ state: "failed" }) }, { DesiredState: "shutdown" }],
   [{ desired: "ready" }, { DesiredState: "ready" }],
   [{ desired: "remove", status: aStatus({ state: "complete" }) }, { DesiredState: "remove" }],
-] as const)("a job's task %j is shown with %j", (row, shown) => {
+] as const)("a job task %j is reported with %j", (row, shown) => {
   const task = aTask("t", { jobIteration: 0, ...row });
   const text = taskText(task, new Map());
   expect(JSON.parse(text)).toMatchObject(shown);
 });
 
-test("the first slot of a job is 0, which docker leaves out", () => {
+test("the first slot of a job is 0, which Docker omits", () => {
   const text = taskText(aTask("t", { slot: 1, jobIteration: 0 }), new Map());
   expect(JSON.parse(text)).not.toHaveProperty("Slot");
 });

@@ -1,4 +1,4 @@
-/** Mounts of a task, from docker's JSON and back. */
+/** Converts the mounts of a task to and from Docker's JSON. */
 import { failure } from "../../lib/errors.ts";
 import type { Mount, VolumeOptions } from "../../model/task.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
@@ -14,12 +14,12 @@ export const propagations: readonly string[] = [
 ];
 const kinds = ["bind", "volume", "tmpfs"] as const;
 
-/** Reads `Mounts`. Images, npipes and cluster volumes are refused by name. */
+/** Reads `Mounts`. Rejects the unsupported types image, npipe and cluster. */
 export function readMounts(fields: GoJsonReader): readonly Mount[] {
   return fields.objects("Mounts").map(readMount);
 }
 
-/** Docker's JSON of a mount. */
+/** Converts a mount to Docker's JSON. */
 export function writeMount(mount: Mount): object {
   const { volume } = mount;
   return omitEmpty({
@@ -43,7 +43,7 @@ export function writeMount(mount: Mount): object {
   });
 }
 
-/** An empty `DriverConfig` is returned if the request had one, as the docker command sends it. */
+/** Preserves an empty `DriverConfig` from the request, because the Docker CLI sends one. */
 function writeVolumeOptions({ noCopy, labels, subpath, driver }: VolumeOptions): object {
   return {
     ...omitEmpty({ NoCopy: noCopy, Labels: labels, Subpath: subpath }),
@@ -52,9 +52,9 @@ function writeVolumeOptions({ noCopy, labels, subpath, driver }: VolumeOptions):
 }
 
 export function readMount(mount: GoJsonReader): Mount {
-  // Docker's default type is a volume.
+  // Docker's default mount type is volume.
   const text = mount.text("Type") || "volume";
-  const kind = kinds.find((one) => one === text);
+  const kind = kinds.find((candidate) => candidate === text);
   if (kind === undefined) {
     if (!["image", "npipe", "cluster"].includes(text)) {
       throw failure("invalid", `invalid MountType: "${text}"`);
@@ -63,19 +63,19 @@ export function readMount(mount: GoJsonReader): Mount {
       `mounts of type ${text} are not supported (bind, volume and tmpfs are)`,
     );
   }
-  // Consistency is for Docker Desktop on macOS; dockerd on linux ignores it too.
+  // Consistency applies to Docker Desktop on macOS. dockerd on Linux also ignores it.
   mount.ignore("Consistency");
   mount.refuse("ImageOptions", "image mount options");
   mount.refuse("ClusterOptions", "cluster volume options");
   const bind = mount.object("BindOptions");
   const volume = mount.object("VolumeOptions");
   const tmpfs = mount.object("TmpfsOptions");
-  const given = { Bind: bind, Volume: volume, Tmpfs: tmpfs };
-  for (const [name, options] of Object.entries(given)) {
+  const optionsByType = { Bind: bind, Volume: volume, Tmpfs: tmpfs };
+  for (const [name, options] of Object.entries(optionsByType)) {
     if (options !== null && name.toLowerCase() !== kind)
       throw failure("invalid", `cannot mix ${name}Options with mount type ${kind}`);
   }
-  const read: Mount = {
+  const parsed: Mount = {
     kind,
     source: mount.textOrNull("Source"),
     target: mount.text("Target"),
@@ -92,10 +92,10 @@ export function readMount(mount: GoJsonReader): Mount {
   bind?.done();
   tmpfs?.done();
   mount.done();
-  return read;
+  return parsed;
 }
 
-/** `Options` of a tmpfs: lists of one name each; docker takes no others. */
+/** Reads the `Options` of a tmpfs. As in Docker, each entry must be `["exec"]` or `["noexec"]`. */
 function readTmpfsOptions(tmpfs: GoJsonReader): readonly string[] {
   return tmpfs.lists("Options").map(([option = "", ...values]) => {
     if (values.length > 0 || !["exec", "noexec"].includes(option)) {
@@ -107,7 +107,7 @@ function readTmpfsOptions(tmpfs: GoJsonReader): readonly string[] {
 
 function readVolumeOptions(options: GoJsonReader): VolumeOptions {
   const driver = options.object("DriverConfig");
-  const read: VolumeOptions = {
+  const parsed: VolumeOptions = {
     noCopy: options.flag("NoCopy"),
     subpath: options.text("Subpath"),
     labels: options.textMap("Labels"),
@@ -115,11 +115,11 @@ function readVolumeOptions(options: GoJsonReader): VolumeOptions {
   };
   driver?.done();
   options.done();
-  return read;
+  return parsed;
 }
 
 function readPropagation(bind: GoJsonReader): string | null {
-  // A read-only bind is always so for all below it, or is refused.
+  // This flag is redundant: a recursive read-only bind mount either succeeds completely or fails.
   bind.ignore("ReadOnlyForceRecursive");
   const propagation = bind.textOrNull("Propagation");
   if (propagation !== null && !propagations.includes(propagation)) {

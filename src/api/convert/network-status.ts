@@ -1,4 +1,7 @@
-/** `Status` of an inspected network: how many addresses of each subnet are in use and available. */
+/**
+ * Computes the `Status` of an inspected network: the numbers of used and available addresses in
+ * each subnet.
+ */
 
 import type { LocalNetwork } from "../../backend/networks.ts";
 import {
@@ -12,7 +15,7 @@ import {
 import type { Network } from "../../model/network.ts";
 import { isSwarmNetwork } from "./network.ts";
 
-/** `allocated` are the addresses of the network's endpoints. */
+/** `allocated` contains the addresses of the network's endpoints. */
 export function writeNetworkStatus(
   network: Network | LocalNetwork,
   allocated: readonly Ipv4[],
@@ -36,7 +39,8 @@ export function writeNetworkStatus(
     blockSize(range) - [...used].filter((address) => contains(range, address)).length;
   const subnets = { [subnet]: { IPsInUse: used.size, DynamicIPsAvailable: available } };
   if (network.ipv6 !== undefined) {
-    // The subnet's own address and the gateway are reserved. Every endpoint needs an IPv4 address too, so no more are available.
+    // The subnet address and the gateway are reserved. Every endpoint also needs an IPv4 address,
+    // so the IPv4 count limits availability.
     subnets[network.ipv6.subnet] = { IPsInUse: endpoints.size + 2, DynamicIPsAvailable: available };
   }
   return { IPAM: { Subnets: subnets } };

@@ -1,4 +1,4 @@
-/** Networks from docker's JSON and back. */
+/** Converts networks to and from Docker's JSON. */
 
 import type { LocalNetwork } from "../../backend/networks.ts";
 import { failure } from "../../lib/errors.ts";
@@ -22,7 +22,10 @@ import { timeText } from "./time.ts";
 
 type DriverOptions = Readonly<Record<string, string>>;
 
-/** Reads the body of `network create`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
+/**
+ * Reads the body of `network create`. Throws ShoalError("invalid") for a malformed body and
+ * ShoalError("not-implemented") for an unsupported option.
+ */
 export function readNetworkSpec(
   body: unknown,
   bridgeDefaults: DriverOptions = {},
@@ -31,10 +34,10 @@ export function readNetworkSpec(
   fields.ignore("CheckDuplicate");
   const driver = readDriver(fields);
   const scope = fields.text("Scope");
-  const ownScope = driver === "overlay" ? "swarm" : "local";
-  if (scope !== "" && scope !== ownScope) {
+  const driverScope = driver === "overlay" ? "swarm" : "local";
+  if (scope !== "" && scope !== driverScope) {
     throw fields.unsupported(
-      `scope ${scope} is not supported for ${driver} networks (${ownScope} is)`,
+      `scope ${scope} is not supported for ${driver} networks (${driverScope} is)`,
     );
   }
   const driverOptions = readDriverOptions(fields, driver === "bridge" ? bridgeDefaults : {});
@@ -45,8 +48,8 @@ export function readNetworkSpec(
   }
   const hasIpv6 = readEnabled(fields, driverOptions, "EnableIPv6", enableIpv6Option) ?? false;
   if (driver === "overlay") {
-    fields.refuse("ConfigOnly", "config-only networks of the cluster");
-    fields.refuse("ConfigFrom", "networks of the cluster from a config-only network");
+    fields.refuse("ConfigOnly", "swarm-scoped config-only networks");
+    fields.refuse("ConfigFrom", "swarm-scoped networks based on a config-only network");
   }
   const common = {
     name: fields.text("Name"),
@@ -61,21 +64,24 @@ export function readNetworkSpec(
     throw fields.unsupported("IPv6 of the ingress network is not supported");
   if (driver === "overlay") requireKnownOptions(fields, common.driverOptions);
   else if (ingress) {
-    throw failure("invalid", "routing-mesh networks are of driver overlay; add `--driver overlay`");
+    throw failure(
+      "invalid",
+      "routing-mesh networks require the overlay driver; add `--driver overlay`",
+    );
   }
   const configs = driver === "overlay" ? {} : readConfigs(fields, common);
   fields.done();
   return driver === "overlay" ? { ...common, driver, ingress } : { ...common, driver, ...configs };
 }
 
-/** Adds the daemon's defaults to the request's options. A network that copies a configuration network gets none. */
+/** Adds the daemon's defaults to the request's options, unless the network uses `ConfigFrom`. */
 function readDriverOptions(fields: GoJsonReader, defaults: DriverOptions): DriverOptions {
-  const own = fields.textMap("Options");
+  const requested = fields.textMap("Options");
   if (Object.keys(defaults).length === 0 || fields.object("ConfigFrom")?.text("Network"))
-    return own;
+    return requested;
   const setsIpv6 = fields.flagOrNull("EnableIPv6") !== null;
   const added = Object.entries(defaults).filter(([name]) => !setsIpv6 || name !== enableIpv6Option);
-  return { ...Object.fromEntries(added), ...own };
+  return { ...Object.fromEntries(added), ...requested };
 }
 
 /** Reads the field that enables an address family or, if it is unset, the driver option with the same meaning. */
@@ -93,7 +99,7 @@ function readEnabled(
   return fields.flagOrNull(field) ?? enabled;
 }
 
-/** Settings that are kept for others, or taken from there, in docker's words (moby libnetwork). */
+/** Reads `ConfigOnly` and `ConfigFrom`. The error messages match moby's libnetwork. */
 function readConfigs(
   fields: GoJsonReader,
   spec: Omit<LocalNetworkSpec, "driver">,
@@ -108,8 +114,8 @@ function readConfigs(
       "configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported.",
     );
   }
-  const hasOwn = spec.subnet !== null || Object.keys(spec.driverOptions).length > 0;
-  if (configFrom !== "" && hasOwn) {
+  const hasOwnConfig = spec.subnet !== null || Object.keys(spec.driverOptions).length > 0;
+  if (configFrom !== "" && hasOwnConfig) {
     throw failure(
       "forbidden",
       "user specified configurations are not supported if the network depends on a configuration network",
@@ -126,7 +132,7 @@ function readDriver(fields: GoJsonReader): "overlay" | "bridge" | "macvlan" {
   }
   if (driver === "ipvlan") {
     throw fields.unsupported(
-      "networks of driver ipvlan are not supported: they need a kernel with ipvlan devices (CONFIG_IPVLAN), which many have not; use `--driver macvlan`",
+      "the ipvlan driver is not supported: it requires CONFIG_IPVLAN, which many kernels lack; use `--driver macvlan`",
     );
   }
   throw failure("not-found", `plugin "${driver}" not found`);
@@ -146,34 +152,40 @@ type Pool = Pick<NetworkSpec, "subnet" | "gateway" | "addressRange" | "reservedA
 type Ipam = Pool & Pick<NetworkSpec, "ipamOptions" | "ipv6">;
 
 function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
-  const none: Pool = { subnet: null, gateway: null, addressRange: null, reservedAddresses: {} };
+  const emptyPool: Pool = {
+    subnet: null,
+    gateway: null,
+    addressRange: null,
+    reservedAddresses: {},
+  };
   const ipam = fields.object("IPAM");
-  if (ipam === null) return { ...none, ...(hasIpv6 && { ipv6: { subnet: null, gateway: null } }) };
+  if (ipam === null)
+    return { ...emptyPool, ...(hasIpv6 && { ipv6: { subnet: null, gateway: null } }) };
   const driver = ipam.text("Driver");
   if (driver !== "" && driver !== "default") {
     throw ipam.unsupported(`the IPAM driver ${driver} is not supported yet`);
   }
   const options = ipam.has("Options") ? { ipamOptions: ipam.textMap("Options") } : {};
   const pools = ipam.objects("Config").map((pool): Pool => {
-    const read = {
+    const parsed = {
       subnet: pool.textOrNull("Subnet"),
       gateway: pool.textOrNull("Gateway"),
       addressRange: pool.textOrNull("IPRange"),
       reservedAddresses: pool.textMap("AuxiliaryAddresses"),
     };
     pool.done();
-    return read;
+    return parsed;
   });
   ipam.done();
-  const isOfIpv6 = ({ subnet }: Pool) => subnet?.includes(":") === true;
-  const [pool = none, ...more] = pools.filter((one) => !isOfIpv6(one));
-  const [six = none, ...more6] = pools.filter(isOfIpv6);
-  if (more.length + more6.length > 0) {
+  const isIpv6Pool = ({ subnet }: Pool) => subnet?.includes(":") === true;
+  const [pool = emptyPool, ...extraPools] = pools.filter((candidate) => !isIpv6Pool(candidate));
+  const [ipv6Pool = emptyPool, ...extraIpv6Pools] = pools.filter(isIpv6Pool);
+  if (extraPools.length + extraIpv6Pools.length > 0) {
     throw ipam.unsupported("several subnets in one network are not supported yet");
   }
-  if (Object.keys(six.reservedAddresses).length > 0) {
+  if (Object.keys(ipv6Pool.reservedAddresses).length > 0) {
     throw ipam.unsupported(
-      "auxiliary addresses of an IPv6 subnet are not supported: its addresses go with those of IPv4",
+      "auxiliary addresses of an IPv6 subnet are not supported: IPv6 addresses are derived from IPv4 addresses",
     );
   }
   const needsSubnet =
@@ -183,28 +195,28 @@ function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
   if (needsSubnet && pool.subnet === null) {
     throw failure(
       "invalid",
-      "invalid network config:\nmissing subnet: a gateway, an ip-range and auxiliary addresses need the subnet that they lie in",
+      "invalid network config:\nmissing subnet: a gateway, an ip-range or auxiliary addresses require a subnet",
     );
   }
   const ipv6 = {
-    subnet: six.subnet,
-    gateway: six.gateway,
-    ...(six.addressRange !== null && { range: six.addressRange }),
+    subnet: ipv6Pool.subnet,
+    gateway: ipv6Pool.gateway,
+    ...(ipv6Pool.addressRange !== null && { range: ipv6Pool.addressRange }),
   };
-  return { ...pool, ...options, ...((hasIpv6 || six.subnet !== null) && { ipv6 }) };
+  return { ...pool, ...options, ...((hasIpv6 || ipv6Pool.subnet !== null) && { ipv6 }) };
 }
 
-/** The one pool of a network as docker's IPAM has it. */
+/** Converts an address pool to an entry of Docker's IPAM configuration. */
 function writePool(
   subnet: string,
   gateway: string,
-  asked: Pick<NetworkSpec, "addressRange" | "reservedAddresses"> | undefined,
+  requested: Pick<NetworkSpec, "addressRange" | "reservedAddresses"> | undefined,
 ): object {
   return omitEmpty({
     Subnet: subnet,
-    IPRange: asked?.addressRange,
+    IPRange: requested?.addressRange,
     Gateway: gateway,
-    AuxiliaryAddresses: asked?.reservedAddresses,
+    AuxiliaryAddresses: requested?.reservedAddresses,
   });
 }
 
@@ -219,11 +231,11 @@ function ipv6Pools(ipv6: Network["ipv6"]): readonly object[] {
       ];
 }
 
-/** Fields that an inspection adds to a listed network. */
+/** The data that an inspect response includes in addition to a list entry. */
 export interface NetworkDetail {
-  /** Containers of this node; those attached to the network are shown. */
+  /** The containers on this node. Those attached to the network are included in the response. */
   readonly containers: readonly Container[];
-  /** With `verbose`: what the whole swarm runs on it. */
+  /** The swarm's services, tasks and nodes. Null unless the request sets `verbose`. */
   readonly verbose: {
     readonly services: readonly Service[];
     readonly tasks: readonly Task[];
@@ -231,7 +243,7 @@ export interface NetworkDetail {
   } | null;
 }
 
-/** A swarm network. */
+/** Converts a swarm network to Docker's JSON. */
 export function writeNetwork(network: Network, detail: NetworkDetail | null): object {
   const { spec } = network;
   return {
@@ -244,7 +256,7 @@ export function writeNetwork(network: Network, detail: NetworkDetail | null): ob
     EnableIPv6: network.ipv6 !== undefined,
     IPAM: {
       Driver: "default",
-      // The swarm keeps no empty map.
+      // Swarm networks report empty options as null.
       Options: Object.keys(spec.ipamOptions ?? {}).length > 0 ? spec.ipamOptions : null,
       Config: [writePool(network.subnet, network.gateway, spec), ...ipv6Pools(network.ipv6)],
     },
@@ -253,22 +265,26 @@ export function writeNetwork(network: Network, detail: NetworkDetail | null): ob
     Ingress: spec.ingress,
     ConfigFrom: { Network: "" },
     ConfigOnly: false,
-    Containers: detail === null ? {} : containersOn(network.id, spec.name, detail.containers),
+    Containers:
+      detail === null ? {} : writeAttachedContainers(network.id, spec.name, detail.containers),
     Options: { ...spec.driverOptions, [vniOption]: String(network.vni) },
     Labels: spec.labels,
-    ...(detail?.verbose && { Services: servicesOn(network, detail.verbose) }),
+    ...(detail?.verbose && { Services: writeAttachedServices(network, detail.verbose) }),
   };
 }
 
-/** A node's own network (`host`, `bridge`) as one of the swarm, because services name it like one. */
+/**
+ * Converts a predefined local network (`host`, `bridge`) with swarm scope, because services refer
+ * to it like a swarm network.
+ */
 export function writeNodeNetwork(network: LocalNetwork): object {
   return { ...writeLocalNetwork(network, null), Id: network.name, Scope: "swarm" };
 }
 
-/** A network of this node alone. */
+/** Converts a node-local network to Docker's JSON. */
 export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail | null): object {
-  const { addressRange = null, asked, ipv6, subnet } = network;
-  const pool = asked ?? { addressRange, reservedAddresses: {} };
+  const { addressRange = null, asked: requested, ipv6, subnet } = network;
+  const pool = requested ?? { addressRange, reservedAddresses: {} };
   return {
     Name: network.name,
     Id: network.id,
@@ -279,24 +295,25 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
     EnableIPv6: ipv6 !== undefined,
     IPAM: {
       Driver: "default",
-      Options: asked?.ipamOptions ?? null,
+      Options: requested?.ipamOptions ?? null,
       Config: [
         ...(subnet === null ? [] : [writePool(subnet.block, subnet.gateway, pool)]),
         ...ipv6Pools(ipv6),
       ],
     },
-    Internal: asked?.internal ?? false,
-    Attachable: asked?.attachable ?? false,
+    Internal: requested?.internal ?? false,
+    Attachable: requested?.attachable ?? false,
     Ingress: false,
-    ConfigFrom: { Network: asked?.configFrom ?? "" },
-    ConfigOnly: asked?.configOnly ?? false,
-    Containers: detail === null ? {} : containersOn(network.id, network.name, detail.containers),
-    Options: asked?.driverOptions ?? network.driverOptions ?? {},
-    Labels: asked?.labels ?? {},
+    ConfigFrom: { Network: requested?.configFrom ?? "" },
+    ConfigOnly: requested?.configOnly ?? false,
+    Containers:
+      detail === null ? {} : writeAttachedContainers(network.id, network.name, detail.containers),
+    Options: requested?.driverOptions ?? network.driverOptions ?? {},
+    Labels: requested?.labels ?? {},
   };
 }
 
-/** A network as a task's JSON carries it. */
+/** Converts a network to the form that is embedded in a task's JSON. */
 export function writeAttachedNetwork(network: Network): object {
   const { spec } = network;
   return {
@@ -322,12 +339,12 @@ export function writeAttachedNetwork(network: Network): object {
   };
 }
 
-/** True for a network of the swarm. */
+/** Returns whether the network has swarm scope. */
 export function isSwarmNetwork(network: Network | LocalNetwork): network is Network {
   return "spec" in network;
 }
 
-function containersOn(
+function writeAttachedContainers(
   networkId: string,
   networkName: string,
   containers: readonly Container[],
@@ -358,7 +375,7 @@ function containersOn(
   return found;
 }
 
-function servicesOn(
+function writeAttachedServices(
   network: Network,
   swarm: NonNullable<NetworkDetail["verbose"]>,
 ): Readonly<Record<string, object>> {

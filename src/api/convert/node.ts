@@ -1,4 +1,4 @@
-/** Nodes from docker's JSON and back. */
+/** Converts nodes to and from Docker's JSON. */
 
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
@@ -10,7 +10,7 @@ import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { writeMeta } from "./stored.ts";
 
-/** The abilities of all our nodes, as the plugins that docker lists. */
+/** The built-in drivers of every node, which Docker lists as plugins. */
 const plugins = [
   { Type: "Log", Name: "journald" },
   { Type: "Log", Name: "json-file" },
@@ -35,7 +35,7 @@ export function readNodeSpec(body: unknown): NodeSpec {
   return spec;
 }
 
-/** A word of the API as the model's availability. Throws ShoalError("invalid"). */
+/** Parses an availability. Throws ShoalError("invalid") for an unknown value. */
 export function readAvailability(text: string): Availability {
   const word = text.toLowerCase();
   if (word === "active" || word === "pause" || word === "drain") return word;
@@ -48,7 +48,9 @@ function readRole(text: string): NodeRole {
   throw failure("invalid", `invalid Role: "${text}"`);
 }
 
-/** A node; `manager` for one that is a member of the Raft cluster. */
+/**
+ * Converts a node to Docker's JSON. `manager` is set if the node is a member of the Raft cluster.
+ */
 export function writeNode(
   node: Node,
   manager: ManagerStatus | undefined,

@@ -4,7 +4,7 @@ import type { ResourceChange } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import { GoJsonReader, isSet } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
-import { type Machine, readResources } from "./host-resources.ts";
+import { type HostCapabilities, readResources } from "./host-resources.ts";
 
 /** The fields of the request that only container create applies. */
 const fixedFields = [
@@ -25,7 +25,7 @@ const fixedFields = [
 /** `current` is the container's `HostConfig` as inspect shows it. Throws what `docker create` says of the same limits. */
 export function readResourceChange(
   body: unknown,
-  machine: Machine,
+  machine: HostCapabilities,
   current: object,
 ): { readonly change: ResourceChange; readonly warnings: readonly string[] } {
   const fields = GoJsonReader.root(body, "container update", "UpdateConfig");

@@ -79,7 +79,7 @@ test("a refusal before the first line has its status, a failed command its code"
 test.each([
   ["squash=1", 400, "experimental mode"],
   ["buildargs=[", 400, "is not valid JSON"],
-  ["memory=x", 400, "is no number"],
+  ["memory=x", 400, "is not a number"],
 ])("%s is refused", async (query, status, message) => {
   const answer = await build(query);
   expect(answer).toContain(` ${status} `);
