@@ -64,7 +64,7 @@ test("a manager whose disk is full refuses new services, keeps what it has, and 
     return answer.code === 0 ? null : answer.err;
   });
   expect(refusal).toMatch(
-    /the disk of this manager's Raft log has less than \d+ bytes left; free some room/,
+    /the disk of this manager's Raft log has less than \d+ bytes left; free up disk space/,
   );
   const accepted = (await manager.docker("service", "ls", "--format", "{{.Name}}"))
     .split("\n")

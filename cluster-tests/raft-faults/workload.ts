@@ -275,7 +275,7 @@ function outcomeOf(answer: Answer): Outcome {
   if (answer.kind === "unknown") return "unknown";
   if (answer.status === 200) return "ok";
   if (answer.text.includes("update out of sequence")) return "stale";
-  const isRefused = /bytes left; free some room|writes are under way/.test(answer.text);
+  const isRefused = /bytes left; free up disk space|writes are already in flight/.test(answer.text);
   return isRefused || (answer.status >= 400 && answer.status < 500) ? "refused" : "unknown";
 }
 

@@ -8,13 +8,13 @@ import { type Controller, noChange } from "./controller.ts";
 import { createControllerLoop } from "./controller-loop.ts";
 import { peerAddresses } from "./raft-node.ts";
 import { settle } from "./testing/clock.ts";
-import { type DispatcherWorld, setUp, status } from "./testing/dispatcher-world.ts";
+import { type DispatcherFixture, setUp, status } from "./testing/dispatcher-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode } from "./testing/rows.ts";
 
 afterEach(() => vi.restoreAllMocks());
 
-test.each<[string, (t: DispatcherWorld) => unknown]>([
+test.each<[string, (t: DispatcherFixture) => unknown]>([
   ["opening a session", (t) => t.connect("n1")],
   ["finding Raft's peers", (t) => peerAddresses(t.store)],
   [

@@ -35,7 +35,7 @@ describe("peerRejectionReason", () => {
       ["a demoted node as a known peer", "w", "r1", "is node m1", "is node m1"],
       ["a node without a row, under a new name", "x", "r9", null, null],
       ["a manager under a name that is not in its row", "m1", "r9", "is raft peer r1", null],
-      ["a demoted node, under any other name", "w", "r9", "is no manager", null],
+      ["a demoted node, under any other name", "w", "r9", "is not a manager", null],
     ],
   )("%s", (_what, nodeId, peer, led, alone) => {
     for (const [hasLeader, words] of [

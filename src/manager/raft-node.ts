@@ -241,7 +241,7 @@ class StoreRaftNode implements RaftNode {
     assert(snapshot.index > index, "a snapshot is newer than what is applied");
     this.#loadSnapshot(snapshot);
     this.#membershipApplied = true;
-    this.#proposals.skipped();
+    this.#proposals.onSnapshotInstalled();
   }
 
   #prepare(snapshot: Snapshot): Promise<void> | null {
@@ -269,7 +269,7 @@ class StoreRaftNode implements RaftNode {
   }
 
   #onTurnEnd(): void {
-    this.#reads.turned();
+    this.#reads.onTurnEnd();
     const status = this.status();
     // The core has already updated its membership, because it was notified of the applied entry
     // before this call.

@@ -104,7 +104,7 @@ test("a forwarded proposal that a snapshot may cover has an unknown outcome and 
     code: "unavailable",
     message: expect.stringContaining("unknown"),
   });
-  bench.proposals.skipped();
+  bench.proposals.onSnapshotInstalled();
   await unknown;
   // The other proposal had not been sent yet, so it continues.
   bench.result = { ok: true, index: null, term: null };

@@ -1,4 +1,6 @@
-/** Writes that wait to be seen applied: each is handed to the leader, and again until its entry comes back. */
+/**
+ * Tracks pending writes. Each is sent to the leader, and resent until its entry is applied locally.
+ */
 import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
@@ -14,53 +16,60 @@ import {
   tickMs,
 } from "./limits.ts";
 
-/** docker's words for a swarm without a leader; scripts match on them. */
+/** Docker's message for a swarm without a leader. Scripts match this text. */
 export const noLeaderText =
   "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 
 export interface Proposals {
-  /** Resolves with what the groups did. Rejects with ShoalError: "unavailable" (whether it was written may be unknown), "invalid". */
+  /**
+   * Resolves with the results of the groups. Rejects with ShoalError("invalid"), or with
+   * "unavailable", in which case the outcome may be unknown.
+   */
   propose(groups: readonly ActionGroup[], term?: number): Promise<Committed>;
-  /** An entry was applied: settles the proposal that waits for it. */
+  /** Resolves the proposal that is waiting for an applied entry. */
   applied(committed: Committed): void;
   /**
-   * A snapshot replaced entries that were not seen applied. Proposals already sent to a leader may be among them: a second
-   * copy would be refused as stale, and its caller would take a success for a failure.
+   * Rejects the proposals that were already sent, after a snapshot replaced unapplied entries. The
+   * snapshot may include them, so a resent copy could fail as stale even though the write
+   * succeeded.
    */
-  skipped(): void;
-  /** Nobody will be told of anything any more. */
+  onSnapshotInstalled(): void;
+  /** Rejects all pending proposals. */
   rejectAll(error: ShoalError): void;
 }
 
 interface Waiter {
   readonly data: Uint8Array;
-  /** The term of the leader that decided it; undefined for a write that any leader may take. */
+  /** The term in which the leader decided on this write. Undefined if any leader may accept it. */
   readonly term: number | undefined;
   readonly resolve: (committed: Committed) => void;
   readonly reject: (error: Error) => void;
-  /** It was handed to a leader: it may be in the log, here or elsewhere. */
+  /** True once the proposal was sent to a leader, so it may be in a log. */
   handedOver: boolean;
   forget: () => void;
 }
 
-/** Proposals to `core`; `wake` says that the core was told something. */
-export function createProposals(parts: {
+/** Creates the proposal tracker for `core`. It calls `wake` after each call to the core. */
+export function createProposals(options: {
   readonly core: RaftCore;
   readonly clock: Clock;
   readonly random: Random;
   readonly wake: () => void;
-  /** Absent: the timeouts do not adapt. */
+  /** If absent, the timeouts do not adapt. */
   readonly timeouts?: Timeouts;
 }): Proposals {
-  const { core, random, wake, timeouts } = parts;
-  const clock = monotonic(parts.clock);
-  const scaled = (usualMs: number): InstantMs =>
-    after(clock.now(), timeouts?.scaled(usualMs) ?? usualMs);
+  const { core, random, wake, timeouts } = options;
+  const clock = monotonic(options.clock);
+  const scaled = (baseMs: number): InstantMs =>
+    after(clock.now(), timeouts?.scaled(baseMs) ?? baseMs);
   const waiters = new Map<string, Waiter>();
 
-  /** Again until it is seen applied: the versions in it make a second one harmless. */
+  /**
+   * Submits a proposal, and repeats this until it is applied. Its version checks make a duplicate
+   * harmless.
+   */
   function submit(proposalId: string, waiter: Waiter, deadline: InstantMs): void {
-    if (waiter.term !== undefined && !leadsIn(core, waiter.term)) {
+    if (waiter.term !== undefined && !isLeaderInTerm(core, waiter.term)) {
       waiters.delete(proposalId);
       waiter.reject(failure("unavailable", "writing to the cluster's state: leadership was lost"));
       return;
@@ -72,21 +81,21 @@ export function createProposals(parts: {
       return;
     }
     waiter.handedOver ||= result.ok;
-    const look = (): void => {
+    const checkProgress = (): void => {
       if (waiters.get(proposalId) !== waiter) return;
-      // In our own log while we still lead, it only waits for a majority.
+      // If the entry is in this leader's own log, it only needs a quorum and is not resent.
       const inLog = result.ok && result.index !== null && core.status().term === result.term;
       if (clock.now() >= deadline) {
         waiters.delete(proposalId);
         waiter.reject(
-          failure("unavailable", `${waiter.handedOver ? unknownText : ""}${noLeaderText}`),
+          failure("unavailable", `${waiter.handedOver ? unknownOutcomeText : ""}${noLeaderText}`),
         );
-      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeResendMs), look);
+      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeResendMs), checkProgress);
       else submit(proposalId, waiter, deadline);
     };
     waiter.forget = clock.wakeAt(
       result.ok ? scaled(proposeResendMs) : after(clock.now(), tickMs),
-      look,
+      checkProgress,
     );
     wake();
   }
@@ -95,11 +104,11 @@ export function createProposals(parts: {
     propose(groups, term) {
       if (waiters.size >= proposalsMax) {
         return Promise.reject(
-          failure("unavailable", `${proposalsMax} writes are under way; try again`),
+          failure("unavailable", `${proposalsMax} writes are already in flight; try again`),
         );
       }
       const proposalId = random.id();
-      const data = encodeBody({ proposalId, at: parts.clock.now(), groups });
+      const data = encodeBody({ proposalId, at: options.clock.now(), groups });
       if (data.byteLength > entryBytesMax) {
         return Promise.reject(
           failure(
@@ -121,7 +130,7 @@ export function createProposals(parts: {
       waiter.forget();
       waiter.resolve(committed);
     },
-    skipped() {
+    onSnapshotInstalled() {
       for (const [proposalId, waiter] of waiters) {
         if (!waiter.handedOver) continue;
         waiters.delete(proposalId);
@@ -129,7 +138,7 @@ export function createProposals(parts: {
         waiter.reject(
           failure(
             "unavailable",
-            "writing to the cluster's state: this manager fell behind and was given a snapshot; whether it was written is unknown. Look, and try again",
+            "writing to the cluster's state: this manager fell behind and was given a snapshot; whether it was written is unknown. Check the current state before you try again",
           ),
         );
       }
@@ -144,10 +153,10 @@ export function createProposals(parts: {
   };
 }
 
-function leadsIn(core: RaftCore, term: number): boolean {
+function isLeaderInTerm(core: RaftCore, term: number): boolean {
   const status = core.status();
   return status.role === "leader" && status.term === term;
 }
 
-const unknownText =
+const unknownOutcomeText =
   "writing to the cluster's state: no answer in time; whether it was written is unknown. ";

@@ -1,4 +1,5 @@
-// Goal: linearizable reads share rounds, are asked again, and end. Method: a core that notes what it is asked.
+// Checks that linearizable reads share rounds, are retried and time out. The tests use a core that
+// records its calls.
 import { expect, test } from "vitest";
 import { failure } from "../lib/errors.ts";
 import type { RaftCore } from "../raft/types.ts";
@@ -23,11 +24,11 @@ function bench(seed = 1): { reads: Reads; asked: number[]; clock: TestClock; wok
   return { reads, asked, clock, woken: () => woken };
 }
 
-test("reads of one turn share a round; later ones start a new round", async () => {
+test("reads in the same event loop iteration share a round, and later ones start a new round", async () => {
   const { reads, asked, woken } = bench();
   const first = Promise.all([reads.linearize(), reads.linearize()]);
   expect(asked).toHaveLength(1);
-  reads.turned();
+  reads.onTurnEnd();
   const second = reads.linearize();
   expect(asked).toHaveLength(2);
   expect(woken()).toBe(2);
@@ -43,7 +44,7 @@ test("reads of one turn share a round; later ones start a new round", async () =
   await second;
 });
 
-test("read numbers begin elsewhere in each life of a manager", () => {
+test("read IDs start at a different number after each restart", () => {
   const starts = [1, 2, 3, 4, 5].map((seed) => {
     const { reads, asked } = bench(seed);
     reads.linearize().catch(expect.unreachable);
@@ -52,10 +53,10 @@ test("read numbers begin elsewhere in each life of a manager", () => {
   expect(new Set(starts).size).toBe(starts.length);
 });
 
-test("a lost request is sent again under its number, and given up in time", async () => {
+test("a lost request is resent with the same ID, and eventually times out", async () => {
   const { reads, asked, clock } = bench();
   const read = reads.linearize();
-  reads.turned();
+  reads.onTurnEnd();
   const refused = expect(read).rejects.toMatchObject({ code: "unavailable" });
   await clock.advance(readRetryMs);
   expect(asked).toEqual([asked[0], asked[0]]);
@@ -64,7 +65,7 @@ test("a lost request is sent again under its number, and given up in time", asyn
   const count = asked.length;
   await clock.advance(readTimeoutMs);
   expect(asked).toHaveLength(count);
-  // An answer that comes too late is nobody's.
+  // A late answer is ignored.
   reads.confirmed([asked[0] ?? 0]);
 });
 

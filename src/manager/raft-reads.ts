@@ -1,4 +1,7 @@
-/** Linearizable reads of one manager: all that are asked in one turn of the event loop share one round of the core. */
+/**
+ * A manager's linearizable reads. All reads in one event loop iteration share one round of the Raft
+ * core.
+ */
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
@@ -8,12 +11,15 @@ import { readRetryMs, readTimeoutMs } from "./limits.ts";
 import { noLeaderText } from "./raft-proposals.ts";
 
 export interface Reads {
-  /** Resolves when this manager's state holds everything that was committed when it was asked. Rejects with ShoalError("unavailable"). */
+  /**
+   * Resolves when the local state contains everything that was committed at the time of the call.
+   * Rejects with ShoalError("unavailable").
+   */
   linearize(): Promise<void>;
-  /** The core confirmed these, and what they must see is applied. */
+  /** Resolves reads that the core has confirmed and whose entries are applied. */
   confirmed(readIds: readonly number[]): void;
-  /** The core took the open round: later reads start a new one. */
-  turned(): void;
+  /** Closes the open round, so that later reads start a new one. */
+  onTurnEnd(): void;
   rejectAll(error: ShoalError): void;
 }
 
@@ -22,31 +28,35 @@ interface Read {
   forget: () => void;
 }
 
-/** Read numbers start at random, so that a late answer to an earlier process of this manager matches no read of this one. */
+/**
+ * Read IDs start at a random number, so that a late answer to an earlier process of this manager
+ * matches no current read.
+ */
 const READ_ID_START_MAX: number = 2 ** 40;
 
-/** Reads through `core`; `wake` says that the core was told something. */
-export function createReads(parts: {
+/** Creates the read tracker for `core`. It calls `wake` after each call to the core. */
+export function createReads(options: {
   readonly core: RaftCore;
   readonly clock: Clock;
   readonly random: Random;
   readonly wake: () => void;
-  /** Absent: the timeout does not adapt. */
+  /** If absent, the timeout does not adapt. */
   readonly timeouts?: Timeouts;
 }): Reads {
-  const { core, clock, random, wake, timeouts } = parts;
+  const { core, clock, random, wake, timeouts } = options;
   const reads = new Map<number, Read>();
   let nextReadId = 1 + random.below(READ_ID_START_MAX);
-  /** The round that is not drawn yet: one more may join. */
-  let open: Read | null = null;
+  /** The round that the core has not started yet, which more reads can join. */
+  let openRound: Read | null = null;
 
-  function ask(readId: number, read: Read, deadline: InstantMs): void {
+  function request(readId: number, read: Read, deadline: InstantMs): void {
     core.readIndex(readId);
     read.forget = clock.wakeAt(after(clock.now(), readRetryMs), () => {
       if (!reads.has(readId)) return;
-      // A lost request is sent again under its old number: an answer to either confirms the read.
+      // Resend a lost request with the same ID, because an answer to either request confirms the
+      // read.
       if (clock.now() < deadline) {
-        ask(readId, read, deadline);
+        request(readId, read, deadline);
         return;
       }
       reads.delete(readId);
@@ -59,16 +69,16 @@ export function createReads(parts: {
     linearize() {
       return new Promise<void>((resolve, reject) => {
         const settle = (error: Error | null): void => (error === null ? resolve() : reject(error));
-        if (open !== null) {
-          open.settle.push(settle);
+        if (openRound !== null) {
+          openRound.settle.push(settle);
           return;
         }
         const read: Read = { settle: [settle], forget: () => {} };
         const readId = nextReadId;
         nextReadId += 1;
         reads.set(readId, read);
-        open = read;
-        ask(readId, read, after(clock.now(), timeouts?.scaled(readTimeoutMs) ?? readTimeoutMs));
+        openRound = read;
+        request(readId, read, after(clock.now(), timeouts?.scaled(readTimeoutMs) ?? readTimeoutMs));
       });
     },
     confirmed(readIds) {
@@ -80,8 +90,8 @@ export function createReads(parts: {
         for (const settle of read.settle) settle(null);
       }
     },
-    turned() {
-      open = null;
+    onTurnEnd() {
+      openRound = null;
     },
     rejectAll(error) {
       for (const read of reads.values()) {
@@ -89,7 +99,7 @@ export function createReads(parts: {
         for (const settle of read.settle) settle(error);
       }
       reads.clear();
-      open = null;
+      openRound = null;
     },
   };
 }

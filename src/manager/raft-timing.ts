@@ -1,4 +1,7 @@
-/** Stretches Raft's election timeouts while this manager, its disk or its links to other managers are slow. */
+/**
+ * Extends Raft's election timeouts while this manager, its disk or its links to other managers are
+ * slow.
+ */
 import { type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Message } from "../raft/types.ts";
@@ -8,7 +11,7 @@ import { tickMs } from "./limits.ts";
 const expectedGapTicks = 2;
 /** A save of the Raft log is expected to take at most this long, in ms. */
 const expectedSaveMs = 200;
-/** Messages that a leader and its followers exchange all the time. */
+/** The kinds of messages that a leader and its followers exchange continuously. */
 const regularKinds: ReadonlySet<Message["kind"]> = new Set([
   "heartbeat",
   "heartbeat-reply",
@@ -23,7 +26,7 @@ export class RaftTiming {
   #heardAt: InstantMs;
   #stalledMsWhenHeard = 0;
   #savedAt: InstantMs;
-  /** Fraction of a tick that has passed for the election timeout. */
+  /** The fraction of a tick that has accumulated toward the election timeout. */
   #credit = 0;
 
   constructor(clock: Clock, timeouts: Timeouts) {
@@ -38,7 +41,10 @@ export class RaftTiming {
     return this.#clock.now() - this.#heardAt;
   }
 
-  /** Records a received message. A gap across an election is no delay: the previous leader was gone, not slow. */
+  /**
+   * Records a received message. A gap across an election is not counted as a delay, because the
+   * previous leader was gone rather than slow.
+   */
   noteMessage({ kind, term }: Message): void {
     if (!regularKinds.has(kind)) return;
     const { stalledMs, floor } = this.#timeouts;
@@ -50,9 +56,9 @@ export class RaftTiming {
   }
 
   /** Records a finished save. Saves that waited for the same sync count once. */
-  noteSave(begunAt: InstantMs): void {
+  noteSave(startedAt: InstantMs): void {
     const now = this.#clock.now();
-    this.#timeouts.noteDelay(now - Math.max(begunAt, this.#savedAt) - expectedSaveMs);
+    this.#timeouts.noteDelay(now - Math.max(startedAt, this.#savedAt) - expectedSaveMs);
     this.#savedAt = now;
   }
 

@@ -1,10 +1,13 @@
-/** Goal: a rehearsal foretells what then happens. How: the same loss, first tried on a copy, then in a world of nodes, seed by seed. */
+/**
+ * Checks that a simulated node loss predicts the real outcome. For each seed, the loss is simulated
+ * on a copy and then applied to a test cluster.
+ */
 import { describe, expect, test } from "vitest";
 import type { ServiceSpec } from "../model/service.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
-import { keepsMajority, rehearse } from "./rehearsal.ts";
+import { keepsMajority, simulateNodeLoss } from "./rehearsal.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
 import { createWorld, type World } from "./testing/world.ts";
@@ -22,13 +25,13 @@ async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<W
   return world;
 }
 const tried = (world: World, ...lost: readonly string[]) =>
-  rehearse({
+  simulateNodeLoss({
     rows: world.store.save(),
     lost: new Set(lost),
     losesLeader: false,
     now: world.clock.now(),
     random: createTestRandom(99),
-    turn: () => new Promise((resolve) => setImmediate(resolve)),
+    yieldToEventLoop: () => new Promise((resolve) => setImmediate(resolve)),
   });
 const replicated = (name: string, replicas: number, memoryBytes = 0) =>
   testServiceSpec({
@@ -38,7 +41,7 @@ const replicated = (name: string, replicas: number, memoryBytes = 0) =>
   });
 
 describe.each([1, 2, 3, 4])("seed %i", (seed) => {
-  test("the tasks that it says move do, to the nodes that it says", async () => {
+  test("tasks move to the predicted nodes", async () => {
     const world = await worldWith(seed, [replicated("web", 7 + seed), replicated("big", 3, 3e9)]);
     const index = world.store.view().index;
     const before = world.running("web").filter(({ nodeId }) => nodeId === "n2");
@@ -64,7 +67,7 @@ describe.each([1, 2, 3, 4])("seed %i", (seed) => {
   });
 });
 
-test("what does not fit any more is told with the reason, and a global task goes with its node", async () => {
+test("tasks that no longer fit are reported with the reason, and a global task is lost with its node", async () => {
   const world = await worldWith(1, [
     replicated("big", 5, 5e9),
     testServiceSpec({ name: "agent", mode: { kind: "global" } }),
@@ -82,7 +85,7 @@ test("what does not fit any more is told with the reason, and a global task goes
   ]);
 });
 
-test("a majority is counted among the managers that vote", () => {
+test("only voting managers count toward the quorum", () => {
   const managers = ["a", "b", "c"].map((id) => ({
     ...testNode(id, { manager: { raftId: `r${id}`, address: "" } }),
     meta: { version: 1, createdAt: 0, updatedAt: 0 },
@@ -92,7 +95,7 @@ test("a majority is counted among the managers that vote", () => {
   expect(keepsMajority(managers, voters, new Set(["a", "b"]))).toBe(false);
 });
 
-test("a cluster with more keys than one pass takes is rehearsed to its end", async () => {
+test("a cluster with more keys than fit in one pass is simulated to the end", async () => {
   const world = await worldWith(1, [replicated("web", 5)]);
   world.addNodes(...Array.from({ length: 2_100 }, (_, at) => `more${at}`));
   expect(await tried(world, "n2")).toHaveLength(1);

@@ -1,4 +1,7 @@
-/** Tries the loss of nodes on a copy of the cluster's rows: the real control loop decides, in a time of its own, and nothing is written. */
+/**
+ * Simulates the loss of nodes. The real control loop runs on a copy of the store with a simulated
+ * clock, and nothing is written to the cluster.
+ */
 
 import type { LossForecast } from "../backend/nodes.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
@@ -20,29 +23,32 @@ import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import { createSilenceController } from "./silence-controller.ts";
 
-/** The longest simulated time. It exceeds the default wait for a node that has a task's data. */
-const triedMsMax = 10 * 60_000;
-/** Start of a task whose service has none that ran yet. */
-const startMsUsual = 1_000;
-const stopMsUsual = 100;
+/** The maximum simulated time. It exceeds the default wait for a node that has a task's data. */
+const simulatedMsMax = 10 * 60_000;
+/** The assumed start time of a task if none of its service's tasks has run yet. */
+const defaultStartMs = 1_000;
+const defaultStopMs = 100;
 
 export interface RehearsalOptions {
   readonly rows: StoreSnapshot;
   readonly lost: ReadonlySet<string>;
-  /** The leader is among them: nodes get time to find the next one. */
+  /**
+   * True if the leader is among the lost nodes. The other nodes then get time to find the next
+   * leader.
+   */
   readonly losesLeader: boolean;
   readonly now: InstantMs;
   readonly random: Random;
-  /** Lets other work of this process go on, and promises settle. */
-  readonly turn: () => Promise<void>;
+  /** Yields to the event loop, so that other work runs and promises settle. */
+  readonly yieldToEventLoop: () => Promise<void>;
 }
 
-export async function rehearse(options: RehearsalOptions): Promise<LossForecast["tasks"]> {
-  const { rows, lost, losesLeader, random, turn } = options;
-  const clock = new OwnClock(options.now);
+export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossForecast["tasks"]> {
+  const { rows, lost, losesLeader, random, yieldToEventLoop: turn } = options;
+  const clock = new SimulatedClock(options.now);
   const store = createStore();
   (await runInSlices(store.prepareLoad(rows)))();
-  const before = await runInSlices(
+  const lostTasks = await runInSlices(
     filterInSteps(
       store.view().table("tasks").all(),
       (task) =>
@@ -52,8 +58,8 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
         !isTerminal(task.status.state),
     ),
   );
-  const write = writerOf(store, clock);
-  const nodes = new StandInNodes(store, clock, write, lost);
+  const write = createWriter(store, clock);
+  const nodes = new SimulatedNodes(store, clock, write, lost);
   const loop = createControllerLoop({
     store,
     clock,
@@ -67,7 +73,7 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
     ],
     stopwatch: () => performance.now(),
     proposer: {
-      // A timer, so that a long series of entries is not applied in one turn of the event loop.
+      // Use a timer, so that a long series of entries is not applied in one event loop iteration.
       propose: (groups) =>
         new Promise((resolve) => clock.wakeAt(clock.now(), () => resolve(write(groups)))),
     },
@@ -78,68 +84,70 @@ export async function rehearse(options: RehearsalOptions): Promise<LossForecast[
   loop.start();
   const [cluster = null] = store.view().table("clusters").all();
   const scale = heartbeatScale(store.view());
-  const noticedMs = losesLeader
+  const detectionMs = losesLeader
     ? leaderGraceMs * scale
     : silenceMs(cluster, { heartbeatMs: 0, scale });
-  clock.wakeAt(after(options.now, noticedMs), () => {
+  clock.wakeAt(after(options.now, detectionMs), () => {
     const view = store.view();
-    const rowsOf = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
+    const lostNodes = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
     const silence = { elapsedMs: 0, isMassOutage: false };
-    write(rowsOf.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
+    write(lostNodes.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
   });
-  const end = after(options.now, triedMsMax);
+  const end = after(options.now, simulatedMsMax);
   const isDone = () =>
-    clock.now() > after(options.now, noticedMs) &&
+    clock.now() > after(options.now, detectionMs) &&
     loop.isIdle() &&
-    before.every((task) => heirOf(store, task, lost)?.status.state === "running");
+    lostTasks.every((task) => findReplacement(store, task, lost)?.status.state === "running");
   do {
     await turn();
-    // A pass that was cut short goes on by a timer that is due already.
+    // A paused pass continues through a timer that is already due.
     if (!loop.isIdle()) clock.next(clock.now());
   } while (!isDone() && (!loop.isIdle() || clock.next(end)));
   loop.stop();
   nodes.stop();
-  return await runInSlices(mapInSteps(before, (task) => outcomeOf(store, task, lost, options.now)));
+  return await runInSlices(
+    mapInSteps(lostTasks, (task) => taskOutcome(store, task, lost, options.now)),
+  );
 }
 
-/** The task that has the place of a lost one now; undefined: none. */
-function heirOf(store: Store, task: Task, lost: ReadonlySet<string>): Task | undefined {
-  const place = `${task.serviceId}/${slotKey(task)}`;
-  return [...store.view().table("tasks").by("slot", place)].find(
+/** Returns the task that has replaced a lost task, if any. */
+function findReplacement(store: Store, task: Task, lost: ReadonlySet<string>): Task | undefined {
+  const slotIndexKey = `${task.serviceId}/${slotKey(task)}`;
+  return [...store.view().table("tasks").by("slot", slotIndexKey)].find(
     ({ nodeId, desired }) => isBefore(desired, "complete") && !lost.has(nodeId ?? ""),
   );
 }
 
-function outcomeOf(
+function taskOutcome(
   store: Store,
   task: Task,
   lost: ReadonlySet<string>,
-  begun: InstantMs,
+  startedAt: InstantMs,
 ): LossForecast["tasks"][number] {
-  const heir = heirOf(store, task, lost);
-  const runs = heir?.status.state === "running";
+  const replacement = findReplacement(store, task, lost);
+  const isRunning = replacement?.status.state === "running";
   const volumes = task.spec.container.mounts.flatMap(({ kind, source }) =>
     kind === "volume" && source !== null ? [source] : [],
   );
   return {
     name: `${task.serviceName}${task.slot > 0 ? `.${formatSlot(task)}` : ""}`,
     fromNodeId: task.nodeId ?? "",
-    toNodeId: runs ? heir.nodeId : null,
-    afterMs: runs ? heir.status.at - begun : null,
-    reason: runs ? "" : whyNot(task, heir),
-    volumes: runs ? volumes : [],
+    toNodeId: isRunning ? replacement.nodeId : null,
+    afterMs: isRunning ? replacement.status.at - startedAt : null,
+    reason: isRunning ? "" : notRunningReason(task, replacement),
+    volumes: isRunning ? volumes : [],
   };
 }
 
-function whyNot(task: Task, heir: Task | undefined): string {
-  if (heir !== undefined) return heir.status.error ?? heir.status.message;
+function notRunningReason(task: Task, replacement: Task | undefined): string {
+  if (replacement !== undefined) return replacement.status.error ?? replacement.status.message;
   return task.slot > 0
-    ? "nothing takes its place, as its restart policy says"
+    ? "its restart policy does not replace it"
     : "its service runs once on each node";
 }
 
-/** Commits to the copy alone. */
-function writerOf(store: Store, clock: Clock): (groups: readonly ActionGroup[]) => Committed {
+/** Returns a function that commits groups only to the copied store. */
+function createWriter(store: Store, clock: Clock): (groups: readonly ActionGroup[]) => Committed {
   let { index } = store.view();
   return (groups: readonly ActionGroup[]) => {
     index += 1;
@@ -147,19 +155,22 @@ function writerOf(store: Store, clock: Clock): (groups: readonly ActionGroup[]) 
   };
 }
 
-/** Nodes that do as they are told, each task as fast as its service's tasks did. */
-class StandInNodes {
+/**
+ * Simulated nodes that move tasks to their desired state. A task starts as fast as its service's
+ * earlier tasks did.
+ */
+class SimulatedNodes {
   readonly #store: Store;
-  readonly #clock: OwnClock;
-  readonly #write: ReturnType<typeof writerOf>;
+  readonly #clock: SimulatedClock;
+  readonly #write: ReturnType<typeof createWriter>;
   readonly #lost: ReadonlySet<string>;
   readonly #startMs = new Map<string, number>();
   readonly stop: () => void;
 
   constructor(
     store: Store,
-    clock: OwnClock,
-    write: ReturnType<typeof writerOf>,
+    clock: SimulatedClock,
+    write: ReturnType<typeof createWriter>,
     lost: ReadonlySet<string>,
   ) {
     this.#store = store;
@@ -170,41 +181,41 @@ class StandInNodes {
       for (const change of changes) {
         if (change.table !== "tasks" || change.after === null) continue;
         const { before, after: task } = change;
-        const isNews =
+        const hasChanged =
           before?.status.state !== task.status.state || before.desired !== task.desired;
-        if (isNews && !lost.has(task.nodeId ?? "")) this.#act(task);
+        if (hasChanged && !lost.has(task.nodeId ?? "")) this.#handleTask(task);
       }
     });
   }
 
-  #act(task: Task): void {
+  #handleTask(task: Task): void {
     const { state } = task.status;
     if (isBefore(state, "assigned") || isTerminal(state)) return;
-    if (isTerminal(task.desired)) this.#later(task, stopMsUsual, "shutdown");
-    else if (task.desired === "ready" && state !== "ready") this.#later(task, 0, "ready");
+    if (isTerminal(task.desired)) this.#scheduleState(task, defaultStopMs, "shutdown");
+    else if (task.desired === "ready" && state !== "ready") this.#scheduleState(task, 0, "ready");
     else if (task.desired !== "ready" && state !== "running") {
-      this.#later(task, this.#startOf(task.serviceId), "running");
+      this.#scheduleState(task, this.#medianStartMs(task.serviceId), "running");
     }
   }
 
-  /** The middle one of how long the service's tasks took. */
-  #startOf(serviceId: string): number {
-    const known = this.#startMs.get(serviceId);
-    if (known !== undefined) return known;
-    const took = [...this.#store.view().table("tasks").by("service", serviceId)]
+  /** Returns the median start time of the service's tasks. */
+  #medianStartMs(serviceId: string): number {
+    const cached = this.#startMs.get(serviceId);
+    if (cached !== undefined) return cached;
+    const durations = [...this.#store.view().table("tasks").by("service", serviceId)]
       .flatMap(({ runningAt, meta }) => (runningAt ? [runningAt - meta.createdAt] : []))
       .sort((a, b) => a - b);
-    const usual = took[Math.floor(took.length / 2)] ?? startMsUsual;
-    this.#startMs.set(serviceId, usual);
-    return usual;
+    const median = durations[Math.floor(durations.length / 2)] ?? defaultStartMs;
+    this.#startMs.set(serviceId, median);
+    return median;
   }
 
-  #later({ id }: Task, delayMs: number, state: TaskState): void {
+  #scheduleState({ id }: Task, delayMs: number, state: TaskState): void {
     this.#clock.wakeAt(after(this.#clock.now(), delayMs), () => {
       const task = this.#store.view().table("tasks").get(id);
       if (task === undefined || this.#lost.has(task.nodeId ?? "")) return;
       if (!isBefore(task.status.state, state)) return;
-      // The task has another desired state by now.
+      // The task's desired state has changed in the meantime.
       if (isTerminal(task.desired) !== isTerminal(state)) return;
       const at = this.#clock.now();
       const status = { ...task.status, state, message: state, error: null, at, appliedAt: at };
@@ -214,8 +225,8 @@ class StandInNodes {
   }
 }
 
-/** Time that goes on only when it is told to, from one timer to the next. */
-class OwnClock implements Clock {
+/** A clock that advances only on request, from one timer to the next. */
+class SimulatedClock implements Clock {
   #now: InstantMs;
   readonly #timers = new Set<{ readonly at: InstantMs; readonly callback: () => void }>();
 
@@ -233,7 +244,10 @@ class OwnClock implements Clock {
     return () => void this.#timers.delete(timer);
   }
 
-  /** Goes to the next timer and fires those that are due then, for one slice. Returns false if there is none until `end`. */
+  /**
+   * Advances to the next timer and fires the timers that are due, for one time slice. Returns false
+   * if none is due by `end`.
+   */
   next(end: InstantMs): boolean {
     let first = Number.POSITIVE_INFINITY;
     for (const { at } of this.#timers) first = Math.min(first, at);
@@ -249,7 +263,7 @@ class OwnClock implements Clock {
   }
 }
 
-/** Whether the managers that are left are a majority of those that vote. */
+/** Returns whether the remaining managers are a majority of the voters. */
 export function keepsMajority(
   nodes: readonly Node[],
   voters: readonly string[],

@@ -1,4 +1,7 @@
-/** Goal: a node's role follows its spec, whatever state the node is in and whatever an earlier release wrote. How: the roles controller on a real store. */
+/**
+ * Checks that a node's role follows its spec, regardless of the node's state and of what an earlier
+ * release wrote.
+ */
 import { expect, test } from "vitest";
 import type { Node } from "../model/node.ts";
 import { aDescription, aNode, instant } from "../model/testing/rows.ts";

@@ -1,11 +1,14 @@
-/** Controller of roles: keeps a node's role equal to its spec, gives a promoted node its Raft id, and removes a demoted node's manager record once Raft has removed it. */
+/**
+ * The roles controller keeps a node's role equal to its spec. It assigns a Raft ID to a promoted
+ * node, and deletes a demoted node's manager record once Raft has removed it.
+ */
 
 import { type Node, withoutManager } from "../model/node.ts";
 import type { PeerId } from "../raft/types.ts";
 import { updateRow } from "../store/actions.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
 
-/** `members` are the peers of Raft's membership as applied here; it is asked anew each time. */
+/** `members` returns the peers in the locally applied Raft membership. */
 export function createRolesController(members: () => ReadonlySet<PeerId>): Controller {
   return {
     name: "roles",
@@ -39,7 +42,7 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
   };
 }
 
-/** How soon to look whether Raft let a demoted manager go. */
+/** The interval between checks of whether Raft has removed a demoted manager. */
 const requeueMs = 200;
 
 function update(node: Node, changed: Partial<Omit<Node, "id" | "meta">>): Decision {

@@ -1,7 +1,7 @@
 /**
- * Records in each down node's row how long the node has been down, and whether it is part of a
- * mass outage. The duration is measured on the monotonic clock, so setting a wall clock ends no
- * wait. A new leader continues from the recorded duration, which can only lengthen a wait.
+ * Records in each down node's row how long the node has been down, and whether it is part of a mass
+ * outage. The duration is measured on the monotonic clock, so setting the wall clock does not end
+ * any wait. A new leader continues from the recorded duration, which can only lengthen a wait.
  */
 import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Node, NodeSilence } from "../model/node.ts";
@@ -12,12 +12,15 @@ import { isSilent, stageDurationsMs, waitsDiffer } from "./silence-policy.ts";
 
 /** Nodes that go down within this time of each other count as one outage. */
 const outageWindowMs = 60_000;
-/** Between stages, the duration is recorded at this interval or at a quarter of itself, whichever is longer. */
+/**
+ * Between stages, the duration is recorded after this interval or after a quarter of the elapsed
+ * time, whichever is longer.
+ */
 const checkpointMsMin = 30_000;
-/** The most nodes that the warning of `docker info` names. */
+/** The maximum number of nodes that the `docker info` warning lists. */
 const namedNodesMax = 10;
-/** There is one key, because a mass outage is a property of all nodes. */
-const everything = "silence";
+/** The controller has a single key, because a mass outage depends on all nodes. */
+const controllerKey = "silence";
 
 export function createSilenceController(wallClock: Clock): Controller {
   const clock = monotonic(wallClock);
@@ -36,13 +39,13 @@ export function createSilenceController(wallClock: Clock): Controller {
     name: "silence",
     keysAtStart() {
       downSince.clear();
-      return [everything];
+      return [controllerKey];
     },
     keysForChange(change) {
       if (change.table === "nodes" && change.before !== null) {
         if (!isSameSilence(change.before, change.after)) downSince.delete(change.before.id);
       }
-      return matters(change) ? [everything] : [];
+      return isRelevantChange(change) ? [controllerKey] : [];
     },
     reconcile(_key, view, now): Decision {
       const nodes = [...view.table("nodes").all()];
@@ -61,7 +64,7 @@ export function createSilenceController(wallClock: Clock): Controller {
           nextInMs = Math.min(nextInMs, dueMs - elapsed);
           continue;
         }
-        // When a mass outage ends, the nodes that are still down get their full waits.
+        // When a mass outage ends, the waits of the nodes that are still down start over.
         const restarts = wasMassOutage && !isMassOutage;
         const silence = { ...node.silence, elapsedMs: restarts ? 0 : elapsed, isMassOutage };
         groups.push([updateRow("nodes", node, { silence })]);
@@ -80,13 +83,16 @@ export function massOutageWarnings(view: View): readonly string[] {
   if (silent.length > names.length) names.push(`and ${silent.length - names.length} more`);
   return [
     `WARNING: ${silent.length} of ${nodes.length} nodes fell silent together (${names.join(", ")}). ` +
-      "The swarm gives none of their tasks up for good: their containers continue when the nodes return, " +
+      "None of their tasks is abandoned permanently: their containers resume when the nodes return, " +
       "and tasks wait for the nodes that have their volumes. Check the network. " +
       'If a node is lost, run "docker node rm --force NODE".',
   ];
 }
 
-/** Returns the nodes that fell silent together, if they are more than one and more than a third. */
+/**
+ * Returns the nodes that went silent together, if there are at least two and they are more than a
+ * third of the nodes.
+ */
 function massOutage(nodes: readonly Node[], elapsedMs: (node: Node) => number): ReadonlySet<Node> {
   // A drained node is out of service on purpose, and a node that failed long ago is not part of this outage.
   const inService = nodes.filter(({ spec }) => spec.availability !== "drain");
@@ -104,13 +110,13 @@ function nextRecordMs({ elapsedMs }: NodeSilence, stages: readonly number[]): nu
   return Math.min(checkpointMs, stages.find((stageMs) => stageMs > elapsedMs) ?? checkpointMs);
 }
 
-/** Returns false if the node's silence ended, or if its duration counts from zero again. */
-function isSameSilence(before: Node, now: Node | null): boolean {
-  if (before.state !== "down" || now?.state !== "down") return false;
-  return before.silence?.isMassOutage !== true || now.silence?.isMassOutage === true;
+/** Returns false if the node's silence has ended or its duration was reset. */
+function isSameSilence(before: Node, updated: Node | null): boolean {
+  if (before.state !== "down" || updated?.state !== "down") return false;
+  return before.silence?.isMassOutage !== true || updated.silence?.isMassOutage === true;
 }
 
-function matters(change: Change): boolean {
+function isRelevantChange(change: Change): boolean {
   if (change.table === "nodes") {
     return change.after === null || [change.before?.state, change.after.state].includes("down");
   }

@@ -1,4 +1,4 @@
-/** How long the swarm waits for a silent node before each stage of giving it up. */
+/** Defines how long the swarm waits for a silent node before each stage of failover. */
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Node } from "../model/node.ts";
 import type { ServiceSpec } from "../model/service.ts";
@@ -6,7 +6,10 @@ import type { Labels } from "../model/stored.ts";
 import { isPerSlot, localVolumes, writableExternalMounts } from "../model/task-volumes.ts";
 import type { View } from "../store/types.ts";
 
-/** The time in which a node can return and keep its containers although replacements run. */
+/**
+ * The time within which a node can return and keep its containers, even if replacements are
+ * running.
+ */
 export const defaultNodeGraceMs = 60_000;
 /** The time that a task waits for the node that has the only copy of its data. */
 export const defaultDataWaitMs = 300_000;
@@ -26,7 +29,7 @@ export function isDownFor(node: Node, durationMs: number): boolean {
 }
 
 /** Returns true if an irreversible stage may begin. None begins during a mass outage. */
-export function mayGiveUp(node: Node, afterMs: number): boolean {
+export function mayAbandonTasks(node: Node, afterMs: number): boolean {
   return isDownFor(node, afterMs) && node.silence?.isMassOutage !== true;
 }
 
@@ -39,9 +42,9 @@ export function nodeGraceMs({ labels }: ServiceSpec, view: View): number {
 }
 
 /**
- * Returns how long a task of the service waits for the silent node that has its volumes. During
- * a mass outage, the only copy of some data is awaited without limit, and a replica waits as long
- * as such a task normally does.
+ * Returns how long a task of the service waits for the silent node that has its volumes. During a
+ * mass outage, a task waits indefinitely for the only copy of its data, and a replica waits for the
+ * swarm's full data wait.
  */
 export function dataWaitMs(spec: ServiceSpec, node: Node, view: View): number {
   const isOnlyCopy = hasOneTask(spec) || localVolumes(spec.task.container).some(isPerSlot);

@@ -1,4 +1,6 @@
-/** Goal: snapshots come each interval, and those of two managers of one cluster never at the same entry. */
+/**
+ * Checks that snapshots are taken once per interval, and never at the same entry on two managers.
+ */
 import { expect, test } from "vitest";
 import { snapshotDue } from "./snapshot-due.ts";
 
@@ -10,7 +12,7 @@ function placesOf(self: string, voters: readonly string[], interval: number, thr
   return places;
 }
 
-test("each voter, and a learner, has places of its own, an interval apart", () => {
+test("each voter and learner takes snapshots at its own offset, one interval apart", () => {
   const voters = ["a", "b", "c"];
   const all = [...voters, "learner"].map((id) => placesOf(id, voters, 100, 1_000));
   for (const places of all) {
@@ -23,12 +25,12 @@ test("each voter, and a learner, has places of its own, an interval apart", () =
   expect(new Set(flat).size).toBe(flat.length);
 });
 
-test("entries that are applied many at a time are covered at once, and no place is made up for", () => {
+test("a large batch of applied entries causes one snapshot, and missed ones are not repeated", () => {
   expect(snapshotDue(990, 0, 100, "a", ["a"])).toBe(true);
   expect(snapshotDue(999, 990, 100, "a", ["a"])).toBe(false);
   expect(snapshotDue(1_000, 990, 100, "a", ["a"])).toBe(true);
 });
 
-test("an interval of one entry covers each", () => {
+test("an interval of one takes a snapshot after every entry", () => {
   expect(placesOf("b", ["a", "b", "c"], 1, 5)).toEqual([1, 2, 3, 4, 5]);
 });

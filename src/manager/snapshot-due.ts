@@ -1,11 +1,15 @@
-/** When a manager takes a snapshot: each so many entries, and no two managers of a cluster at the same entry. */
+/**
+ * Decides when a manager takes a snapshot. Snapshots are periodic, and no two managers take one at
+ * the same entry.
+ */
 import { assert } from "../lib/assert.ts";
 import type { PeerId } from "../raft/types.ts";
 
 /**
- * Whether a snapshot of `applied` is due, at most `interval` entries after the last one. Making one takes the event loop
- * and the disk for some milliseconds. Were all to do that at the same entry, every write of that moment would wait for
- * it; so each voter has its own places, spread evenly over the interval, and the others commit meanwhile.
+ * Returns whether a snapshot is due at `applied`, which is at most `interval` entries after the
+ * last one. A snapshot occupies the event loop and the disk for a few milliseconds. Each voter has
+ * its own offset within the interval, so that the others can keep committing writes in the
+ * meantime.
  */
 export function snapshotDue(
   applied: number,
@@ -14,12 +18,12 @@ export function snapshotDue(
   self: PeerId,
   voters: readonly PeerId[],
 ): boolean {
-  assert(interval >= 1, "a snapshot covers something new");
-  assert(applied >= last, "a snapshot is of what was applied");
-  // Asked in each turn: counted, not sorted.
+  assert(interval >= 1, "the snapshot interval is at least 1");
+  assert(applied >= last, "the last snapshot is not ahead of the applied index");
+  // This runs in every event loop iteration, so count instead of sorting.
   let rank = 0;
   for (const voter of voters) if (voter < self) rank += 1;
   const offset = Math.floor((rank * interval) / (voters.length + 1));
-  const place = (index: number): number => Math.floor((index + offset) / interval);
-  return place(applied) > place(last);
+  const period = (index: number): number => Math.floor((index + offset) / interval);
+  return period(applied) > period(last);
 }

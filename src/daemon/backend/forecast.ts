@@ -5,7 +5,7 @@ import type { Random } from "../../lib/random.ts";
 import { runInSlices, TimeSlices } from "../../lib/time-slices.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import type { Manager } from "../../manager/manager.ts";
-import { keepsMajority, rehearse } from "../../manager/rehearsal.ts";
+import { keepsMajority, simulateNodeLoss } from "../../manager/rehearsal.ts";
 import { saveInSteps } from "../../store/pinned-reads.ts";
 
 /** Stops when `signal` is aborted. */
@@ -20,13 +20,13 @@ export async function forecastLoss(
   const { membership, leader } = raft.status();
   if (!keepsMajority(nodes, membership.voters, lost)) return { keepsMajority: false, tasks: [] };
   const slices = new TimeSlices(parts.signal);
-  const tasks = await rehearse({
+  const tasks = await simulateNodeLoss({
     rows: await runInSlices(saveInSteps(store)),
     lost,
     losesLeader: nodes.some(({ id, manager }) => lost.has(id) && manager?.raftId === leader),
     now: parts.clock.now(),
     random: parts.random,
-    turn: () => slices.next(),
+    yieldToEventLoop: () => slices.next(),
   });
   return { keepsMajority: true, tasks };
 }

@@ -65,7 +65,9 @@ describe("a manager that greets as another one", () => {
         poser.transport.send([heartbeat("a", "b", 1)]);
         return b.warnings.length > 0;
       }, "a refusal");
-      expect(b.warnings[0]).toContain("raft peer a is node a, the certificate is that of node c");
+      expect(b.warnings[0]).toContain(
+        "raft peer a is node a, but the certificate belongs to node c",
+      );
       real.transport.setPeers(new Map([["b", b.address]]));
       await until(() => {
         poser.transport.send([heartbeat("a", "b", 1)]);
@@ -88,7 +90,9 @@ describe("a manager that greets as another one", () => {
         b.transport.send([heartbeat("b", "a", 1)]);
         return b.warnings.length > 1;
       }, "two refusals");
-      expect(b.warnings[0]).toContain("raft peer a is node a, the certificate is that of node c");
+      expect(b.warnings[0]).toContain(
+        "raft peer a is node a, but the certificate belongs to node c",
+      );
       expect(poser.messages).toEqual([]);
     } finally {
       for (const manager of [poser, b]) await manager.close();
@@ -153,7 +157,7 @@ async function open(
       const owner = rows.get(peer);
       return owner === undefined || owner === holder
         ? null
-        : `raft peer ${peer} is node ${owner}, the certificate is that of node ${holder}`;
+        : `raft peer ${peer} is node ${owner}, but the certificate belongs to node ${holder}`;
     }),
   );
   const messages: Message[] = [];

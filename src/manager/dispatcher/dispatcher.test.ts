@@ -6,7 +6,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { createTestChannel } from "../testing/channel.ts";
 import { settle } from "../testing/clock.ts";
-import { beat, type Pair, setUp, status } from "../testing/dispatcher-world.ts";
+import { type Pair, sendHeartbeats, setUp, status } from "../testing/dispatcher-fixture.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testDescription } from "../testing/rows.ts";
 import { createDispatcher } from "./dispatcher.ts";
@@ -49,13 +49,13 @@ describe("a session", () => {
     t.proposer.commit([updateRow("nodes", t.node("n1"), { state: "unknown" })]);
     t.proposer.unavailable = true;
     const pair = t.connect("n1");
-    await beat(t, [pair], 1_000);
+    await sendHeartbeats(t, [pair], 1_000);
     expect([kinds(pair).includes("registered"), t.node("n1").state]).toEqual([false, "unknown"]);
     t.proposer.unavailable = false;
-    await beat(t, [pair], 1_000);
+    await sendHeartbeats(t, [pair], 1_000);
     expect(t.node("n1").state).toBe("ready");
-    pair.say({ kind: "describe", description: testDescription({ hostname: "another" }) });
-    await beat(t, [pair], 1_000);
+    pair.deliver({ kind: "describe", description: testDescription({ hostname: "another" }) });
+    await sendHeartbeats(t, [pair], 1_000);
     expect(t.node("n1").description?.hostname).toBe("another");
     expect(kinds(pair).filter((kind) => kind === "registered")).toHaveLength(1);
   });
@@ -67,7 +67,7 @@ describe("a session", () => {
     t.proposer.commit([
       updateRow("nodes", t.node("n1"), { state: "down", stateMessage: "silent" }),
     ]);
-    await beat(t, [pair], 500);
+    await sendHeartbeats(t, [pair], 500);
     expect(t.node("n1")).toMatchObject({ state: "ready", stateMessage: "" });
   });
 
@@ -112,7 +112,7 @@ describe("a session", () => {
     const first = t.connect("n1");
     const second = t.connect("n1");
     expect(goodbyes(first)[0]?.reason).toBe("superseded");
-    await beat(t, [second], 6_000);
+    await sendHeartbeats(t, [second], 6_000);
     expect(t.node("n1").state).toBe("ready");
   });
 
@@ -120,7 +120,7 @@ describe("a session", () => {
     const t = setUp();
     const original = t.connect("n1", { instance: "a" });
     const copy = t.connect("n1", { instance: "b" });
-    await beat(t, [original], 2_000);
+    await sendHeartbeats(t, [original], 2_000);
     expect(goodbyes(copy)[0]?.reason).toBe("duplicate");
     expect(original.closed()).toBeNull();
   });
@@ -129,7 +129,7 @@ describe("a session", () => {
     const t = setUp();
     const killed = t.connect("n1", { instance: "a" });
     const next = t.connect("n1", { instance: "b" });
-    await beat(t, [], 2_000);
+    await sendHeartbeats(t, [], 2_000);
     expect(goodbyes(killed)[0]?.reason).toBe("superseded");
     expect(kinds(next)).toContain("welcome");
   });
@@ -154,7 +154,7 @@ describe("a session", () => {
       statuses: [],
     };
     const message = typeof said === "object" && said !== null ? { ...hello, ...said } : said;
-    pair.say(message as ToManager);
+    pair.deliver(message as ToManager);
     await t.clock.advance(100);
     expect(pair.closed()).not.toBeNull();
     expect(t.store.digest()).toBe(before);
@@ -185,9 +185,9 @@ describe("liveness", () => {
     const t = setUp();
     const silent = t.connect("n1");
     const beating = t.connect("n2");
-    await beat(t, [beating], 2_500);
+    await sendHeartbeats(t, [beating], 2_500);
     expect(t.node("n1").state).toBe("ready");
-    await beat(t, [beating], 1_000);
+    await sendHeartbeats(t, [beating], 1_000);
     expect(t.node("n1").state).toBe("down");
     expect(t.node("n1").stateMessage).toBe('heartbeat failure for node in "ready" state');
     expect(silent.closed()).toBe("heartbeats missed");
@@ -214,9 +214,9 @@ describe("liveness", () => {
       const spec = { ...cluster.spec, ...period };
       t.proposer.commit([updateRow("clusters", cluster, { spec })]);
       if (hangsUp) pair.hangUp();
-      await beat(t, [other], 3_000 * seconds - 1_000);
+      await sendHeartbeats(t, [other], 3_000 * seconds - 1_000);
       expect(t.node("n1").state).toBe("ready");
-      await beat(t, [other], 2_000);
+      await sendHeartbeats(t, [other], 2_000);
       expect(t.node("n1").state).toBe("down");
     },
   );
@@ -225,9 +225,9 @@ describe("liveness", () => {
     const t = setUp();
     const other = t.connect("n2");
     t.connect("n1").hangUp();
-    await beat(t, [other], reconnectGraceMs - 500);
+    await sendHeartbeats(t, [other], reconnectGraceMs - 500);
     expect(t.node("n1").state).toBe("ready");
-    await beat(t, [other], 1_000);
+    await sendHeartbeats(t, [other], 1_000);
     expect(t.node("n1").state).toBe("down");
   });
 
@@ -236,16 +236,16 @@ describe("liveness", () => {
     t.connect("n1").hangUp();
     await t.clock.advance(reconnectGraceMs - 100);
     const again = t.connect("n1");
-    await beat(t, [again], 10_000);
+    await sendHeartbeats(t, [again], 10_000);
     expect(t.node("n1").state).toBe("ready");
   });
 
   test("a new leader gives nodes time to find it", async () => {
     const t = setUp();
     const found = t.connect("n1");
-    await beat(t, [found], leaderGraceMs - 500);
+    await sendHeartbeats(t, [found], leaderGraceMs - 500);
     expect(t.node("n2").state).toBe("ready");
-    await beat(t, [found], 1_000);
+    await sendHeartbeats(t, [found], 1_000);
     expect(t.node("n2").state).toBe("down");
     expect(t.node("n1").state).toBe("ready");
   });
@@ -266,7 +266,7 @@ describe("assignments", () => {
     if (diff?.kind !== "assign-diff") throw new Error("no difference");
     expect([diff.from, diff.revision]).toEqual([1, 2]);
     expect(diff.put.tasks.map(({ id }) => id)).toEqual(["a", "b"]);
-    pair.say({ kind: "applied", revision: 2 });
+    pair.deliver({ kind: "applied", revision: 2 });
     expect(t.dispatcher.sessions()[0]?.appliedRevision).toBe(2);
     t.proposer.commit([updateRow("tasks", t.task("a"), { desired: "shutdown" })]);
     t.proposer.commit([
@@ -312,14 +312,14 @@ describe("statuses", () => {
     const pair = t.connect("n1");
     await t.clock.advance(10);
     const entries = t.proposer.entries.length;
-    pair.say({
+    pair.deliver({
       kind: "status",
       updates: [
         { taskId: "a", status: status("preparing") },
         { taskId: "b", status: status("running", { pid: 7 }) },
       ],
     });
-    pair.say({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
+    pair.deliver({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
     await t.clock.advance(10);
     expect(t.proposer.entries.length - entries).toBe(1);
     const { state, appliedAt } = t.task("a").status;
@@ -339,11 +339,11 @@ describe("statuses", () => {
     t.addTask("a", "n1");
     t.addTask("other", "n2", "running");
     const pair = t.connect("n1");
-    pair.say({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
+    pair.deliver({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
     await t.clock.advance(10);
     const before = t.store.digest();
     const sent = pair.sent.length;
-    pair.say({ kind: "status", updates: [{ taskId, status: one as TaskStatus }] });
+    pair.deliver({ kind: "status", updates: [{ taskId, status: one as TaskStatus }] });
     await t.clock.advance(10);
     expect(t.store.digest()).toBe(before);
     expect(pair.sent.slice(sent)).toEqual([{ kind: "status-stored", taskIds: [taskId] }]);
@@ -362,7 +362,7 @@ describe("statuses", () => {
       { taskId: "a", status: { ...status("running"), message: null } },
       { taskId: "a", status: { ...status("running"), at: "now" } },
     ];
-    pair.say({ kind: "status", updates: bad as never });
+    pair.deliver({ kind: "status", updates: bad as never });
     await t.clock.advance(10);
     expect(t.store.digest()).toBe(before);
   });
@@ -373,7 +373,7 @@ describe("statuses", () => {
     const pair = t.connect("n1");
     await t.clock.advance(10);
     t.proposer.unavailable = true;
-    pair.say({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
+    pair.deliver({ kind: "status", updates: [{ taskId: "a", status: status("running") }] });
     await t.clock.advance(1_000);
     expect(t.task("a").status.state).toBe("assigned");
     t.proposer.unavailable = false;
@@ -422,7 +422,7 @@ test("a leader that was paused first reads its queued messages", async () => {
   heldUpMs = 10_000;
   // The deadline timer fires late, while a heartbeat is still unread.
   await t.clock.advance(1_000);
-  pair.say({ kind: "heartbeat", sequence: 1 });
+  pair.deliver({ kind: "heartbeat", sequence: 1 });
   await t.clock.advance(1_000);
   expect(t.node("n1").state).toBe("ready");
   expect(pair.closed()).toBeNull();

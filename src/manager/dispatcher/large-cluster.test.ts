@@ -1,10 +1,15 @@
 import { expect, test } from "vitest";
 import { insertRow, updateRow } from "../../store/actions.ts";
-import { beat, type DispatcherWorld, type Pair, setUp } from "../testing/dispatcher-world.ts";
+import {
+  type DispatcherFixture,
+  type Pair,
+  sendHeartbeats,
+  setUp,
+} from "../testing/dispatcher-fixture.ts";
 import { testNode } from "../testing/rows.ts";
 
 /** Adds nodes that the dispatcher does not wait for, until the cluster has `size` nodes. */
-function growCluster(size: number, t: DispatcherWorld = setUp()): DispatcherWorld {
+function growCluster(size: number, t: DispatcherFixture = setUp()): DispatcherFixture {
   const from = t.store.view().table("nodes").size;
   const rows = Array.from({ length: size - from }, (_, at) =>
     testNode(`more${from + at}`, { state: "down" }),
@@ -25,7 +30,7 @@ test.each([
   const t = growCluster(size);
   const pair = t.connect("n1");
   expect(slowdowns(pair)).toEqual(told);
-  await beat(t, [pair], 1_000);
+  await sendHeartbeats(t, [pair], 1_000);
   expect(slowdowns(pair)).toEqual(told);
 });
 
@@ -41,13 +46,13 @@ test("a leader with --slowdown sends it even in a small cluster, and extends its
 test("an open session adapts to the cluster size, but does not exceed a configured period", async () => {
   const t = setUp();
   const pair = t.connect("n1");
-  await beat(growCluster(401, t), [pair], 500);
+  await sendHeartbeats(growCluster(401, t), [pair], 500);
   for (const row of [...t.store.view().table("clusters").all()]) {
     t.proposer.commit([
       updateRow("clusters", row, { spec: { ...row.spec, heartbeatPeriodNs: 2.5e9 } }),
     ]);
   }
-  await beat(t, [pair], 500);
+  await sendHeartbeats(t, [pair], 500);
   expect(slowdowns(pair)).toEqual([5, 2]);
 });
 
@@ -73,7 +78,7 @@ test.each([
   async (size, cameMs, waitsMs) => {
     const t = growCluster(size);
     t.dispatcher.stop(null);
-    const next = t.make();
+    const next = t.newDispatcher();
     next.start();
     await t.clock.advance(cameMs);
     const pair = t.connect("n1", {}, next);
@@ -100,7 +105,7 @@ test.each([3_600_000, -3_600_000])(
     const t = setUp(10);
     const pair = t.connect("n1");
     await t.clock.advance(9_000);
-    await beat(t, [pair], 100);
+    await sendHeartbeats(t, [pair], 100);
     t.clock.jump(byMs);
     await t.clock.advance(29_000);
     expect(t.node("n1").state).toBe("ready");

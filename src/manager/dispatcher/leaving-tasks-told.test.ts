@@ -5,7 +5,13 @@
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
-import { beat, type Pair, service, setUp, status } from "../testing/dispatcher-world.ts";
+import {
+  type Pair,
+  sendHeartbeats,
+  service,
+  setUp,
+  status,
+} from "../testing/dispatcher-fixture.ts";
 import { testTask } from "../testing/rows.ts";
 import { leavingMsMax } from "./limits.ts";
 
@@ -47,7 +53,7 @@ describe("a task that must stop", () => {
   }
   const apply = (pair: Pair): void => {
     const revisions = pair.sent.flatMap((one) => ("revision" in one ? [one.revision] : []));
-    pair.say({ kind: "applied", revision: Math.max(...revisions) });
+    pair.deliver({ kind: "applied", revision: Math.max(...revisions) });
   };
 
   test("is stopped once no node routes clients to it", async () => {
@@ -74,16 +80,16 @@ describe("a task that must stop", () => {
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     await t.clock.advance(10);
     t.stop();
-    await beat(t, [n1, n2], leavingMsMax - 500);
+    await sendHeartbeats(t, [n1, n2], leavingMsMax - 500);
     expect(told(n1, "a")[0]).toBe("running");
-    await beat(t, [n1, n2], 1_000);
+    await sendHeartbeats(t, [n1, n2], 1_000);
     expect(told(n1, "a")[0]).toBe("shutdown");
   });
 
   test("keeps running under a new leader until the other nodes have connected and stopped routing to it", async () => {
     const t = setUpNetwork();
     t.stop();
-    const next = t.make();
+    const next = t.newDispatcher();
     next.start();
     const n1 = t.connect("n1", {}, next);
     apply(n1);
@@ -99,7 +105,7 @@ describe("a task that must stop", () => {
     const n1 = t.connect("n1");
     apply(n1);
     t.proposer.unavailable = true;
-    await beat(t, [n1], 30_000);
+    await sendHeartbeats(t, [n1], 30_000);
     t.stop();
     await t.clock.advance(10);
     apply(n1);
@@ -115,7 +121,7 @@ describe("a task that must stop", () => {
     const [n1, n2] = [t.connect("n1"), t.connect("n2")];
     for (const pair of [n1, n2]) apply(pair);
     t.proposer.unavailable = true;
-    await beat(t, [n1], 30_000);
+    await sendHeartbeats(t, [n1], 30_000);
     expect(n2.closed()).toBe("heartbeats missed");
     t.stop();
     await t.clock.advance(10);

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
-import { type Pair, service, setUp, status } from "../testing/dispatcher-world.ts";
+import { type Pair, service, setUp, status } from "../testing/dispatcher-fixture.ts";
 import { testTask } from "../testing/rows.ts";
 
 const secret = { number: 1, secret: "5f".repeat(32) };

@@ -2,13 +2,18 @@
 import { describe, expect, test } from "vitest";
 import { isShuttingDown } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
-import { beat, type DispatcherWorld, setUp, status } from "../testing/dispatcher-world.ts";
+import {
+  type DispatcherFixture,
+  sendHeartbeats,
+  setUp,
+  status,
+} from "../testing/dispatcher-fixture.ts";
 import { StoppedDaemons } from "./stopped-daemons.ts";
 
-async function stopDaemon(t: DispatcherWorld, leavesSwarm = false): Promise<void> {
+async function stopDaemon(t: DispatcherFixture, leavesSwarm = false): Promise<void> {
   const pair = t.connect("n1");
   await t.clock.advance(100);
-  pair.say({ kind: "stopping", leavesSwarm });
+  pair.deliver({ kind: "stopping", leavesSwarm });
   await t.clock.advance(100);
   expect(pair.sent.at(-1)).toEqual({ kind: "stopping-stored" });
   pair.hangUp();
@@ -20,7 +25,7 @@ describe("a daemon that announces its stop", () => {
     await stopDaemon(t);
     if (newLeader) {
       t.dispatcher.stop(null);
-      t.make().start();
+      t.newDispatcher().start();
     }
     await t.clock.advance(119_000);
     expect(t.node("n1").state).toBe("disconnected");
@@ -65,8 +70,8 @@ describe("a host that shuts down", () => {
   test("is down once its session is lost, and ready after the boot", async () => {
     const t = setUp();
     const pair = t.connect("n1");
-    pair.say({ kind: "host-shutdown" });
-    await beat(t, [pair], 200_000);
+    pair.deliver({ kind: "host-shutdown" });
+    await sendHeartbeats(t, [pair], 200_000);
     expect(pair.sent).toContainEqual({ kind: "stopping-stored" });
     expect(isShuttingDown(t.node("n1"))).toBe(true);
     pair.hangUp();
@@ -95,7 +100,7 @@ describe("a host that shuts down", () => {
 });
 
 describe("a node that returns with a suspended task", () => {
-  async function suspended(state: "running" | "preparing"): Promise<DispatcherWorld> {
+  async function suspended(state: "running" | "preparing"): Promise<DispatcherFixture> {
     const t = setUp();
     t.addTask("a", "n1", state);
     await t.clock.advance(30_000);

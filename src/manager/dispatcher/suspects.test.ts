@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { beat, type Pair, setUp } from "../testing/dispatcher-world.ts";
+import { type Pair, sendHeartbeats, setUp } from "../testing/dispatcher-fixture.ts";
 
 function suspects(pair: Pair): (readonly string[])[] {
   return pair.sent.flatMap((message) => (message.kind === "suspects" ? [message.nodeIds] : []));
@@ -8,11 +8,11 @@ function suspects(pair: Pair): (readonly string[])[] {
 test("a node is a suspect from one late heartbeat until its next one, and stays Ready", async () => {
   const t = setUp();
   const [late, other] = [t.connect("n1"), t.connect("n2")];
-  await beat(t, [other], 1_000);
+  await sendHeartbeats(t, [other], 1_000);
   expect(suspects(other)).toEqual([]);
-  await beat(t, [other], 500);
+  await sendHeartbeats(t, [other], 500);
   expect(suspects(other)).toEqual([["n1"]]);
-  await beat(t, [late, other], 500);
+  await sendHeartbeats(t, [late, other], 500);
   expect(suspects(other)).toEqual([["n1"], []]);
   expect(t.node("n1").state).toBe("ready");
 });
@@ -20,8 +20,8 @@ test("a node is a suspect from one late heartbeat until its next one, and stays 
 test("a node stops being a suspect after it is Down", async () => {
   const t = setUp();
   const [, other] = [t.connect("n1"), t.connect("n2")];
-  await beat(t, [other], 3_500);
+  await sendHeartbeats(t, [other], 3_500);
   expect([t.node("n1").state, suspects(other)]).toEqual(["down", [["n1"]]]);
-  await beat(t, [other], 1_000);
+  await sendHeartbeats(t, [other], 1_000);
   expect(suspects(other)).toEqual([["n1"], []]);
 });

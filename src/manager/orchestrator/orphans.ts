@@ -8,7 +8,7 @@ import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
-import { mayGiveUp, orphanAfterMs } from "../silence-policy.ts";
+import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
 
 /** The controller's keys are node IDs, including those of removed nodes. */
@@ -37,7 +37,7 @@ export const orphanController: Controller = {
 };
 
 function isLost(node: Node | undefined): boolean {
-  return node === undefined || mayGiveUp(node, orphanAfterMs);
+  return node === undefined || mayAbandonTasks(node, orphanAfterMs);
 }
 
 /**

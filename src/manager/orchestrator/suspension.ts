@@ -9,7 +9,7 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { isSilent, mayGiveUp, nodeGraceMs } from "../silence-policy.ts";
+import { isSilent, mayAbandonTasks, nodeGraceMs } from "../silence-policy.ts";
 import type { ReconcileContext } from "./context.ts";
 import { setDesiredState } from "./rows.ts";
 import { byAge, isLive, nodeLossReason, type Slot } from "./slots.ts";
@@ -54,7 +54,8 @@ export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
       out.add(resolveReturn(context, slot, task));
       return true;
     }
-    if (task.suspension.isOverdue || !mayGiveUp(node, nodeGraceMs(service.spec, view))) continue;
+    if (task.suspension.isOverdue || !mayAbandonTasks(node, nodeGraceMs(service.spec, view)))
+      continue;
     if (!healthyTasks(slot, view).some(isRunning)) continue;
     const suspension = { ...task.suspension, isOverdue: true };
     out.add([checkRow("nodes", node), updateRow("tasks", task, { suspension })]);

@@ -230,13 +230,13 @@ describe("explainTask", () => {
     [
       "stopping",
       { nodeId: "n", desired: "shutdown", status: aStatus({ state: "running" }) },
-      "on node n: running, and is to stop (shutdown)",
+      "on node n: running, and is being stopped (shutdown)",
       2,
     ],
     [
       "failed",
       { nodeId: "n", status: aStatus({ state: "failed", error: "exit 1" }) },
-      "the task is over (failed): exit 1",
+      "the task has ended (failed): exit 1",
       0,
     ],
   ];

@@ -7,7 +7,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { RelayBatch } from "../../wire/relay.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { createTestChannel } from "../testing/channel.ts";
-import { setUp } from "../testing/dispatcher-world.ts";
+import { setUp } from "../testing/dispatcher-fixture.ts";
 import { testDescription } from "../testing/rows.ts";
 import { routeWaitMs } from "./limits.ts";
 import { ManagerSessions } from "./manager-sessions.ts";
@@ -16,7 +16,10 @@ import { channelPair } from "./virtual-channel.ts";
 const leaderAddress = "192.0.2.1:2377";
 const redirect = { kind: "goodbye", reason: "not-leader", leader: leaderAddress };
 
-/** A leader, and a follower whose certificate names `followerId`. The row of `n2` is a manager's, that of `n1` a worker's. */
+/**
+ * Creates a leader, and a follower whose certificate names `followerId`. In the store, `n2` is a
+ * manager and `n1` is a worker.
+ */
 async function twoManagers({ followerId = "n2", leaderRelays = true } = {}) {
   const t = setUp();
   const create = (id: string): ManagerSessions =>
@@ -45,7 +48,7 @@ async function twoManagers({ followerId = "n2", leaderRelays = true } = {}) {
   const connect = async (to: ManagerSessions, more: object = { relayable: true }) => {
     const agent = createTestChannel<ToAgent, ToManager>();
     to.acceptSession(agent.near, { nodeId: "n1", role: "worker", address: "192.0.2.7" });
-    agent.say({
+    agent.deliver({
       kind: "hello",
       version: 1,
       nodeId: "n1",
@@ -60,10 +63,10 @@ async function twoManagers({ followerId = "n2", leaderRelays = true } = {}) {
   return { t, leader, follower, connect };
 }
 
-test("a follower carries a session, and the leader records the address that the follower saw", async () => {
+test("a follower relays a session, and the leader records the address that the follower saw", async () => {
   const { t, follower, connect } = await twoManagers();
   const agent = await connect(follower);
-  agent.say({ kind: "heartbeat", sequence: 1 });
+  agent.deliver({ kind: "heartbeat", sequence: 1 });
   await t.clock.advance(10);
   expect(agent.sent.map(({ kind }) => kind)).toEqual([
     "accepted",
@@ -87,13 +90,13 @@ test.each([
   expect(t.dispatcher.sessions()).toEqual([]);
 });
 
-test("a demoted follower's sessions end at once, and its agents are redirected", async () => {
+test("a demoted follower's sessions end immediately, and its agents are redirected", async () => {
   const { t, follower, connect } = await twoManagers();
   const agent = await connect(follower);
   t.proposer.commit([updateRow("nodes", t.node("n2"), { manager: null })]);
   expect(t.dispatcher.sessions()).toEqual([]);
   expect(agent.sent.at(-1)).toEqual({ kind: "reopen" });
-  agent.say({ kind: "hello", relayable: true } as ToManager);
+  agent.deliver({ kind: "hello", relayable: true } as ToManager);
   await t.clock.advance(routeWaitMs);
   follower.refresh();
   expect(agent.sent.at(-1)).toEqual(redirect);

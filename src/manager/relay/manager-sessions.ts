@@ -1,4 +1,7 @@
-/** Everything between the agents' connections and the leader's dispatcher on one manager, as it changes between leader and follower. */
+/**
+ * Connects the agents on one manager to the leader's dispatcher, whether this manager is the leader
+ * or a follower.
+ */
 import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
@@ -16,7 +19,7 @@ import { RelayServer } from "./relay-server.ts";
 import { type Route, SessionRouter } from "./session-router.ts";
 import { channelPair } from "./virtual-channel.ts";
 
-export interface ManagerSessionsParts {
+export interface ManagerSessionsOptions {
   readonly store: Store;
   readonly raft: Pick<RaftNode, "status" | "linearize" | "peersSilentMs">;
   readonly clock: Clock;
@@ -27,20 +30,20 @@ export interface ManagerSessionsParts {
 }
 
 export class ManagerSessions {
-  readonly #parts: ManagerSessionsParts;
+  readonly #options: ManagerSessionsOptions;
   readonly #router: SessionRouter;
   readonly #client: RelayClient;
   readonly #confirmations: Confirmations;
   #leadership: { readonly route: Route; readonly server: RelayServer } | null = null;
 
-  constructor(parts: ManagerSessionsParts) {
-    const { clock, log, raft, leaderAddress } = parts;
-    this.#parts = parts;
+  constructor(options: ManagerSessionsOptions) {
+    const { clock, log, raft, leaderAddress } = options;
+    this.#options = options;
     this.#router = new SessionRouter({ clock, leaderAddress, factor: () => this.#factor() });
     this.#client = new RelayClient({
       clock,
       log,
-      dial: parts.dialRelay,
+      dial: options.dialRelay,
       silenceMs: () => relaySilenceMs * this.#factor(),
       onChange: () => this.#updateRoute(),
     });
@@ -64,7 +67,7 @@ export class ManagerSessions {
 
   /** Routes all sessions to this manager's own dispatcher. */
   lead(dispatcher: Dispatcher): void {
-    const { store, clock, log, raft } = this.#parts;
+    const { store, clock, log, raft } = this.#options;
     const accept = (channel: AgentChannel, peer: SessionPeer): void =>
       this.#confirmations.add(channel, () => dispatcher.accept(channel, peer));
     const route: Route = {
@@ -79,7 +82,7 @@ export class ManagerSessions {
     };
     const silenceMs = (): number => relaySilenceMs * this.#factor();
     this.#leadership = { route, server: new RelayServer({ store, clock, log, silenceMs, accept }) };
-    this.#client.disconnect("this manager leads");
+    this.#client.disconnect("this manager is now the leader");
     this.#updateRoute();
   }
 
@@ -94,8 +97,8 @@ export class ManagerSessions {
 
   /** Keeps the route up to date. Call it periodically, and when the leader changes. */
   refresh(): void {
-    const { id, leader, term } = this.#parts.raft.status();
-    const address = leader === id ? null : this.#parts.leaderAddress();
+    const { id, leader, term } = this.#options.raft.status();
+    const address = leader === id ? null : this.#options.leaderAddress();
     if (this.#leadership === null) this.#client.follow(address === null ? null : { address, term });
     this.#updateRoute();
   }
@@ -113,7 +116,7 @@ export class ManagerSessions {
   }
 
   #factor(): number {
-    const { store, timeouts } = this.#parts;
+    const { store, timeouts } = this.#options;
     return heartbeatScale(store.view(), timeouts.floor) + timeouts.patience - 1;
   }
 }

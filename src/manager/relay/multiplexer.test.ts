@@ -6,7 +6,9 @@ import { createTestClock } from "../testing/clock.ts";
 import { chunkBytesMax, keepaliveMs, queuedBytesMax, windowBytes } from "./limits.ts";
 import { Multiplexer } from "./multiplexer.ts";
 
-/** Both ends of a relay connection. Batches cross only in `exchange`. */
+/**
+ * Creates both ends of a relay connection. Batches are delivered only when `exchange` is called.
+ */
 function connect() {
   const clock = createTestClock();
   const [up, down] = [0, 1].map(() => createTestChannel<RelayBatch, RelayBatch>());
@@ -29,8 +31,8 @@ function connect() {
   const exchange = async (rounds: number): Promise<void> => {
     for (let round = 0; round < rounds; round++) {
       await clock.advance(1);
-      for (const batch of up.sent.splice(0)) down.say(batch);
-      for (const batch of down.sent.splice(0)) up.say(batch);
+      for (const batch of up.sent.splice(0)) down.deliver(batch);
+      for (const batch of down.sent.splice(0)) up.deliver(batch);
     }
   };
   return { clock, up, down, follower, leader, received, open, exchange };
@@ -92,6 +94,6 @@ test.each([
   { frames: [{ kind: "open", stream: 1, peer: { nodeId: 7 } }], acknowledgedBytes: 0 },
 ])("the malformed batch %j closes the connection", (batch) => {
   const { down } = connect();
-  down.say(batch as unknown as RelayBatch);
+  down.deliver(batch as unknown as RelayBatch);
   expect(down.closed()).toBe("a relay message is malformed");
 });

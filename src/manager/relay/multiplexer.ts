@@ -1,4 +1,7 @@
-/** One end of a relay connection: many sessions over one channel, with a send window, fair queues and keepalives. */
+/**
+ * One end of a relay connection. It carries many sessions over one channel, with a send window,
+ * fair queuing and keepalives.
+ */
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
@@ -7,17 +10,17 @@ import { decode, encode } from "../../wire/codec.ts";
 import { messageBytesMax } from "../../wire/limits.ts";
 import type { RelayBatch, RelayedPeer, RelayFrame } from "../../wire/relay.ts";
 import { chunkBytesMax, keepaliveMs, queuedBytesMax, windowBytes } from "./limits.ts";
-import { SendQueue, sizeOf } from "./send-queue.ts";
+import { frameSize, SendQueue } from "./send-queue.ts";
 import { VirtualChannel } from "./virtual-channel.ts";
 
 export type RelayChannel = Channel<RelayBatch, RelayBatch>;
 
-export interface MultiplexerParts<Out, In> {
+export interface MultiplexerOptions<Out, In> {
   readonly channel: RelayChannel;
   readonly clock: Clock;
-  /** How long the other end may be silent while the connection has shown no delays. */
+  /** Returns how long the other end may be silent, before any extension for observed delays. */
   readonly silenceMs: () => number;
-  /** Takes a stream that the other end opened. Absent on the follower's end. */
+  /** Accepts a stream that the other end opened. Absent on the follower's end. */
   readonly onStream?: (stream: Channel<Out, In>, peer: RelayedPeer) => void;
   /** Called when the first batch arrives. */
   readonly onReady?: () => void;
@@ -33,11 +36,11 @@ interface Stream<Out, In> {
 }
 
 export class Multiplexer<Out, In> {
-  readonly #parts: MultiplexerParts<Out, In>;
+  readonly #options: MultiplexerOptions<Out, In>;
   readonly #clock: Clock;
   readonly #streams = new Map<number, Stream<Out, In>>();
   readonly #queue = new SendQueue();
-  readonly #patience = new TimeoutMultiplier();
+  readonly #multiplier = new TimeoutMultiplier();
   #lastStream = 0;
   #sentBytes = 0;
   #confirmedBytes = 0;
@@ -45,21 +48,24 @@ export class Multiplexer<Out, In> {
   #acknowledgedBytes = 0;
   #heardAt: InstantMs;
   #pastStallsMs = 0;
-  /** Silence is counted in keepalive periods, so that a stall of this process counts as one. */
+  /**
+   * Silence is counted in keepalive periods, so that a stall of this process counts as only one
+   * period.
+   */
   #silentPeriods = 0;
   #isReady = false;
   #isClosed = false;
   #cancelFlush: (() => void) | null = null;
   #cancelKeepalive: () => void = () => {};
 
-  constructor(parts: MultiplexerParts<Out, In>) {
-    this.#parts = parts;
-    this.#clock = monotonic(parts.clock);
+  constructor(options: MultiplexerOptions<Out, In>) {
+    this.#options = options;
+    this.#clock = monotonic(options.clock);
     this.#heardAt = this.#clock.now();
   }
 
   start(): void {
-    const { channel } = this.#parts;
+    const { channel } = this.#options;
     this.#keepAlive();
     channel.onClose((reason) => this.close(reason));
     channel.onMessage((batch) => this.#receive(batch));
@@ -74,14 +80,14 @@ export class Multiplexer<Out, In> {
     return this.#clock.now() - this.#heardAt;
   }
 
-  /** Total time for which batches were overdue, including now. */
+  /** The total time for which batches were overdue, including the current silence. */
   get stalledMs(): number {
     return this.#pastStallsMs + Math.max(0, this.silentMs - 2 * keepaliveMs);
   }
 
-  /** The factor that recent delays on this connection call for. */
+  /** The timeout multiplier that results from recent delays on this connection. */
   get patience(): number {
-    return this.#patience.factor;
+    return this.#multiplier.factor;
   }
 
   /** Opens a stream for a node's session. */
@@ -97,8 +103,8 @@ export class Multiplexer<Out, In> {
     this.#isClosed = true;
     this.#cancelKeepalive();
     this.#cancelFlush?.();
-    this.#parts.channel.close(reason);
-    this.#parts.onClose(reason);
+    this.#options.channel.close(reason);
+    this.#options.onClose(reason);
     for (const stream of [...this.#streams.keys()]) {
       this.#endStream(stream, `the relay connection closed: ${reason}`);
     }
@@ -117,10 +123,10 @@ export class Multiplexer<Out, In> {
   }
 
   #endStream(stream: number, reason: string): void {
-    const found = this.#streams.get(stream);
+    const entry = this.#streams.get(stream);
     this.#streams.delete(stream);
     this.#queue.drop(stream);
-    found?.channel.end(reason);
+    entry?.channel.end(reason);
   }
 
   /** Closes one stream at both ends and discards what it has queued. */
@@ -135,16 +141,21 @@ export class Multiplexer<Out, In> {
       this.#abort(longest, `more than ${queuedBytesMax} bytes wait for the relay connection`);
       if (longest === stream) return;
     }
-    let whole: Uint8Array;
+    let encoded: Uint8Array;
     try {
-      whole = encode(message);
+      encoded = encode(message);
     } catch (error) {
       this.#abort(stream, `encoding a session message: ${errorMessage(error)}`);
       return;
     }
-    for (let at = 0; at < whole.byteLength; at += chunkBytesMax) {
-      const bytes = whole.subarray(at, at + chunkBytesMax);
-      this.#enqueue({ kind: "data", stream, bytes, isLast: at + chunkBytesMax >= whole.length });
+    for (let offset = 0; offset < encoded.byteLength; offset += chunkBytesMax) {
+      const bytes = encoded.subarray(offset, offset + chunkBytesMax);
+      this.#enqueue({
+        kind: "data",
+        stream,
+        bytes,
+        isLast: offset + chunkBytesMax >= encoded.length,
+      });
     }
   }
 
@@ -154,10 +165,10 @@ export class Multiplexer<Out, In> {
     this.#scheduleFlush();
   }
 
-  /** Everything that is queued in one turn of the event loop leaves in one batch. */
+  /** Schedules a flush, so that everything queued in one event loop iteration is sent together. */
   #scheduleFlush(): void {
     if (this.#cancelFlush !== null || this.#isClosed) return;
-    const canSend = this.#queue.bytes > 0 && this.#roomBytes() > 0;
+    const canSend = this.#queue.bytes > 0 && this.#freeWindowBytes() > 0;
     const mustAcknowledge = this.#receivedBytes - this.#acknowledgedBytes >= windowBytes / 4;
     if (!canSend && !mustAcknowledge) return;
     this.#cancelFlush = this.#clock.wakeAt(this.#clock.now(), () => {
@@ -166,23 +177,26 @@ export class Multiplexer<Out, In> {
     });
   }
 
-  #roomBytes(): number {
+  #freeWindowBytes(): number {
     return windowBytes - (this.#sentBytes - this.#confirmedBytes);
   }
 
-  /** Batches stay small, so that on a slow link the other end still receives one often. */
+  /**
+   * Sends the queued frames in small batches, so that the other end of a slow link still receives
+   * one often.
+   */
   #flush(): void {
     this.#acknowledgedBytes = this.#receivedBytes;
     do {
-      const frames = this.#queue.take(Math.min(this.#roomBytes(), chunkBytesMax));
-      for (const frame of frames) this.#sentBytes += sizeOf(frame);
-      this.#parts.channel.send({ frames, acknowledgedBytes: this.#acknowledgedBytes });
-    } while (this.#queue.bytes > 0 && this.#roomBytes() > 0 && !this.#isClosed);
+      const frames = this.#queue.take(Math.min(this.#freeWindowBytes(), chunkBytesMax));
+      for (const frame of frames) this.#sentBytes += frameSize(frame);
+      this.#options.channel.send({ frames, acknowledgedBytes: this.#acknowledgedBytes });
+    } while (this.#queue.bytes > 0 && this.#freeWindowBytes() > 0 && !this.#isClosed);
   }
 
   #keepAlive(): void {
     const silentMs = this.#silentPeriods++ * keepaliveMs;
-    if (silentMs >= this.#parts.silenceMs() * this.patience) {
+    if (silentMs >= this.#options.silenceMs() * this.patience) {
       this.close(`the other manager was silent for ${silentMs} ms`);
       return;
     }
@@ -197,60 +211,61 @@ export class Multiplexer<Out, In> {
       this.close("a relay message is malformed");
       return;
     }
-    this.#patience.noteInterval(this.silentMs, keepaliveMs);
+    this.#multiplier.noteInterval(this.silentMs, keepaliveMs);
     this.#pastStallsMs = this.stalledMs;
     this.#heardAt = this.#clock.now();
     this.#silentPeriods = 0;
     this.#confirmedBytes = batch.acknowledgedBytes;
     if (!this.#isReady) {
       this.#isReady = true;
-      this.#parts.onReady?.();
+      this.#options.onReady?.();
     }
     for (const frame of batch.frames) {
       if (this.#isClosed) return;
-      this.#receivedBytes += sizeOf(frame);
+      this.#receivedBytes += frameSize(frame);
       if (frame.kind === "data") this.#receiveData(frame);
       else if (frame.kind === "close") this.#endStream(frame.stream, frame.reason);
       else if (frame.kind === "open" && !this.#streams.has(frame.stream)) {
-        this.#parts.onStream?.(this.#addStream(frame.stream), frame.peer);
+        this.#options.onStream?.(this.#addStream(frame.stream), frame.peer);
       }
     }
     this.#scheduleFlush();
   }
 
   #receiveData({ stream, bytes, isLast }: Extract<RelayFrame, { readonly kind: "data" }>): void {
-    const found = this.#streams.get(stream);
+    const entry = this.#streams.get(stream);
     // This end has closed the stream, and the other end does not know it yet.
-    if (found === undefined) return;
-    found.chunks.push(bytes);
-    found.chunkBytes += bytes.byteLength;
-    if (found.chunkBytes > messageBytesMax) {
+    if (entry === undefined) return;
+    entry.chunks.push(bytes);
+    entry.chunkBytes += bytes.byteLength;
+    if (entry.chunkBytes > messageBytesMax) {
       this.#abort(stream, `a session message is longer than ${messageBytesMax} bytes`);
       return;
     }
     if (!isLast) return;
-    const whole = found.chunks.length === 1 ? bytes : concatenated(found.chunks, found.chunkBytes);
-    found.chunks = [];
-    found.chunkBytes = 0;
+    const encoded =
+      entry.chunks.length === 1 ? bytes : concatChunks(entry.chunks, entry.chunkBytes);
+    entry.chunks = [];
+    entry.chunkBytes = 0;
     let message: In;
     try {
-      message = decode(whole, "a session message") as In;
+      message = decode(encoded, "a session message") as In;
     } catch (error) {
       this.#abort(stream, errorMessage(error));
       return;
     }
-    found.channel.deliver(message);
+    entry.channel.deliver(message);
   }
 }
 
-function concatenated(chunks: readonly Uint8Array[], length: number): Uint8Array {
-  const whole = new Uint8Array(length);
-  let at = 0;
+function concatChunks(chunks: readonly Uint8Array[], length: number): Uint8Array {
+  const encoded = new Uint8Array(length);
+  let offset = 0;
   for (const chunk of chunks) {
-    whole.set(chunk, at);
-    at += chunk.byteLength;
+    encoded.set(chunk, offset);
+    offset += chunk.byteLength;
   }
-  return whole;
+  return encoded;
 }
 
 /** Batches are decoded without a schema, and a malformed one must not crash a manager. */

@@ -1,4 +1,7 @@
-/** A follower's relay connection to the current leader. It is opened before any node needs it, and again whenever it is lost. */
+/**
+ * A follower's relay connection to the current leader. It is opened before any node needs it, and
+ * reopened whenever it is lost.
+ */
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -8,7 +11,7 @@ import { Multiplexer, type RelayChannel } from "./multiplexer.ts";
 
 export type LeaderConnection = Multiplexer<ToManager, ToAgent>;
 
-export interface RelayClientParts {
+export interface RelayClientOptions {
   readonly clock: Clock;
   readonly log: Log;
   /** Rejects with ShoalError("not-found") if the manager at `address` has no relay endpoint. */
@@ -24,16 +27,16 @@ export interface Leader {
 }
 
 export class RelayClient {
-  readonly #parts: RelayClientParts;
+  readonly #options: RelayClientOptions;
   readonly #clock: Clock;
   #leader: Leader | null = null;
   #connection: LeaderConnection | null = null;
   #state: "idle" | "dialing" | "ready" | "unsupported" = "idle";
   #nextDialAt = 0 as InstantMs;
 
-  constructor(parts: RelayClientParts) {
-    this.#parts = parts;
-    this.#clock = monotonic(parts.clock);
+  constructor(options: RelayClientOptions) {
+    this.#options = options;
+    this.#clock = monotonic(options.clock);
   }
 
   /** Null until the leader has accepted the connection. */
@@ -41,14 +44,15 @@ export class RelayClient {
     return this.#state === "ready" ? this.#connection : null;
   }
 
-  /** The leader runs an earlier release, so nodes have to connect to it themselves. */
+  /** True if the leader runs an earlier release, so that nodes must connect to it directly. */
   get isUnsupported(): boolean {
     return this.#state === "unsupported";
   }
 
   /**
-   * Connects to `leader` unless that is done. Call it periodically. While Raft knows no leader, an open connection is kept:
-   * on a lossy link Raft's connection can break while the leader still leads.
+   * Connects to `leader` if necessary. Call it periodically. An open connection is kept while Raft
+   * knows no leader, because on a lossy link Raft's connection can break although the leader is
+   * unchanged.
    */
   follow(leader: Leader | null): void {
     if (leader === null) return;
@@ -67,7 +71,7 @@ export class RelayClient {
   }
 
   #dial(leader: Leader): void {
-    const { dial, log, onChange } = this.#parts;
+    const { dial, log, onChange } = this.#options;
     this.#state = "dialing";
     this.#nextDialAt = after(this.#clock.now(), redialMs);
     dial(leader.address).then(
@@ -86,7 +90,7 @@ export class RelayClient {
   }
 
   #adopt(channel: RelayChannel): void {
-    const { clock, log, silenceMs, onChange } = this.#parts;
+    const { clock, log, silenceMs, onChange } = this.#options;
     this.#connection = new Multiplexer({
       channel,
       clock,

@@ -1,4 +1,7 @@
-/** The leader's ends of the relay connections. It accepts the node identities that a peer states only while that peer's row is a manager's. */
+/**
+ * The leader's end of the relay connections. It trusts the node identities that a peer forwards
+ * only while the store lists that peer as a manager.
+ */
 import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Store } from "../../store/types.ts";
@@ -6,7 +9,7 @@ import type { ToAgent, ToManager } from "../../wire/session.ts";
 import type { AgentChannel, SessionPeer } from "../dispatcher/session.ts";
 import { Multiplexer, type RelayChannel } from "./multiplexer.ts";
 
-export interface RelayServerParts {
+export interface RelayServerOptions {
   readonly store: Store;
   readonly clock: Clock;
   readonly log: Log;
@@ -17,23 +20,23 @@ export interface RelayServerParts {
 const notManagerText = "this node is not a manager of the swarm and cannot relay sessions";
 
 export class RelayServer {
-  readonly #parts: RelayServerParts;
-  /** By the follower's node ID. */
+  readonly #options: RelayServerOptions;
+  /** The connections, by the follower's node ID. */
   readonly #connections = new Map<string, Multiplexer<ToAgent, ToManager>>();
   readonly #unwatch: () => void;
 
-  constructor(parts: RelayServerParts) {
-    this.#parts = parts;
-    this.#unwatch = parts.store.watch(() => {
+  constructor(options: RelayServerOptions) {
+    this.#options = options;
+    this.#unwatch = options.store.watch(() => {
       for (const [nodeId, connection] of this.#connections) {
         if (!this.#isManager(nodeId)) connection.close(notManagerText);
       }
     });
   }
 
-  /** Takes the connection of the node whose certificate names `nodeId`. */
+  /** Accepts a connection from the node whose certificate names `nodeId`. */
   accept(channel: RelayChannel, nodeId: string): void {
-    const { clock, log, silenceMs, accept } = this.#parts;
+    const { clock, log, silenceMs, accept } = this.#options;
     if (!this.#isManager(nodeId)) {
       channel.close(notManagerText);
       return;
@@ -65,6 +68,6 @@ export class RelayServer {
   }
 
   #isManager(nodeId: string): boolean {
-    return this.#parts.store.view().table("nodes").get(nodeId)?.manager != null;
+    return this.#options.store.view().table("nodes").get(nodeId)?.manager != null;
   }
 }

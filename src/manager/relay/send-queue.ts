@@ -1,14 +1,17 @@
-/** The frames that wait for a relay connection's send window: one queue for each stream, served in turn. */
+/**
+ * The frames that are waiting for a relay connection's send window. Each stream has a queue, and
+ * the queues are served round-robin.
+ */
 import type { RelayFrame } from "../../wire/relay.ts";
 import { frameOverheadBytes } from "./limits.ts";
 
-/** Size of a frame for the window and for the queue's limit. */
-export function sizeOf(frame: RelayFrame): number {
+/** Returns the size of a frame as counted by the window and the queue limit. */
+export function frameSize(frame: RelayFrame): number {
   return frameOverheadBytes + (frame.kind === "data" ? frame.bytes.byteLength : 0);
 }
 
 export class SendQueue {
-  /** In the order in which the streams are served. No queue is empty. */
+  /** The non-empty queues, in the order in which they are served. */
   readonly #streams = new Map<number, { readonly frames: RelayFrame[]; bytes: number }>();
   #bytes = 0;
 
@@ -20,34 +23,34 @@ export class SendQueue {
     const queue = this.#streams.get(frame.stream) ?? { frames: [], bytes: 0 };
     this.#streams.set(frame.stream, queue);
     queue.frames.push(frame);
-    queue.bytes += sizeOf(frame);
-    this.#bytes += sizeOf(frame);
+    queue.bytes += frameSize(frame);
+    this.#bytes += frameSize(frame);
   }
 
-  /** Removes frames, one from each stream in turn, until they have `bytes` or none is left. */
+  /** Removes frames round-robin until their total size reaches `bytes` or none is left. */
   take(bytes: number): RelayFrame[] {
     const frames: RelayFrame[] = [];
     const until = this.#bytes - bytes;
-    // A stream that is set again moves to the end of the map, where this loop meets it again.
+    // Reinserting a stream moves it to the end of the map, where this loop visits it again.
     for (const [stream, queue] of this.#streams) {
       if (this.#bytes <= until) break;
       const frame = queue.frames.shift();
       this.#streams.delete(stream);
       if (frame === undefined) continue;
       frames.push(frame);
-      queue.bytes -= sizeOf(frame);
-      this.#bytes -= sizeOf(frame);
+      queue.bytes -= frameSize(frame);
+      this.#bytes -= frameSize(frame);
       if (queue.frames.length > 0) this.#streams.set(stream, queue);
     }
     return frames;
   }
 
-  /** The stream with the most bytes waiting; null if nothing waits. */
+  /** Returns the stream with the most queued bytes, or null if all queues are empty. */
   longest(): number | null {
     let found: number | null = null;
-    let most = 0;
+    let maxBytes = 0;
     for (const [stream, { bytes }] of this.#streams) {
-      if (bytes > most) [found, most] = [stream, bytes];
+      if (bytes > maxBytes) [found, maxBytes] = [stream, bytes];
     }
     return found;
   }

@@ -1,6 +1,7 @@
 /**
- * The agents' connections to this manager. The router passes each session to the leader's dispatcher, in this process or
- * over the relay connection, and keeps the connection when the leader changes.
+ * Manages the agents' connections to this manager. The router passes each session to the leader's
+ * dispatcher, in this process or over the relay connection, and keeps the connection open when the
+ * leader changes.
  */
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Channel } from "../../wire/channel.ts";
@@ -10,25 +11,28 @@ import { helloTimeoutMs } from "../dispatcher/limits.ts";
 import { type AgentChannel, isMessage } from "../dispatcher/session.ts";
 import { openingSessionsMax, routeWaitMs, unresponsiveMs } from "./limits.ts";
 
-/** A way to the leader's dispatcher. */
+/** A route to the leader's dispatcher. */
 export interface Route {
-  /** Time since the route last proved that it works. */
+  /** The time since the route was last known to work. */
   readonly silentMs: number;
   open(peer: RelayedPeer): Channel<ToManager, ToAgent>;
 }
 
-export interface SessionRouterParts {
+export interface SessionRouterOptions {
   readonly clock: Clock;
-  /** The current factor on the router's timeouts. */
+  /** Returns the current factor for the router's timeouts. */
   readonly factor: () => number;
-  /** `host:port` of the leader, if it is known. */
+  /** Returns the leader's `host:port`, if it is known. */
   readonly leaderAddress: () => string | null;
 }
 
 interface Connection {
   readonly channel: AgentChannel;
   readonly peer: RelayedPeer;
-  /** The agent handles `accepted` and `reopen`. Agents of earlier releases do not, and are redirected to the leader. */
+  /**
+   * True if the agent handles `accepted` and `reopen`. Agents of earlier releases do not, and are
+   * redirected to the leader.
+   */
   isRelayable: boolean;
   /** Null until the hello was passed to a route. */
   upstream: Channel<ToManager, ToAgent> | null;
@@ -38,10 +42,10 @@ interface Connection {
 }
 
 export class SessionRouter {
-  readonly #parts: SessionRouterParts;
+  readonly #options: SessionRouterOptions;
   readonly #clock: Clock;
   readonly #connections = new Set<Connection>();
-  /** Hellos that wait for a route or for their turn, oldest first. */
+  /** The hellos that are waiting for a route or for a free opening slot, oldest first. */
   readonly #waiting = new Map<Connection, ToManager>();
   /** Connections whose hello the leader has not answered yet. */
   readonly #opening = new Set<Connection>();
@@ -51,9 +55,9 @@ export class SessionRouter {
   #waitUntil = 0 as InstantMs;
   #isDraining = false;
 
-  constructor(parts: SessionRouterParts) {
-    this.#parts = parts;
-    this.#clock = monotonic(parts.clock);
+  constructor(options: SessionRouterOptions) {
+    this.#options = options;
+    this.#clock = monotonic(options.clock);
   }
 
   accept(channel: AgentChannel, peer: RelayedPeer): void {
@@ -68,18 +72,18 @@ export class SessionRouter {
     this.#connections.add(connection);
     this.#expectHello(connection);
     channel.onClose((reason) => this.#close(connection, reason));
-    channel.onMessage((message) => this.#fromAgent(connection, message));
+    channel.onMessage((message) => this.#onAgentMessage(connection, message));
   }
 
   /**
-   * Sets the route, and asks the agents on the previous one for a new hello. Call it periodically: it also redirects the
-   * agents that have waited too long for a route.
+   * Sets the route, and asks the agents on the previous route for a new hello. Call it
+   * periodically, because it also redirects agents that have waited too long for a route.
    */
   setRoute(route: Route | null, isLocal: boolean): void {
     if (route !== this.#route) {
       this.#route = route;
       this.#isLocal = isLocal;
-      this.#waitUntil = after(this.#clock.now(), routeWaitMs * this.#parts.factor());
+      this.#waitUntil = after(this.#clock.now(), routeWaitMs * this.#options.factor());
       const routed = [...this.#connections].filter(({ upstream }) => upstream !== null);
       for (const connection of routed) this.#reopen(connection);
     }
@@ -94,35 +98,39 @@ export class SessionRouter {
   }
 
   #expectHello(connection: Connection): void {
-    const waitMs = Math.round(helloTimeoutMs * this.#parts.factor());
+    const waitMs = Math.round(helloTimeoutMs * this.#options.factor());
     connection.cancelHelloTimeout = this.#clock.wakeAt(after(this.#clock.now(), waitMs), () =>
       this.#close(connection, `no hello within ${waitMs} ms`),
     );
   }
 
-  #fromAgent(connection: Connection, message: ToManager): void {
+  #onAgentMessage(connection: Connection, message: ToManager): void {
     if (!this.#connections.has(connection)) return;
     if (!isMessage(message)) {
       this.#close(connection, "a message must be an object with a kind");
     } else if (message.kind === "hello" && connection.cancelHelloTimeout !== null) {
-      this.#takeHello(connection, message);
+      this.#onHello(connection, message);
     } else if (connection.cancelHelloTimeout !== null && !connection.isRelayable) {
       this.#close(connection, `the first message must be hello, not ${String(message.kind)}`);
     } else {
       if (message.kind === "heartbeat" && this.#isResponsive()) {
         connection.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
       }
-      // Other messages before the welcome belong to the previous session; the hello repeats their content.
+      // Drop other messages before the welcome. They belong to the previous session, and the hello
+      // repeats their content.
       if (connection.isWelcomed) connection.upstream?.send(message);
     }
   }
 
-  /** An answered heartbeat tells the agent that this manager is alive and in contact with the leader. */
+  /**
+   * Returns whether to answer heartbeats. A reply shows the agent that this manager is alive and in
+   * contact with the leader.
+   */
   #isResponsive(): boolean {
-    return this.#route !== null && this.#route.silentMs < unresponsiveMs * this.#parts.factor();
+    return this.#route !== null && this.#route.silentMs < unresponsiveMs * this.#options.factor();
   }
 
-  #takeHello(connection: Connection, hello: Extract<ToManager, { readonly kind: "hello" }>): void {
+  #onHello(connection: Connection, hello: Extract<ToManager, { readonly kind: "hello" }>): void {
     connection.cancelHelloTimeout?.();
     connection.cancelHelloTimeout = null;
     const isFirst = !connection.isRelayable;
@@ -179,7 +187,7 @@ export class SessionRouter {
   }
 
   #redirect(connection: Connection): void {
-    const leader = this.#parts.leaderAddress();
+    const leader = this.#options.leaderAddress();
     connection.channel.send({ kind: "goodbye", reason: "not-leader", leader });
     this.#close(connection, "not the leader");
   }

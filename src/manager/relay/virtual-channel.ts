@@ -1,4 +1,7 @@
-/** A Channel without a connection of its own: its owner delivers messages to it and carries away what it sends. */
+/**
+ * A Channel without its own connection. Its owner delivers incoming messages and transports
+ * outgoing ones.
+ */
 import type { Channel } from "../../wire/channel.ts";
 
 export class VirtualChannel<Out, In> implements Channel<Out, In> {
@@ -6,14 +9,14 @@ export class VirtualChannel<Out, In> implements Channel<Out, In> {
   #receive: ((message: In) => void) | null = null;
   #waiting: In[] = [];
   #onClosed: ((reason: string) => void) | null = null;
-  #closedFor: string | null = null;
+  #closeReason: string | null = null;
 
   constructor(owner: Pick<Channel<Out, In>, "send" | "close">) {
     this.#owner = owner;
   }
 
   send(message: Out): void {
-    if (this.#closedFor === null) this.#owner.send(message);
+    if (this.#closeReason === null) this.#owner.send(message);
   }
 
   onMessage(receive: (message: In) => void): void {
@@ -23,32 +26,32 @@ export class VirtualChannel<Out, In> implements Channel<Out, In> {
 
   onClose(closed: (reason: string) => void): void {
     this.#onClosed = closed;
-    if (this.#closedFor !== null) closed(this.#closedFor);
+    if (this.#closeReason !== null) closed(this.#closeReason);
   }
 
   close(reason: string): void {
-    if (this.#closedFor !== null) return;
-    this.#closedFor = reason;
+    if (this.#closeReason !== null) return;
+    this.#closeReason = reason;
     this.#owner.close(reason);
     this.#onClosed?.(reason);
   }
 
-  /** For the owner: a message arrived. */
+  /** Called by the owner when a message arrives. */
   deliver(message: In): void {
-    if (this.#closedFor !== null) return;
+    if (this.#closeReason !== null) return;
     if (this.#receive === null) this.#waiting.push(message);
     else this.#receive(message);
   }
 
-  /** For the owner: the other end is gone. */
+  /** Called by the owner when the other end has closed. */
   end(reason: string): void {
-    if (this.#closedFor !== null) return;
-    this.#closedFor = reason;
+    if (this.#closeReason !== null) return;
+    this.#closeReason = reason;
     this.#onClosed?.(reason);
   }
 }
 
-/** Two connected ends in one process. */
+/** Creates two connected channel ends in one process. */
 export function channelPair<A, B>(): readonly [Channel<A, B>, Channel<B, A>] {
   const first: VirtualChannel<A, B> = new VirtualChannel({
     send: (message) => second.deliver(message),

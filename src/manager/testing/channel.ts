@@ -1,4 +1,4 @@
-/** The two ends of a channel for tests: messages arrive at once and in order. */
+/** A channel for tests, which delivers messages synchronously and in order. */
 import type { Channel } from "../../wire/channel.ts";
 
 export interface TestChannelPair<Out, In> {
@@ -6,24 +6,24 @@ export interface TestChannelPair<Out, In> {
   readonly near: Channel<Out, In>;
   /** Messages that the end under test sent. */
   readonly sent: Out[];
-  /** Says something to the end under test. */
-  say(message: In): void;
-  /** The other end closes, or its connection breaks. */
+  /** Delivers a message to the end under test. */
+  deliver(message: In): void;
+  /** Simulates the other end closing the connection. */
   hangUp(): void;
-  /** Why it was closed; null while it is open. */
+  /** Returns the close reason, or null if the channel is open. */
   closed(): string | null;
 }
 
 export function createTestChannel<Out, In>(): TestChannelPair<Out, In> {
   const sent: Out[] = [];
-  const early: In[] = [];
+  const buffered: In[] = [];
   let receive: ((message: In) => void) | null = null;
   const observers: ((reason: string) => void)[] = [];
   let reason: string | null = null;
-  const close = (why: string): void => {
+  const close = (closeReason: string): void => {
     if (reason !== null) return;
-    reason = why;
-    for (const observer of observers.splice(0)) observer(why);
+    reason = closeReason;
+    for (const observer of observers.splice(0)) observer(closeReason);
   };
   return {
     sent,
@@ -33,7 +33,7 @@ export function createTestChannel<Out, In>(): TestChannelPair<Out, In> {
       },
       onMessage(receiver) {
         receive = receiver;
-        for (const message of early.splice(0)) receiver(message);
+        for (const message of buffered.splice(0)) receiver(message);
       },
       onClose(observer) {
         if (reason === null) observers.push(observer);
@@ -41,9 +41,9 @@ export function createTestChannel<Out, In>(): TestChannelPair<Out, In> {
       },
       close,
     },
-    say(message) {
+    deliver(message) {
       if (reason !== null) return;
-      if (receive === null) early.push(message);
+      if (receive === null) buffered.push(message);
       else receive(message);
     },
     hangUp: () => close("the peer hung up"),

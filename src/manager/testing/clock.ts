@@ -1,15 +1,18 @@
-/** A clock for tests: stands still until it is told to go on. */
+/** A clock for tests, which advances only on request. */
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 
 export interface TestClock extends Clock {
-  /** Goes to `at`, firing timers in their order and letting promises run after each. */
+  /** Advances the clock, firing timers in order and letting promises settle after each. */
   advance(durationMs: number): Promise<void>;
-  /** Goes from timer to timer until none is left before `at`, or `until` holds. Returns whether it held. */
+  /**
+   * Fires timers until `until` is true or `limitMs` is reached. Returns whether `until` became
+   * true.
+   */
   runUntil(until: () => boolean, limitMs: number): Promise<boolean>;
-  /** Sets the wall clock forward or back, as an administrator does. Timers do not notice. */
+  /** Sets the wall clock forward or back, as an administrator might. Timers are not affected. */
   jump(byMs: number): void;
-  /** Timers that are set. */
+  /** The number of pending timers. */
   readonly pending: number;
 }
 
@@ -78,7 +81,7 @@ export function createTestClock(start = 1_700_000_000_000): TestClock {
   };
 }
 
-/** Lets everything run that waits for promises alone. */
+/** Lets pending promise callbacks run. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < 20; turn += 1) await Promise.resolve();
 }

@@ -45,32 +45,32 @@ function leaderEnd(server: ImageNameServer) {
   const ask = (sequence: number, name: string) =>
     new Promise<void>((resolve) => {
       answers.push(resolve);
-      wire.say(question(sequence, name));
+      wire.deliver(question(sequence, name));
     });
   return { wire, dispatcher, heard, ask };
 }
 
 test("matches each response to its request, and hides it from the agent", async () => {
   const { wire, heard, find } = nodeEnd();
-  wire.say({ ...welcome, findsImages: true });
+  wire.deliver({ ...welcome, findsImages: true });
   const found = Promise.all([find("a"), find("b")]);
   expect(wire.sent).toEqual([question(1, "a"), question(2, "b")]);
-  wire.say({ kind: "image-found", sequence: 2, image: null });
-  wire.say({ kind: "image-found", sequence: 1, image: image("a") });
+  wire.deliver({ kind: "image-found", sequence: 2, image: null });
+  wire.deliver({ kind: "image-found", sequence: 1, image: image("a") });
   expect(await found).toEqual([image("a"), null]);
   expect(heard).toEqual(["welcome"]);
 });
 
 test("does not query a leader of an earlier release over the session", async () => {
   const { wire, find } = nodeEnd();
-  wire.say(welcome);
+  wire.deliver(welcome);
   expect(await find("a")).toEqual(image("without session"));
   expect(wire.sent).toEqual([]);
 });
 
 test("queries the managers directly once the session has closed", async () => {
   const { wire, heard, find } = nodeEnd();
-  wire.say({ ...welcome, findsImages: true });
+  wire.deliver({ ...welcome, findsImages: true });
   const open = find("a");
   wire.hangUp();
   expect([await open, await find("b")]).toEqual([0, 1].map(() => image("without session")));
@@ -79,7 +79,7 @@ test("queries the managers directly once the session has closed", async () => {
 
 test("a stopped task does not wait for the response", async () => {
   const { wire, find } = nodeEnd();
-  wire.say({ ...welcome, findsImages: true });
+  wire.deliver({ ...welcome, findsImages: true });
   const stop = new AbortController();
   const found = find("a", stop.signal);
   stop.abort(new Error("stopped"));
@@ -110,9 +110,9 @@ test("responds when a search fails, and closes the session on a malformed reques
   const { wire, heard, ask } = leaderEnd(server);
   await ask(1, "a");
   expect(wire.sent).toEqual([{ kind: "image-found", sequence: 1, image: null }]);
-  wire.say(null as never);
+  wire.deliver(null as never);
   expect(heard).toEqual([null]);
-  wire.say(question(2, 5 as never));
+  wire.deliver(question(2, 5 as never));
   expect(wire.closed()).toBe("find-image: the name and the platform must be strings");
 });
 

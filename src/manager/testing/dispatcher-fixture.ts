@@ -1,4 +1,4 @@
-/** For tests: a dispatcher, and agents that connect to it. */
+/** A test fixture with a dispatcher and agents that connect to it. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
@@ -17,7 +17,7 @@ import { createTestProposer, type TestProposer } from "./proposer.ts";
 import { createTestRandom } from "./random.ts";
 import { testCluster, testDescription, testNode, testServiceSpec, testTask } from "./rows.ts";
 
-/** Service that the tasks of these tests are of. */
+/** The service that the tasks in these tests belong to. */
 export const service: Pick<Service, "id" | "spec" | "specVersion"> = {
   id: "web",
   spec: testServiceSpec(),
@@ -25,13 +25,13 @@ export const service: Pick<Service, "id" | "spec" | "specVersion"> = {
 };
 export type Pair = TestChannelPair<ToAgent, ToManager>;
 
-export interface DispatcherWorld {
+export interface DispatcherFixture {
   readonly clock: TestClock;
   readonly store: Store;
   readonly proposer: TestProposer;
   readonly dispatcher: Dispatcher;
-  /** Makes another one over the same store: a new leader's. */
-  readonly make: () => Dispatcher;
+  /** Creates another dispatcher on the same store, as a new leader would. */
+  readonly newDispatcher: () => Dispatcher;
   readonly node: (id: string) => Node;
   readonly task: (id: string) => Task;
   readonly addTask: (id: string, nodeId: string, state?: TaskState) => void;
@@ -42,8 +42,11 @@ export interface DispatcherWorld {
   ) => Pair;
 }
 
-/** A dispatcher that leads two nodes, `n1` and the manager `n2`, over a store of its own. */
-export function setUp(slowdown = 1): DispatcherWorld {
+/**
+ * Creates a running dispatcher with its own store and two nodes: the worker `n1` and the manager
+ * `n2`.
+ */
+export function setUp(slowdown = 1): DispatcherFixture {
   const clock = createTestClock();
   const timeouts = new Timeouts(clock, slowdown);
   const store = createStore();
@@ -53,7 +56,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
     [insertRow("nodes", testNode("n1"))],
     [insertRow("nodes", testNode("n2", { manager: { raftId: "r2", address: "192.0.2.2:2377" } }))],
   );
-  const make = () =>
+  const newDispatcher = () =>
     createDispatcher({
       store,
       proposer,
@@ -62,7 +65,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
       log: silentLog,
       timeouts,
     });
-  const dispatcher = make();
+  const dispatcher = newDispatcher();
   dispatcher.start();
   const node = (id: string) => {
     const found = store.view().table("nodes").get(id);
@@ -78,7 +81,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
     const row = testTask(id, service, { nodeId });
     proposer.commit([insertRow("tasks", { ...row, status: { ...row.status, state } })]);
   };
-  /** Connects an agent that says hello. */
+  /** Connects an agent and sends its hello. */
   const connect = (
     nodeId: string,
     hello: Partial<Extract<ToManager, { kind: "hello" }>> = {},
@@ -86,7 +89,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
   ): Pair => {
     const pair = createTestChannel<ToAgent, ToManager>();
     to.accept(pair.near, { nodeId, role: "worker", address: "192.0.2.7" });
-    pair.say({
+    pair.deliver({
       kind: "hello",
       version: 1,
       nodeId,
@@ -97,7 +100,7 @@ export function setUp(slowdown = 1): DispatcherWorld {
     });
     return pair;
   };
-  return { clock, store, proposer, dispatcher, make, node, task, addTask, connect };
+  return { clock, store, proposer, dispatcher, newDispatcher, node, task, addTask, connect };
 }
 export const status = (state: TaskState, changed: Partial<TaskStatus> = {}): TaskStatus => ({
   state,
@@ -111,14 +114,14 @@ export const status = (state: TaskState, changed: Partial<TaskStatus> = {}): Tas
   ...changed,
 });
 
-/** Beats for a while as an agent does. */
-export async function beat(
-  t: DispatcherWorld,
+/** Sends heartbeats for the given time, as an agent does. */
+export async function sendHeartbeats(
+  fixture: DispatcherFixture,
   pairs: readonly Pair[],
   forMs: number,
 ): Promise<void> {
   for (let ms = 0; ms < forMs; ms += 500) {
-    for (const pair of pairs) pair.say({ kind: "heartbeat", sequence: ms });
-    await t.clock.advance(500);
+    for (const pair of pairs) pair.deliver({ kind: "heartbeat", sequence: ms });
+    await fixture.clock.advance(500);
   }
 }
