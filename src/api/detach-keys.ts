@@ -1,35 +1,45 @@
-/** The keys by which somebody at a terminal leaves a program that goes on (moby pkg/stdin, term.EscapeProxy). */
+/**
+ * Detects the key sequence that detaches a terminal from a container and leaves it running. See
+ * pkg/stdin and term.EscapeProxy in moby.
+ */
 import { failure } from "../lib/errors.ts";
 
-/** ctrl-p, ctrl-q. */
-const usualKeys = Uint8Array.of(16, 17);
-const controls = "@abcdefghijklmnopqrstuvwxyz[\\]^_";
+/** The default sequence is ctrl-p, ctrl-q. */
+const defaultKeys = Uint8Array.of(16, 17);
+const controlKeys = "@abcdefghijklmnopqrstuvwxyz[\\]^_";
 
-/** The bytes of `ctrl-p,ctrl-q`; the usual ones for an empty text. Throws invalid in docker's words. */
+/**
+ * Parses a sequence such as `ctrl-p,ctrl-q` into bytes. An empty string selects the default. Throws
+ * ShoalError("invalid") with Docker's message.
+ */
 export function parseDetachKeys(text: string): Uint8Array {
-  if (text === "") return usualKeys;
+  if (text === "") return defaultKeys;
   return Uint8Array.from(text.split(","), (key) => {
     const control = /^ctrl-(.)$/i.exec(key)?.[1]?.toLowerCase();
-    const code = control === undefined ? -1 : controls.indexOf(control);
+    const code = control === undefined ? -1 : controlKeys.indexOf(control);
     if (code >= 0) return code;
     if (key.length === 1 && key.charCodeAt(0) < 128) return key.charCodeAt(0);
     throw failure("invalid", `Invalid detach keys (${text}) provided`);
   });
 }
 
-/** Reads what is typed: answers what the program gets, and whether the keys came. Keys that were begun wait for the next ones. */
+/**
+ * Creates an input filter that returns the bytes to pass to the process and whether the detach
+ * sequence was typed. A partial match is held back until more input arrives.
+ */
 export function detachFilter(
   keys: Uint8Array,
 ): (typed: Uint8Array) => { readonly passed: Uint8Array; readonly detached: boolean } {
-  /** A beginning of the keys, typed already. */
-  let held: number[] = [];
+  /** The prefix of the sequence that has been typed so far. */
+  let pending: number[] = [];
   return (typed) => {
     const passed: number[] = [];
     for (const byte of typed) {
-      held.push(byte);
-      while (held.some((one, index) => one !== keys[index])) passed.push(held.shift() ?? byte);
-      if (held.length === keys.length) {
-        held = [];
+      pending.push(byte);
+      while (pending.some((pendingByte, index) => pendingByte !== keys[index]))
+        passed.push(pending.shift() ?? byte);
+      if (pending.length === keys.length) {
+        pending = [];
         return { passed: Uint8Array.from(passed), detached: true };
       }
     }

@@ -1,4 +1,7 @@
-/** Goal: the docker command that people have reads our answers. How: it runs against the server, and what it prints is compared. */
+/**
+ * Tests that the real Docker CLI understands the API's responses, by running it against the server
+ * and comparing its output.
+ */
 import { execFile, execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -153,7 +156,7 @@ test.skipIf(clientVersion === null)(
         stopGraceNs: 3e9,
         tty: true,
         noNewPrivileges: true,
-        // The command sends volumes in any order.
+        // The CLI sends volumes in an unspecified order.
         mounts: expect.arrayContaining(
           [
             { kind: "bind", source: "/srv", readOnly: true },
@@ -210,7 +213,7 @@ test.skipIf(clientVersion === null)(
     const ps = await docker("ps", "--format", "{{.Names}} {{.Image}} {{.Ports}} {{.Status}}");
     expect(ps.output.split("\n")).toEqual([
       "c1 busybox:latest 80/tcp Up 6 seconds",
-      // Its image has lost the name to another one.
+      // The tag of this container's image now refers to another image.
       "again 555555555555  Restarting (1) 6 seconds ago",
       "",
     ]);
@@ -246,7 +249,8 @@ test.skipIf(clientVersion === null)(
     expect((await docker("load", "-i", good)).output).toBe(
       "Loaded image: busybox:latest\nLoaded image: other:1\n",
     );
-    // Longer than any buffer on the way: the answer comes while the client still sends.
+    // The archive is larger than any buffer in between, so the response arrives while the client is
+    // still sending.
     const refused = join(served.folder, "refused.tar");
     writeFileSync(refused, "refuse".padEnd(2 ** 24, "x"));
     const load = await docker("load", "-i", refused);
@@ -302,7 +306,7 @@ test.skipIf(clientVersion === null)(
       { name: "services.remove", value: ids.service },
     ]);
     const other = await docker("network", "create", "-d", "ipvlan", "net");
-    expect(other.output).toContain("network create: networks of driver ipvlan are not supported");
+    expect(other.output).toContain("network create: the ipvlan driver is not supported");
   },
 );
 
@@ -313,7 +317,8 @@ test.skipIf(clientVersion === null)(
     const [service] = world.services;
     const [running] = world.tasks;
     if (service === undefined || running === undefined) throw new Error("the world has a service");
-    // One millisecond of monitoring, so that docker does not wait five seconds for the tasks to stay up.
+    // Use a monitor period of 1 ms, so that the CLI does not wait five seconds to verify that the
+    // tasks are stable.
     const update = { ...defaultUpdate, monitorNs: 1_000_000 };
     world.services = [{ ...service, spec: { ...service.spec, update }, updateStatus: null }];
     world.tasks = [running, { ...running, id: ids.pending, slot: 2 }];
@@ -349,7 +354,7 @@ function versionOfDocker(): string | null {
   try {
     return execFileSync("docker", ["--version"], { encoding: "utf8" });
   } catch {
-    // Without a docker command the tests say that they were skipped.
+    // If the Docker CLI is not installed, the tests are reported as skipped.
     return null;
   }
 }

@@ -63,7 +63,7 @@ async function listAdmittedRoutes(caller: Caller): Promise<string[]> {
   return admitted.sort();
 }
 
-test("a client of the unix socket may use every route", async () => {
+test("a client on the Unix socket may use every route", async () => {
   expect(await listAdmittedRoutes({ kind: "unix-socket" })).toHaveLength(routes.list().length);
 });
 

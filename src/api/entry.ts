@@ -1,7 +1,7 @@
 /**
- * The single entry of all API requests, from every listener and from the dashboard. It matches the
+ * The single entry point for API requests from all listeners and from the dashboard. It matches the
  * route and checks access. Then it forwards the request, upgrades its connection, or passes it to
- * fastify.
+ * Fastify.
  */
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";

@@ -1,4 +1,7 @@
-/** The `filters` parameter in both of its forms, and how values are matched (moby api/types/filters). */
+/**
+ * Parses the `filters` query parameter and matches values against it. See api/types/filters in
+ * moby.
+ */
 import { failure } from "../lib/errors.ts";
 import { checkJsonLimits } from "../lib/json-limits.ts";
 import type { Labels } from "../model/stored.ts";
@@ -9,8 +12,8 @@ import { filterValuesMax } from "./limits.ts";
 export type Filters = ReadonlyMap<string, readonly string[]>;
 
 /**
- * Reads `{"name":{"value":true}}` or the older `{"name":["value"]}`. Throws ShoalError("invalid") on anything else, and on a
- * filter that is not among `known`.
+ * Parses `{"name":{"value":true}}` or the older `{"name":["value"]}`. Throws ShoalError("invalid")
+ * for any other format and for a filter that is not in `known`.
  */
 export function parseFilters(text: string | undefined, known: readonly string[]): Filters {
   const filters = new Map<string, readonly string[]>();
@@ -27,7 +30,7 @@ export function parseFilters(text: string | undefined, known: readonly string[])
     throw failure("invalid", "invalid filter");
   for (const [name, wanted] of Object.entries(parsed)) {
     if (!known.includes(name)) throw failure("invalid", `invalid filter '${name}'`);
-    const values = [...new Set(valuesOf(wanted))];
+    const values = [...new Set(parseValues(wanted))];
     if (values.length > filterValuesMax) {
       throw failure(
         "invalid",
@@ -39,14 +42,17 @@ export function parseFilters(text: string | undefined, known: readonly string[])
   return filters;
 }
 
-/** Returns the `until` filter of a prune, or "". Several values are refused, because ignoring one would remove more than was asked. */
+/**
+ * Returns the `until` filter of a prune, or "". Multiple values are rejected, because ignoring one
+ * could remove more than the user intended.
+ */
 export function pruneUntil(filters: Filters, name = "until"): string {
   const [value = "", other] = filters.get(name) ?? [];
   if (other !== undefined) throw failure("invalid", `more than one ${name} filter specified`);
   return value;
 }
 
-function valuesOf(wanted: unknown): readonly string[] {
+function parseValues(wanted: unknown): readonly string[] {
   if (wanted === null) return [];
   if (Array.isArray(wanted) && wanted.every((value) => typeof value === "string")) return wanted;
   if (typeof wanted === "object" && Object.values(wanted).every((on) => typeof on === "boolean")) {
@@ -55,29 +61,33 @@ function valuesOf(wanted: unknown): readonly string[] {
   throw failure("invalid", "invalid filter");
 }
 
-/** The same with lower-case values of the filter `name`: `docker service ps` prints "Running", and docker takes that word back. */
-export function inLowerCase(filters: Filters, name: string): Filters {
+/**
+ * Returns a copy in which the values of the filter `name` are lowercase. `docker service ps` prints
+ * "Running", and Docker accepts that spelling in filters.
+ */
+export function lowercaseFilter(filters: Filters, name: string): Filters {
   const wanted = filters.get(name);
   if (wanted === undefined) return filters;
   return new Map([...filters, [name, wanted.map((value) => value.toLowerCase())]]);
 }
 
-/** True when the filter was not given, or one of its values is `value`. */
+/** Returns true if the filter is absent or one of its values equals `value`. */
 export function matchesExactly(filters: Filters, name: string, value: string): boolean {
   const wanted = filters.get(name);
   return wanted === undefined || wanted.length === 0 || wanted.includes(value);
 }
 
-/** True when the filter was not given, or `value` begins with one of its values. */
+/** Returns true if the filter is absent or one of its values is a prefix of `value`. */
 export function matchesPrefix(filters: Filters, name: string, value: string): boolean {
   const wanted = filters.get(name);
   if (wanted === undefined || wanted.length === 0) return true;
-  return wanted.some((start) => value.startsWith(start));
+  return wanted.some((prefix) => value.startsWith(prefix));
 }
 
 /**
- * Returns a test for the given values: it passes if the filter is absent, or if one of the filter's regular expressions
- * is found in the value. As in Docker, an invalid expression matches only itself. Throws ShoalError("invalid") past a limit.
+ * Returns a predicate for the entries of `values`. It is true if the filter is absent or one of its
+ * regular expressions matches. As in Docker, an invalid expression matches only itself. Throws
+ * ShoalError("invalid") if matching exceeds a limit.
  */
 export async function patternFilter(
   filters: Filters,
@@ -90,27 +100,27 @@ export async function patternFilter(
   return (value) => wanted.has(value) || matched.has(value);
 }
 
-/** True when every `key` and `key=value` of the filter is among the labels. */
+/** Returns true if the labels contain every `key` and `key=value` of the filter. */
 export function matchesLabels(filters: Filters, name: string, labels: Labels): boolean {
   return (filters.get(name) ?? []).every((wanted) => {
-    const at = wanted.indexOf("=");
-    const key = at < 0 ? wanted : wanted.slice(0, at);
+    const separatorIndex = wanted.indexOf("=");
+    const key = separatorIndex < 0 ? wanted : wanted.slice(0, separatorIndex);
     if (!Object.hasOwn(labels, key)) return false;
-    return at < 0 || labels[key] === wanted.slice(at + 1);
+    return separatorIndex < 0 || labels[key] === wanted.slice(separatorIndex + 1);
   });
 }
 
-/** The filter as a yes or no; null where it was not given. */
+/** Returns the value of a boolean filter, or null if it is absent. */
 export function booleanFilter(filters: Filters, name: string): boolean | null {
   const wanted = filters.get(name);
   if (wanted === undefined || wanted.length === 0) return null;
-  const truths = new Set(wanted.map((value) => booleanWords.get(value.toLowerCase())));
-  const [only] = truths;
-  if (truths.size === 1 && only !== undefined) return only;
+  const parsedValues = new Set(wanted.map((value) => booleanWords.get(value.toLowerCase())));
+  const [only] = parsedValues;
+  if (parsedValues.size === 1 && only !== undefined) return only;
   throw failure("invalid", `invalid filter '${name}=[${wanted.join(" ")}]'`);
 }
 
-/** Refuses values that the filter does not know, in docker's words. */
+/** Throws Docker's error if the filter has a value that is not in `allowed`. */
 export function requireValues(filters: Filters, name: string, allowed: readonly string[]): void {
   for (const value of filters.get(name) ?? []) {
     if (!allowed.includes(value)) throw failure("invalid", `Invalid ${name} filter: '${value}'`);

@@ -129,7 +129,7 @@ test.each(["bridge", "overlay"])(
 );
 
 test.each([
-  [{ Driver: "ipvlan" }, 501, /driver ipvlan are not supported/],
+  [{ Driver: "ipvlan" }, 501, /ipvlan driver is not supported/],
   [{ Driver: "host" }, 403, /^only one instance of "host" network is allowed$/],
   [{ Driver: "weave" }, 404, /^plugin "weave" not found$/],
   [{ EnableIPv6: true, Driver: "overlay", Ingress: true }, 501, /IPv6 of the ingress network/],

@@ -8,7 +8,7 @@ import type { Duplex, Readable, Writable } from "node:stream";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
-import { filledHead, heldOutput, losesEarlyOutput } from "./held-output.ts";
+import { delayOutput, losesEarlyOutput, padResponseHead } from "./held-output.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 import { parseQuery, type Query, readJsonBody } from "./request.ts";
 import { versionOf } from "./version.ts";
@@ -80,8 +80,8 @@ export async function serveUpgrade(
         }
         const head = `101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp`;
         const isHeld = losesEarlyOutput(request.headers["user-agent"]);
-        answer(isHeld ? filledHead(head) : head);
-        return { input: socket, output: isHeld ? heldOutput(socket) : socket };
+        answer(isHeld ? padResponseHead(head) : head);
+        return { input: socket, output: isHeld ? delayOutput(socket) : socket };
       },
       empty(status) {
         answer(`${status} \r\nContent-Length: 0\r\nConnection: close`);

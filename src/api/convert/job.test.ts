@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { aService, aStatus, aTask, instant } from "../../model/testing/rows.ts";
 import { writeService } from "./service.ts";
-import { taskText } from "./task.ts";
+import { serializeTask } from "./task.ts";
 
 test("a service reports its current job iteration", () => {
   const written = (iteration: number, startedAt: number | null) =>
@@ -32,11 +32,11 @@ test.each([
   [{ desired: "remove", status: aStatus({ state: "complete" }) }, { DesiredState: "remove" }],
 ] as const)("a job task %j is reported with %j", (row, shown) => {
   const task = aTask("t", { jobIteration: 0, ...row });
-  const text = taskText(task, new Map());
+  const text = serializeTask(task, new Map());
   expect(JSON.parse(text)).toMatchObject(shown);
 });
 
 test("the first slot of a job is 0, which Docker omits", () => {
-  const text = taskText(aTask("t", { slot: 1, jobIteration: 0 }), new Map());
+  const text = serializeTask(aTask("t", { slot: 1, jobIteration: 0 }), new Map());
   expect(JSON.parse(text)).not.toHaveProperty("Slot");
 });

@@ -61,7 +61,7 @@ export function readNetworkSpec(
   };
   const ingress = fields.flag("Ingress");
   if (ingress && common.ipv6)
-    throw fields.unsupported("IPv6 of the ingress network is not supported");
+    throw fields.unsupported("IPv6 on the ingress network is not supported");
   if (driver === "overlay") requireKnownOptions(fields, common.driverOptions);
   else if (ingress) {
     throw failure(

@@ -1,27 +1,33 @@
-/** Objects without their unset fields, as Go's `omitempty` leaves them out. */
+/** Removes unset fields from objects, like Go's `omitempty` tag. */
 
-/** A copy without fields that are undefined, null, false, 0, "" or empty lists and maps. */
+/**
+ * Returns a copy without the fields that are undefined, null, false, 0, "", or an empty list or
+ * map.
+ */
 export function omitEmpty(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  const set: Record<string, unknown> = {};
+  const result: Record<string, unknown> = {};
   for (const name of Object.keys(fields)) {
     const value = fields[name];
     if (value === undefined || value === null || value === false || value === 0 || value === "") {
       continue;
     }
     if (typeof value === "object" && isEmpty(value)) continue;
-    set[name] = value;
+    result[name] = value;
   }
-  return set;
+  return result;
 }
 
-/** A copy without fields that are undefined or null: for pointers, whose zero values count. */
+/**
+ * Returns a copy without the fields that are undefined or null. Use it for Go pointer fields, where
+ * a zero value is significant.
+ */
 export function omitNull(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  const set: Record<string, unknown> = {};
+  const result: Record<string, unknown> = {};
   for (const name of Object.keys(fields)) {
     const value = fields[name];
-    if (value !== undefined && value !== null) set[name] = value;
+    if (value !== undefined && value !== null) result[name] = value;
   }
-  return set;
+  return result;
 }
 
 function isEmpty(value: object): boolean {

@@ -1,4 +1,4 @@
-/** Ports that a container exposes, and where they are published (moby's nat package). */
+/** Parses and formats the exposed and published ports of a container. See moby's nat package. */
 
 import { isIPv4 } from "node:net";
 import { failure } from "../../lib/errors.ts";
@@ -14,7 +14,7 @@ interface PortRange {
   readonly protocol: PublishedPort["protocol"];
 }
 
-/** `ExposedPorts` of a container's configuration, each as `80/tcp`. */
+/** Reads `ExposedPorts` and expands ranges to single ports such as `80/tcp`. */
 export function readExposedPorts(config: GoJsonReader): readonly string[] {
   const ranges = config.keys("ExposedPorts").map((key) => portRange(key));
   const count = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0);
@@ -26,20 +26,20 @@ export function readExposedPorts(config: GoJsonReader): readonly string[] {
   return ports;
 }
 
-/** `PortBindings` of a host configuration. A port without a number is given a free one. */
+/** Reads `PortBindings`. A binding without a host port is assigned a free one later. */
 export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
   requireAtMost(listObjectsMax, "entries in PortBindings", host.keys("PortBindings").length);
   return host.entries("PortBindings").flatMap(({ key, entry }): readonly PublishedPort[] => {
     const { first: target, last, protocol } = portRange(key);
-    if (last !== target) throw wrongPort(key);
+    if (last !== target) throw invalidPortError(key);
     const bindings = entry.objects(key);
     // A port without bindings is published on a free host port.
     if (bindings.length === 0) return [{ name: "", protocol, target, published: 0, mode: "host" }];
     return bindings.map((binding): PublishedPort => {
       const address = binding.text("HostIp");
-      const numbers = binding.text("HostPort");
+      const hostPorts = binding.text("HostPort");
       binding.done();
-      const host = numbers === "" ? { first: 0, last: 0 } : portRange(numbers, 0);
+      const host = hostPorts === "" ? { first: 0, last: 0 } : portRange(hostPorts, 0);
       return {
         name: "",
         protocol,
@@ -53,7 +53,9 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
   });
 }
 
-/** Returns the warning that API 1.52 gives for the ports of a create request that have an empty list of bindings. */
+/**
+ * Returns the API 1.52 warning for ports in a create request that have an empty list of bindings.
+ */
 export function emptyBindingWarnings(body: unknown): readonly string[] {
   const host = GoJsonReader.root(body, "container create", "ContainerConfigWrapper").object(
     "HostConfig",
@@ -68,7 +70,7 @@ export function emptyBindingWarnings(body: unknown): readonly string[] {
   ];
 }
 
-/** Docker's JSON of the ports that were asked for. */
+/** Converts the requested port bindings to Docker's JSON. */
 export function writePortBindings(ports: readonly PublishedPort[]): Record<string, object[]> {
   const map: Record<string, object[]> = {};
   for (const { protocol, target, published, publishedMax, hostAddress } of ports) {
@@ -88,25 +90,27 @@ function readHostAddress(
   if (address === "" || address === "0.0.0.0") return {};
   if (isIPv4(address)) return { hostAddress: address };
   const ipv6 = parseIpv6(address);
-  // Packets from there cannot leave the loopback interface.
+  // Packets with the source address ::1 cannot leave the loopback interface.
   if (ipv6 === 1n) throw binding.unsupported("ports on the address ::1 are not supported");
   if (ipv6 !== null) return { hostAddress: formatIpv6(ipv6) };
   throw failure("invalid", `invalid IP address: ${address}`);
 }
 
-/** Reads `80`, `80/udp` or `80-82/tcp`. Throws ShoalError("invalid") in docker's words. */
-export function portRange(text: string, least = 1): PortRange {
+/** Parses `80`, `80/udp` or `80-82/tcp`. Throws ShoalError("invalid") with Docker's message. */
+export function portRange(text: string, minPort = 1): PortRange {
   const [, from = "", to = from, name = "tcp"] =
     /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(\w+))?$/.exec(text) ?? [];
   const first = Number(from);
   const last = Number(to);
-  const protocol = (["tcp", "udp", "sctp"] as const).find((one) => one === name.toLowerCase());
-  if (from === "" || protocol === undefined || first < least || last < first || last > 65_535) {
-    throw wrongPort(text);
+  const protocol = (["tcp", "udp", "sctp"] as const).find(
+    (candidate) => candidate === name.toLowerCase(),
+  );
+  if (from === "" || protocol === undefined || first < minPort || last < first || last > 65_535) {
+    throw invalidPortError(text);
   }
   return { first, last, protocol };
 }
 
-function wrongPort(text: string): Error {
+function invalidPortError(text: string): Error {
   return failure("invalid", `invalid port specification: ${JSON.stringify(text)}`);
 }

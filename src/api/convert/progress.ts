@@ -1,34 +1,37 @@
-/** Lines of progress as docker's clients read them (moby pkg/jsonmessage). */
+/** Formats progress messages for Docker clients. See pkg/jsonmessage in moby. */
 import type { PullProgress } from "../../model/registry.ts";
 
-/** Characters of the drawn bar. */
+/** The width of the progress bar, in characters. */
 const barWidth = 50;
 
-/** One line of the stream, with its end. */
+/** Returns one JSON line of the progress stream, including the newline. */
 export function writeProgress({ id, status, current, total }: PullProgress): string {
   const detail =
     current === null ? {} : { current, ...(total === null || total === 0 ? {} : { total }) };
   const line = {
     status,
     ...(id === "" ? {} : { progressDetail: detail }),
-    ...(current === null ? {} : { progress: drawn(current, total ?? 0) }),
+    ...(current === null ? {} : { progress: renderBar(current, total ?? 0) }),
     ...(id === "" ? {} : { id }),
   };
   return `${JSON.stringify(line)}\n`;
 }
 
-/** For clients that print what they are sent: `[====>    ]  1.2MB/3.4MB`. */
-function drawn(current: number, total: number): string {
-  const have = humanSize(current).padStart(8);
-  if (total <= 0) return have;
-  const share = Math.min(Math.floor((current / total) * 100), 100) / 2;
-  const full = Math.floor(share);
-  const rest = " ".repeat(Math.max(barWidth - full, 0));
-  const bar = `[${"=".repeat(full)}>${rest}]`;
-  return current > total ? have : `${bar} ${have}/${humanSize(total)}`;
+/** Renders a bar such as `[====>    ]  1.2MB/3.4MB` for clients that print the message verbatim. */
+function renderBar(current: number, total: number): string {
+  const currentText = humanSize(current).padStart(8);
+  if (total <= 0) return currentText;
+  const filledWidth = Math.min(Math.floor((current / total) * 100), 100) / 2;
+  const filledCells = Math.floor(filledWidth);
+  const padding = " ".repeat(Math.max(barWidth - filledCells, 0));
+  const bar = `[${"=".repeat(filledCells)}>${padding}]`;
+  return current > total ? currentText : `${bar} ${currentText}/${humanSize(total)}`;
 }
 
-/** Four digits and a decimal unit (docker go-units HumanSize). */
+/**
+ * Formats a size with four significant digits and a decimal unit, like HumanSize in
+ * docker/go-units.
+ */
 export function humanSize(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB", "PB"];
   let size = bytes;

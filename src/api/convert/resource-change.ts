@@ -1,4 +1,4 @@
-/** The body of `docker update`: zero and empty are unset, as in docker. */
+/** Parses the body of `docker update`. As in Docker, zero and empty values mean unchanged. */
 
 import type { ResourceChange } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
@@ -6,8 +6,8 @@ import { GoJsonReader, isSet } from "./go-json-reader.ts";
 import { readContainerRestart } from "./host-config.ts";
 import { type HostCapabilities, readResources } from "./host-resources.ts";
 
-/** The fields of the request that only container create applies. */
-const fixedFields = [
+/** The fields that can be set only when a container is created. */
+const immutableFields = [
   "BlkioDeviceReadBps",
   "BlkioDeviceReadIOps",
   "BlkioDeviceWriteBps",
@@ -22,16 +22,19 @@ const fixedFields = [
   "Ulimits",
 ];
 
-/** `current` is the container's `HostConfig` as inspect shows it. Throws what `docker create` says of the same limits. */
+/**
+ * Parses an update request. `current` is the container's inspected `HostConfig`. Invalid limits
+ * cause the same errors as in `docker create`.
+ */
 export function readResourceChange(
   body: unknown,
-  machine: HostCapabilities,
+  capabilities: HostCapabilities,
   current: object,
 ): { readonly change: ResourceChange; readonly warnings: readonly string[] } {
   const fields = GoJsonReader.root(body, "container update", "UpdateConfig");
-  refuseFixedChanges(fields, GoJsonReader.root(current, "container update", "HostConfig"));
+  rejectImmutableChanges(fields, GoJsonReader.root(current, "container update", "HostConfig"));
   const hasPolicy = (fields.object("RestartPolicy")?.text("Name") ?? "") !== "";
-  const { limits, resources, warnings } = readResources(fields, machine, true);
+  const { limits, resources, warnings } = readResources(fields, capabilities, true);
   const pids = fields.numberOrNull("PidsLimit");
   const change: ResourceChange = {
     memoryBytes: limits.memoryBytes || null,
@@ -54,11 +57,14 @@ export function readResourceChange(
   return { change, warnings };
 }
 
-/** Clients send inspected resources back, so a fixed field is refused only if it differs from the container's. */
-function refuseFixedChanges(fields: GoJsonReader, current: GoJsonReader): void {
+/**
+ * Rejects changes to immutable fields. Clients send inspected values back, so a field that equals
+ * the current value is accepted.
+ */
+function rejectImmutableChanges(fields: GoJsonReader, current: GoJsonReader): void {
   const differs = (name: string) => canonical(fields.raw(name)) !== canonical(current.raw(name));
-  const changed = fixedFields.filter((name) => isSet(fields.raw(name)) && differs(name));
-  // A swappiness of 0 is a value, and -1 is none.
+  const changed = immutableFields.filter((name) => isSet(fields.raw(name)) && differs(name));
+  // A swappiness of 0 is a valid setting; -1 means unset.
   const swappiness = fields.numberOrNull("MemorySwappiness") ?? -1;
   if (swappiness !== -1 && differs("MemorySwappiness")) changed.push("MemorySwappiness");
   if (changed.length === 0) return;
@@ -72,7 +78,7 @@ function refuseFixedChanges(fields: GoJsonReader, current: GoJsonReader): void {
 function canonical(value: unknown): string {
   return JSON.stringify(value, (_key, inner: unknown) => {
     if (typeof inner !== "object" || inner === null || Array.isArray(inner)) return inner;
-    const entries = Object.entries(inner).filter(([, one]) => isSet(one));
-    return Object.fromEntries(entries.map(([key, one]) => [key.toLowerCase(), one]).sort());
+    const entries = Object.entries(inner).filter(([, field]) => isSet(field));
+    return Object.fromEntries(entries.map(([key, field]) => [key.toLowerCase(), field]).sort());
   });
 }

@@ -1,4 +1,4 @@
-/** Secrets and configs from docker's JSON and back. */
+/** Converts secrets and configs to and from Docker's JSON. */
 import { failure } from "../../lib/errors.ts";
 import { checkFileTemplate } from "../../model/expand.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
@@ -6,7 +6,10 @@ import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { writeMeta } from "./stored.ts";
 
-/** Reads the body of create and update. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
+/**
+ * Reads the body of a create or update request. Throws ShoalError("invalid") for a malformed body
+ * and ShoalError("not-implemented") for an unsupported option.
+ */
 export function readFileSpec(body: unknown, noun: "secret" | "config"): SecretSpec {
   const type = noun === "secret" ? "SecretSpec" : "ConfigSpec";
   const fields = GoJsonReader.root(body, `${noun} create`, type);
@@ -18,13 +21,13 @@ export function readFileSpec(body: unknown, noun: "secret" | "config"): SecretSp
   if (template !== "" && template !== "golang") {
     throw failure(
       "invalid",
-      `${noun} create: unrecognized template type "${template}": golang is known`,
+      `${noun} create: unrecognized template type "${template}": only golang is supported`,
     );
   }
   const spec: SecretSpec = {
     name: fields.text("Name"),
     labels: fields.textMap("Labels"),
-    data: readBytes(fields.text("Data")),
+    data: normalizeBase64(fields.text("Data")),
     templating: template === "" ? null : "golang",
   };
   fields.done();
@@ -34,8 +37,8 @@ export function readFileSpec(body: unknown, noun: "secret" | "config"): SecretSp
   return spec;
 }
 
-/** Docker's JSON of a config, or of a secret, whose data is never shown. */
-export function writeFile(row: Secret, noun: "secret" | "config"): object {
+/** Converts a config or secret to Docker's JSON. The data of a secret is always omitted. */
+export function writeSecretOrConfig(row: Secret, noun: "secret" | "config"): object {
   const { name, labels, data, templating } = row.spec;
   return {
     ...writeMeta(row),
@@ -50,11 +53,11 @@ export function writeFile(row: Secret, noun: "secret" | "config"): object {
   };
 }
 
-/** Base64 in its one usual spelling. */
-function readBytes(text: string): string {
+/** Validates base64 data and returns it in canonical form. */
+function normalizeBase64(text: string): string {
   const bare = text.replaceAll(/[\r\n]/g, "");
-  const wrong = bare.search(/[^A-Za-z0-9+/]/);
-  const end = wrong < 0 ? bare.length : wrong;
+  const invalidIndex = bare.search(/[^A-Za-z0-9+/]/);
+  const end = invalidIndex < 0 ? bare.length : invalidIndex;
   if (bare.length % 4 !== 0 || !/^={0,2}$/.test(bare.slice(end, end + 3))) {
     throw failure("invalid", `invalid JSON: illegal base64 data at input byte ${end}`);
   }

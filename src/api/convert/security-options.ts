@@ -1,4 +1,7 @@
-/** Security options of a container: `seccomp=…`, `no-new-privileges` and the like (moby daemon/daemon_unix.go). */
+/**
+ * Parses a container's security options, such as `seccomp=…` and `no-new-privileges`. See
+ * daemon/daemon_unix.go in moby.
+ */
 
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
@@ -7,7 +10,10 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 
 type Security = Pick<ContainerSpec, "noNewPrivileges" | "seccomp">;
 
-/** The options as written, and what they mean. A privileged container has no filter of system calls unless it asks for one. */
+/**
+ * Returns the original options and the settings that they specify. A privileged container has no
+ * seccomp filter unless it requests one.
+ */
 export function readSecurityOptions(
   host: GoJsonReader,
   privileged: boolean,
@@ -23,13 +29,14 @@ export function readSecurityOptions(
 
 function readOption(option: string, host: GoJsonReader): Partial<Security> {
   if (option === "no-new-privileges") return { noNewPrivileges: true };
-  // Groups are a matter of the mounts.
+  // `writable-cgroups` is applied when the mounts are set up.
   if (option === "disable" || option === "writable-cgroups") return {};
-  // Older clients write a colon.
-  const at = option.includes("=") ? option.indexOf("=") : option.indexOf(":");
-  if (at < 0) throw failure("invalid", `invalid --security-opt 1: ${JSON.stringify(option)}`);
-  const value = option.slice(at + 1);
-  switch (option.slice(0, at)) {
+  // Older clients use a colon as the separator.
+  const separatorIndex = option.includes("=") ? option.indexOf("=") : option.indexOf(":");
+  if (separatorIndex < 0)
+    throw failure("invalid", `invalid --security-opt 1: ${JSON.stringify(option)}`);
+  const value = option.slice(separatorIndex + 1);
+  switch (option.slice(0, separatorIndex)) {
     case "seccomp":
       return { seccomp: readSeccomp(value) };
     case "no-new-privileges":
@@ -38,7 +45,7 @@ function readOption(option: string, host: GoJsonReader): Partial<Security> {
       if (value === "disable") return {};
       throw host.unsupported(`SELinux labels are not supported (--security-opt ${option})`);
     case "apparmor":
-      // The engine reads the profile from the options as written.
+      // The engine reads the profile name from the original options.
       return {};
     case "writable-cgroups":
       if (value === "true" || value === "false") return {};
@@ -55,12 +62,12 @@ function readSeccomp(value: string): ContainerSpec["seccomp"] {
   try {
     JSON.parse(value);
   } catch (error) {
-    throw failure("invalid", `Decoding seccomp profile failed: ${value} is no JSON`, error);
+    throw failure("invalid", `Decoding seccomp profile failed: ${value} is not valid JSON`, error);
   }
   return { profile: value };
 }
 
-/** Go's strconv.ParseBool. */
+/** Parses a boolean like Go's strconv.ParseBool. */
 function readFlag(value: string, option: string): boolean {
   if (["1", "t", "T", "true", "TRUE", "True"].includes(value)) return true;
   if (["0", "f", "F", "false", "FALSE", "False"].includes(value)) return false;

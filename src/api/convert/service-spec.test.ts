@@ -1,4 +1,7 @@
-/** Goal: what docker's command sends is kept whole or refused by name. How: the recorded bodies of docker 28.2.2, and one spec with every option that exists. */
+/**
+ * Tests that every option that the Docker CLI sends is either preserved or explicitly rejected.
+ * Uses request bodies recorded from Docker 28.2.2 and one spec with all supported options.
+ */
 import { expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import { hasEngineApi, needsEngineApi, recording } from "../testing/shared.ts";
@@ -119,13 +122,13 @@ const everything = {
   },
 };
 
-test("a spec with every option comes out as it went in", () => {
+test("a spec with every option round-trips unchanged", () => {
   expect(writeServiceSpec(readServiceSpec(everything, "service create"), false)).toEqual(
     everything,
   );
 });
 
-test("names of fields are read in any case, as Go reads them", () => {
+test("field names are case-insensitive, as in Go", () => {
   const spec = readServiceSpec(
     { name: "x", tasktemplate: { containerspec: { IMAGE: "a" } } },
     "service create",
@@ -133,7 +136,7 @@ test("names of fields are read in any case, as Go reads them", () => {
   expect(spec).toMatchObject({ name: "x", task: { container: { image: "a" } } });
 });
 
-test("defaults fill what was left open, and only when asked", () => {
+test("fills unset fields with defaults only on request", () => {
   const spec = readServiceSpec(
     { TaskTemplate: { ContainerSpec: { Image: "a" } } },
     "service create",
@@ -175,9 +178,10 @@ test.each([
   ],
   [{ ReplicatedJob: { MaxConcurrent: 2, TotalCompletions: 5 } }, null],
   [{ GlobalJob: {} }, null],
-])("the mode of a job, %j, and what it comes to", (mode, written) => {
+])("applies defaults to the job mode %j", (mode, written) => {
   const spec = readServiceSpec(whole({ Mode: mode }), "service create");
-  // A job has no update config, and one that came with the defaults would be refused when it is sent back.
+  // A job has no update config. If the defaults added one, the spec would be rejected when a client
+  // sends it back.
   expect(writeServiceSpec(spec, true)).toMatchObject({ Mode: written ?? mode });
   expect(writeServiceSpec(spec, true)).not.toHaveProperty("UpdateConfig");
   expect(writeServiceSpec(spec, true)).not.toHaveProperty("RollbackConfig");
@@ -198,7 +202,7 @@ const refusals: readonly (readonly [string, Json])[] = [
   ["runtime plugin", task({ Runtime: "plugin" })],
   ["plugin tasks", task({ PluginSpec: { Name: "p" } })],
 ];
-test.each(refusals)("%s: refused by name", (what, body) => {
+test.each(refusals)("rejects %s with an error that names it", (what, body) => {
   const error = errorOf(() => readServiceSpec(body, "service create"));
   expect(error.code).toBe("not-implemented");
   expect(error.message).toContain(`service create: ${what}`);
@@ -223,13 +227,13 @@ const wrong: readonly (readonly [string, Json])[] = [
   ['invalid protocol "x"', whole({ EndpointSpec: { Ports: [{ Protocol: "x" }] } })],
   ["missing runtime", { TaskTemplate: {} }],
 ];
-test.each(wrong)("%s: a 400", (message, body) => {
+test.each(wrong)("rejects %s with status 400", (message, body) => {
   const error = errorOf(() => readServiceSpec(body, "service update"));
   expect(error.code).toBe("invalid");
   expect(error.message).toContain(message);
 });
 
-test("values that mean unset are accepted wherever an option does not exist yet", () => {
+test("accepts zero values for unsupported options", () => {
   const body = whole({
     EndpointSpec: { Mode: "vip", Ports: null },
     Unknown: null,
@@ -267,7 +271,7 @@ const bodies = hasEngineApi
 test.skipIf(!hasEngineApi).each(bodies)(
   `recorded %s %s: kept whole${needsEngineApi}`,
   (_name, _url, text) => {
-    const body = withoutUnsetWords(JSON.parse(text) as Json);
+    const body = withoutEmptyValues(JSON.parse(text) as Json);
     const spec = readServiceSpec(body, "service create");
     const written = writeServiceSpec(spec, false);
     expect(readServiceSpec(written, "service update")).toEqual(spec);
@@ -275,8 +279,11 @@ test.skipIf(!hasEngineApi).each(bodies)(
   },
 );
 
-/** A recorded spec without empty words, objects and privileges, which are as good as absent. */
-function withoutUnsetWords(body: Json): Json {
+/**
+ * Removes empty strings, objects and privileges from a recorded spec, because they are equivalent
+ * to absent fields.
+ */
+function withoutEmptyValues(body: Json): Json {
   return JSON.parse(JSON.stringify(body), (key, value: unknown) =>
     value === "" || isBare(value) || (key === "Privileges" && !isSet(value)) ? undefined : value,
   ) as Json;
@@ -306,6 +313,6 @@ test.each([
   }),
   task({ Resources: { Limits: { MemoryBytes: 2 ** 26 }, SwapBytes: 0, MemorySwappiness: 0 } }),
   { ...task({}), Networks: [{ Target: "n" }] },
-])("a library reads back what it sent: %j", (body) => {
+])("a client library reads back what it sent: %j", (body) => {
   expect(writeServiceSpec(readServiceSpec(body, "service create"), false)).toMatchObject(body);
 });

@@ -1,4 +1,7 @@
-/** A service's spec from docker's JSON and back. What goes in comes out: docker's command reads, edits and sends the whole. */
+/**
+ * Converts a service spec to and from Docker's JSON. The conversion must be lossless, because the
+ * Docker CLI updates a service by reading, editing and resending the whole spec.
+ */
 import { failure } from "../../lib/errors.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -12,7 +15,10 @@ import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { readNetworks, readTaskSpec, writeTaskSpec } from "./task-spec.ts";
 
-/** Reads the body of `service create` and `service update`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on an option that does not exist yet. */
+/**
+ * Reads the body of `service create` and `service update`. Throws ShoalError("invalid") for a
+ * malformed body and ShoalError("not-implemented") for an unsupported option.
+ */
 export function readServiceSpec(body: unknown, operation: string): ServiceSpec {
   const fields = GoJsonReader.root(body, operation, "ServiceSpec");
   const legacyNetworks = readNetworks(fields);
@@ -32,9 +38,13 @@ export function readServiceSpec(body: unknown, operation: string): ServiceSpec {
   return spec;
 }
 
-/** Docker's JSON of a spec. With `defaults`, options that were left open show what they come to. */
+/**
+ * Converts a spec to Docker's JSON. If `defaults` is true, unset options are filled with their
+ * default values.
+ */
 export function writeServiceSpec(spec: ServiceSpec, defaults: boolean): object {
-  // A job has none, and a client that sends back what it read must not be refused.
+  // Jobs cannot have an update config. A default one would be rejected when a client sends the spec
+  // back.
   const config = defaults && !isJob(spec) ? defaultUpdate : null;
   const update = spec.update ?? config;
   const rollback = spec.rollback ?? config;
@@ -54,12 +64,12 @@ export function writeServiceSpec(spec: ServiceSpec, defaults: boolean): object {
 
 function readMode(fields: GoJsonReader): ServiceMode {
   const mode = fields.object("Mode");
-  const given = Object.entries(modeReaders).flatMap(([name, read]) => {
+  const specified = Object.entries(modeReaders).flatMap(([name, read]) => {
     const found = mode?.object(name) ?? null;
     return found === null ? [] : [{ found, read }];
   });
   mode?.done();
-  const [first, ...others] = given;
+  const [first, ...others] = specified;
   if (others.length > 0) throw failure("invalid", "must specify only one service mode");
   if (first === undefined) return { kind: "replicated", replicas: 1 };
   const read = first.read(first.found);
@@ -67,7 +77,7 @@ function readMode(fields: GoJsonReader): ServiceMode {
   return read;
 }
 
-/** Each mode by its field, with docker's defaults. */
+/** The reader for each field of `Mode`. The readers apply Docker's defaults. */
 const modeReaders: Readonly<Record<string, (fields: GoJsonReader) => ServiceMode>> = {
   Replicated: (fields) => ({
     kind: "replicated",
@@ -105,30 +115,30 @@ function writeMode(mode: ServiceMode): object {
 function readUpdateConfig(
   fields: GoJsonReader,
   name: string,
-  word: "update" | "rollback",
+  operation: "update" | "rollback",
 ): UpdateConfig | null {
   const config = fields.object(name);
   if (config === null) return null;
   const monitorNs = config.number("Monitor");
-  const read: UpdateConfig = {
+  const parsed: UpdateConfig = {
     parallelism: config.number("Parallelism", "uint64"),
     delayNs: config.number("Delay"),
-    failureAction: oneOf(
+    failureAction: parseChoice(
       config.text("FailureAction"),
       ["pause", "continue", "rollback"],
-      (text) => `unrecognized ${word} failure action ${text}`,
+      (text) => `unrecognized ${operation} failure action ${text}`,
     ),
-    // Zero is unset here, as in docker: there is no monitoring for no time.
+    // As in Docker, zero selects the default monitor period.
     monitorNs: monitorNs === 0 ? defaultUpdate.monitorNs : monitorNs,
     maxFailureRatio: config.number("MaxFailureRatio", "float64"),
-    order: oneOf(
+    order: parseChoice(
       config.text("Order"),
       ["stop-first", "start-first"],
-      (text) => `unrecognized ${word} order ${text}`,
+      (text) => `unrecognized ${operation} order ${text}`,
     ),
   };
   config.done();
-  return read;
+  return parsed;
 }
 
 function writeUpdateConfig(config: UpdateConfig): object {
@@ -151,7 +161,7 @@ function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode
   const endpointMode =
     mode === ""
       ? null
-      : oneOf<"vip" | "dnsrr">(
+      : parseChoice<"vip" | "dnsrr">(
           mode,
           ["vip", "dnsrr"],
           (text) => `invalid resolution mode: "${text}"`,
@@ -160,26 +170,26 @@ function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode
 }
 
 function readPort(port: GoJsonReader): PublishedPort {
-  const read: PublishedPort = {
+  const parsed: PublishedPort = {
     name: port.text("Name"),
-    protocol: oneOf(
+    protocol: parseChoice(
       port.text("Protocol").toLowerCase(),
       ["tcp", "udp", "sctp"],
       (text) => `invalid protocol "${text}"`,
     ),
     target: port.number("TargetPort", "uint64"),
     published: port.number("PublishedPort", "uint64"),
-    mode: oneOf(
+    mode: parseChoice(
       port.text("PublishMode"),
       ["ingress", "host"],
       (text) => `invalid PublishMode "${text}"`,
     ),
   };
   port.done();
-  return read;
+  return parsed;
 }
 
-/** Docker's JSON of how a service is reached; null where nothing was said. */
+/** Converts the endpoint spec to Docker's JSON. Returns null if it has neither a mode nor ports. */
 export function writeEndpointSpec(
   spec: Pick<ServiceSpec, "endpointMode" | "ports">,
   defaults: boolean,
@@ -189,7 +199,7 @@ export function writeEndpointSpec(
   return omitEmpty({ Mode: mode, Ports: spec.ports.map(writePort) });
 }
 
-/** Docker's JSON of a published port. */
+/** Converts a published port to Docker's JSON. */
 export function writePort(port: PublishedPort): object {
   return omitEmpty({
     Name: port.name,
@@ -200,14 +210,16 @@ export function writePort(port: PublishedPort): object {
   });
 }
 
-/** One of the words; the first of them for an empty text. */
-function oneOf<T extends string>(
+/**
+ * Returns `text` if it is one of `choices`, or the first choice if it is empty. Throws otherwise.
+ */
+function parseChoice<T extends string>(
   text: string,
-  words: readonly [T, ...T[]],
-  refusal: (text: string) => string,
+  choices: readonly [T, ...T[]],
+  formatError: (text: string) => string,
 ): T {
-  if (text === "") return words[0];
-  const found = words.find((word) => word === text);
-  if (found === undefined) throw failure("invalid", refusal(text));
+  if (text === "") return choices[0];
+  const found = choices.find((choice) => choice === text);
+  if (found === undefined) throw failure("invalid", formatError(text));
   return found;
 }

@@ -1,4 +1,4 @@
-/** Services as docker's JSON tells them. */
+/** Converts services to Docker's JSON. */
 
 import type { ServiceCounts } from "../../backend/services.ts";
 import type { JobStatus, Service, UpdateStatus } from "../../model/service.ts";
@@ -7,7 +7,10 @@ import { writeEndpointSpec, writePort, writeServiceSpec } from "./service-spec.t
 import { writeMeta } from "./stored.ts";
 import { timeText } from "./time.ts";
 
-/** A service. `counts` only where the client asked for the status; `defaults` fills what the user left open. */
+/**
+ * Converts a service. `counts` is set only if the client requested the status. `defaults` fills
+ * unset options with their default values.
+ */
 export function writeService(
   service: Service,
   options: { readonly counts?: ServiceCounts | null; readonly defaults?: boolean } = {},
@@ -17,7 +20,7 @@ export function writeService(
   return omitNull({
     ...writeMeta(service),
     Spec: writeServiceSpec(spec, defaults),
-    // As docker, which fills in the present spec only.
+    // As in Docker, defaults are applied only to the current spec.
     PreviousSpec:
       service.previousSpec === null ? null : writeServiceSpec(service.previousSpec, false),
     Endpoint: writeEndpoint(service, defaults),
@@ -34,7 +37,7 @@ export function writeService(
 }
 
 function writeEndpoint({ spec, endpoint }: Service, defaults: boolean): object {
-  // Docker tells no mode of a service that nothing can reach.
+  // Docker omits the endpoint spec of a service without ports or networks.
   const isReachable = spec.ports.length > 0 || spec.task.networks.length > 0;
   return {
     Spec: (isReachable ? writeEndpointSpec(spec, defaults) : null) ?? {},

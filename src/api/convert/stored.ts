@@ -1,8 +1,8 @@
-/** The first fields of every replicated row in docker's JSON. */
+/** The metadata fields that all swarm objects share in Docker's JSON. */
 import type { Stored } from "../../model/stored.ts";
 import { timeText } from "./time.ts";
 
-/** ID, version and times of a row. */
+/** Returns the ID, version and timestamps of a row. */
 export function writeMeta(row: Stored): {
   readonly ID: string;
   readonly Version: { readonly Index: number };

@@ -1,4 +1,4 @@
-/** `docker version` and `docker info`. */
+/** Builds the responses for `docker version` and `docker info`. */
 
 import type { LocalSwarm, SystemInfo } from "../../backend/system.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -12,7 +12,7 @@ import { writeGenericResource } from "./generic-resource.ts";
 import { defaultRuntime } from "./host-config.ts";
 import { timeText } from "./time.ts";
 
-/** Go's word for a machine, as docker's command prints it beside "linux/". */
+/** Maps kernel architecture names to Go's, which the Docker CLI prints after "linux/". */
 const goArchitectures: Readonly<Record<string, string>> = { x86_64: "amd64", aarch64: "arm64" };
 
 export function goArchitecture(machine: string): string {
@@ -107,7 +107,7 @@ export function writeInfo(
     CPUShares: info.cgroups.cpuShares,
     CPUSet: info.cgroups.cpuset,
     PidsLimit: info.cgroups.pids,
-    // Groups of version 2 have no such switch.
+    // cgroup v2 cannot disable the OOM killer.
     OomKillDisable: info.cgroupVersion === "1" && info.cgroups.memory,
     IPv4Forwarding: info.ipv4Forwarding,
     Debug: info.debug,
@@ -155,7 +155,10 @@ export function writeInfo(
   };
 }
 
-/** Registries of this machine itself need no TLS, as in docker. */
+/**
+ * Returns the `RegistryConfig` field. As in Docker, registries on loopback addresses do not require
+ * TLS.
+ */
 function writeRegistryConfig({ registryMirrors, insecureRegistries }: SystemInfo): object {
   const hosts = insecureRegistries.filter((registry) => !registry.includes("/"));
   const hub = { Name: "docker.io", Mirrors: registryMirrors, Secure: true, Official: true };
@@ -191,7 +194,7 @@ function writeLocalSwarm(swarm: LocalSwarm): object {
   };
 }
 
-/** The `Swarm` header of a ping. */
+/** Returns the `Swarm` header of a ping response. */
 export function swarmHeader(swarm: LocalSwarm): string {
   if (swarm.state !== "active") return swarm.state;
   return swarm.controlAvailable ? "active/manager" : "active/worker";

@@ -1,4 +1,4 @@
-/** Task specs, from docker's JSON and back. */
+/** Converts task specs to and from Docker's JSON. */
 
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { defaultRestart } from "../../model/defaults.ts";
@@ -16,7 +16,10 @@ import { writeGenericResource } from "./generic-resource.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 
-/** Reads `TaskTemplate` of a service's fields; `legacyNetworks` are those of the service itself, which count where the task names none. */
+/**
+ * Reads the `TaskTemplate` of a service. `legacyNetworks` are the service-level networks, which
+ * apply if the task specifies none.
+ */
 export function readTaskSpec(
   service: GoJsonReader,
   legacyNetworks: readonly NetworkAttachmentSpec[],
@@ -45,7 +48,10 @@ export function readTaskSpec(
   return spec;
 }
 
-/** Docker's JSON of a task's spec. With `defaults`, options that were left open show what they come to. */
+/**
+ * Converts a task spec to Docker's JSON. If `defaults` is true, unset options are filled with their
+ * default values.
+ */
 export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string, unknown> {
   const restart = defaults ? withDefaults(spec.restart) : spec.restart;
   return omitNull({
@@ -68,7 +74,7 @@ export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string,
   });
 }
 
-/** Reads `Networks` of a task or, as older clients send it, of a service. */
+/** Reads the `Networks` field of a task, or of a service for older clients. */
 export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSpec[] {
   const networks = fields.objects("Networks").map((network): NetworkAttachmentSpec => {
     const driverOptions = network.textMap("DriverOpts");
@@ -93,7 +99,7 @@ function readLimits(resources: GoJsonReader): Limits | null {
   const swapBytes = resources.numberOrNull("SwapBytes");
   const swappiness = resources.numberOrNull("MemorySwappiness");
   if (limits === null && swapBytes === null && swappiness === null) return null;
-  const read = {
+  const parsed = {
     nanoCpus: limits?.number("NanoCPUs") ?? 0,
     memoryBytes: limits?.number("MemoryBytes") ?? 0,
     pids: limits?.number("Pids") ?? 0,
@@ -101,7 +107,7 @@ function readLimits(resources: GoJsonReader): Limits | null {
     ...(swappiness !== null && { swappiness }),
   };
   limits?.done();
-  return read;
+  return parsed;
 }
 
 function readReservations(
@@ -109,7 +115,7 @@ function readReservations(
 ): Pick<TaskSpec, "reservations" | "genericReservations"> {
   const reservations = resources?.object("Reservations") ?? null;
   if (reservations === null) return { reservations: null, genericReservations: [] };
-  const read = {
+  const parsed = {
     reservations: {
       nanoCpus: reservations.number("NanoCPUs"),
       memoryBytes: reservations.number("MemoryBytes"),
@@ -117,20 +123,20 @@ function readReservations(
     genericReservations: reservations.objects("GenericResources").map(readGenericReservation),
   };
   reservations.done();
-  return read;
+  return parsed;
 }
 
 function readGenericReservation(resource: GoJsonReader): GenericReservation {
   const named = resource.object("NamedResourceSpec");
   if (named !== null) {
-    const read = { kind: named.text("Kind"), value: 1, name: named.text("Value") };
+    const parsed = { kind: named.text("Kind"), value: 1, name: named.text("Value") };
     named.done();
     resource.done();
-    return read;
+    return parsed;
   }
-  const counted = resource.object("DiscreteResourceSpec");
-  const read = { kind: counted?.text("Kind") ?? "", value: counted?.number("Value") ?? 0 };
-  counted?.done();
+  const discrete = resource.object("DiscreteResourceSpec");
+  const read = { kind: discrete?.text("Kind") ?? "", value: discrete?.number("Value") ?? 0 };
+  discrete?.done();
   resource.done();
   return read;
 }
@@ -168,17 +174,17 @@ function readRestartPolicy(task: GoJsonReader): RestartPolicy | null {
   if (!["", "none", "on-failure", "any"].includes(condition)) {
     throw failure("invalid", `invalid RestartCondition: "${condition}"`);
   }
-  const read: RestartPolicy = {
+  const parsed: RestartPolicy = {
     condition: condition === "" ? "any" : (condition as RestartPolicy["condition"]),
     delayNs: policy.numberOrNull("Delay"),
     maxAttempts: policy.numberOrNull("MaxAttempts", "uint64"),
     windowNs: policy.numberOrNull("Window"),
   };
   policy.done();
-  return read;
+  return parsed;
 }
 
-/** Each field that was left open as what it comes to; docker leaves an open window out. */
+/** Fills unset fields with their defaults. As in Docker, an unset window stays unset. */
 function withDefaults(policy: RestartPolicy | null): RestartPolicy {
   return {
     condition: policy?.condition ?? defaultRestart.condition,
@@ -200,26 +206,29 @@ function writeRestartPolicy(policy: RestartPolicy): object {
 function readPlacement(task: GoJsonReader): Placement | null {
   const placement = task.object("Placement");
   if (placement === null) return null;
-  const read: Placement = {
+  const parsed: Placement = {
     constraints: placement.texts("Constraints"),
     spreadOver: placement.objects("Preferences").map(readSpread),
     maxReplicas: placement.number("MaxReplicas", "uint64"),
     platforms: placement.objects("Platforms").map((platform) => {
-      const one = { os: platform.text("OS"), architecture: platform.text("Architecture") };
+      const parsedPlatform = {
+        os: platform.text("OS"),
+        architecture: platform.text("Architecture"),
+      };
       platform.refuse("Variant", "platform variants");
       platform.done();
-      return one;
+      return parsedPlatform;
     }),
   };
   placement.done();
-  return read;
+  return parsed;
 }
 
 function readSpread(preference: GoJsonReader): string {
   const spread = preference.object("Spread");
   preference.done();
   if (spread === null)
-    throw failure("invalid", "unknown placement preference: only spread is known");
+    throw failure("invalid", "unknown placement preference: only spread is supported");
   const descriptor = spread.text("SpreadDescriptor");
   spread.done();
   return descriptor;

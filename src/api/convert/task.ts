@@ -1,4 +1,4 @@
-/** Tasks as docker's JSON tells them. */
+/** Converts tasks to Docker's JSON. */
 import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
 import { displaySlot, type Task } from "../../model/task.ts";
@@ -12,31 +12,36 @@ import { writeMeta } from "./stored.ts";
 import { writeTaskSpec } from "./task-spec.ts";
 import { timeText } from "./time.ts";
 
-/** The JSON written for a row, and the networks that were written with it. */
-interface Written {
+/** The serialized JSON of a task, and the network rows that it includes. */
+interface CachedJson {
   readonly networks: readonly Network[];
   readonly text: string;
 }
-/** Rows never change, so a row is written once however often it is asked for: waiting clients ask five times a second. */
-const written = new WeakMap<Task, Written>();
+/**
+ * Caches the JSON of each task row. Rows are immutable, and clients that wait for a service poll
+ * five times per second.
+ */
+const jsonCache = new WeakMap<Task, CachedJson>();
 
-/** The JSON text of a task; `networks` by id are those that it may be attached to. */
-export function taskText(task: Task, networks: ReadonlyMap<string, Network>): string {
+/**
+ * Returns the JSON text of a task. `networks` is keyed by ID and must include the task's networks.
+ */
+export function serializeTask(task: Task, networks: ReadonlyMap<string, Network>): string {
   const attached = task.attachments.flatMap(({ networkId }) => networks.get(networkId) ?? []);
-  const known = written.get(task);
+  const cached = jsonCache.get(task);
   if (
-    known !== undefined &&
-    known.networks.length === attached.length &&
-    known.networks.every((network, index) => network === attached[index])
+    cached !== undefined &&
+    cached.networks.length === attached.length &&
+    cached.networks.every((network, index) => network === attached[index])
   ) {
-    return known.text;
+    return cached.text;
   }
   const text = JSON.stringify(writeTask(task, networks));
-  written.set(task, { networks: attached, text });
+  jsonCache.set(task, { networks: attached, text });
   return text;
 }
 
-/** A task; `networks` by id are those that it may be attached to. */
+/** Converts a task to Docker's JSON. `networks` is keyed by ID. */
 function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
   const attachments = task.attachments.flatMap((attachment) => {
     const network = networks.get(attachment.networkId);
@@ -50,7 +55,7 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
     Spec: writeTaskSpec(task.spec, false),
     ...omitEmpty({ ServiceID: task.serviceId, Slot: displaySlot(task), NodeID: task.nodeId }),
     Status: writeTaskStatus(task),
-    DesiredState: shownDesired(task),
+    DesiredState: displayedDesiredState(task),
     ...(task.jobIteration !== undefined && {
       JobIteration: omitEmpty({ Index: task.jobIteration }),
     }),
@@ -61,8 +66,11 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
   };
 }
 
-/** The desired state as docker shows it: a job's task is to complete, and stays so when it has. */
-export function shownDesired({ jobIteration, desired, status }: Task): TaskState {
+/**
+ * Returns the desired state as Docker reports it. For a job's task it is "complete", both while the
+ * task runs and after it has completed.
+ */
+export function displayedDesiredState({ jobIteration, desired, status }: Task): TaskState {
   if (jobIteration === undefined || desired === "remove") return desired;
   return desired === "running" || status.state === "complete" ? "complete" : desired;
 }

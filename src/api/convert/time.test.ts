@@ -1,4 +1,4 @@
-/** Goal: times and durations look as Go's and docker's do. How: tables. */
+/** Table-driven tests that timestamps and durations have the same format as in Go and Docker. */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { humanDuration, parseTimestamp, timeText, withNineDigits, zeroTime } from "./time.ts";
@@ -10,11 +10,11 @@ test.each([
   [base + 760, "2026-11-20T15:01:07.76Z"],
   [base + 700, "2026-11-20T15:01:07.7Z"],
   [base + 7, "2026-11-20T15:01:07.007Z"],
-])("%d is %s", (ms, text) => {
+])("formats %d as %s", (ms, text) => {
   expect(timeText(ms as InstantMs)).toBe(text);
 });
 
-test("no time is Go's zero time", () => {
+test("formats null as Go's zero time", () => {
   expect(timeText(null)).toBe(zeroTime);
 });
 
@@ -22,7 +22,7 @@ test.each([
   ["2026-11-20T15:01:07Z", "2026-11-20T15:01:07.000000000Z"],
   ["2026-11-20T15:01:07.5Z", "2026-11-20T15:01:07.500000000Z"],
   ["2026-11-20T15:01:07.123456789+01:00", "2026-11-20T15:01:07.123456789+01:00"],
-])("%s has nine digits as %s", (time, text) => {
+])("pads %s to nine digits: %s", (time, text) => {
   expect(withNineDigits(time)).toBe(text);
 });
 
@@ -32,7 +32,7 @@ test.each([
   ["12.5", 12_500_000_000n],
   ["1136073600.000000001", 1_136_073_600_000_000_001n],
   ["1970-01-01T00:00:01Z", 1_000_000_000n],
-])("%s parses", (text, ns) => {
+])("parses %s", (text, ns) => {
   expect(parseTimestamp("since", text)).toBe(ns);
 });
 
@@ -46,11 +46,11 @@ test.each([
   ["2026-01-02T03:04:05", Date.parse("2026-01-02T03:04:05")],
   ["2026-01-02T03:04:05+02:00", Date.parse("2026-01-02T01:04:05Z")],
   ["2026-01-02Z", Date.parse("2026-01-02T00:00Z")],
-])("%s as a time or a duration before now", (text, ms) => {
+])("parses %s as a timestamp or a relative duration", (text, ms) => {
   expect(parseTimestamp("until", text, noon)).toBe(BigInt(ms) * 1_000_000n);
 });
 
-test("anything else does not parse", () => {
+test("rejects other formats", () => {
   expect(() => parseTimestamp("until", "10 m", noon)).toThrow('invalid value for "until"');
   expect(() => parseTimestamp("until", "2026-13-40", noon)).toThrow("failed to parse value");
   expect(() => parseTimestamp("since", "yesterday")).toThrow('invalid value for "since"');
@@ -68,6 +68,6 @@ test.each([
   [20 * 86_400_000, "2 weeks"],
   [100 * 86_400_000, "3 months"],
   [800 * 86_400_000, "2 years"],
-])("%d ms are %s", (ms, text) => {
+])("formats %d ms as %s", (ms, text) => {
   expect(humanDuration(ms)).toBe(text);
 });

@@ -1,12 +1,15 @@
-/** Docker's times: RFC 3339 with nanoseconds out, Unix seconds with a fraction in. */
+/**
+ * Formats and parses Docker's timestamps. Responses use RFC 3339 with nanoseconds, and requests
+ * usually use fractional Unix seconds.
+ */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { goDurationNs } from "../../lib/go-duration.ts";
 
-/** Go's text for a time that was never set. */
+/** The zero value of Go's time.Time, which means unset. */
 export const zeroTime = "0001-01-01T00:00:00Z";
 
-/** RFC 3339 without trailing zeros, as Go's RFC3339Nano; the zero time for null. */
+/** Formats a time like Go's RFC3339Nano, without trailing zeros. Returns the zero time for null. */
 export function timeText(at: InstantMs | null): string {
   if (at === null) return zeroTime;
   const text = new Date(at).toISOString();
@@ -15,7 +18,7 @@ export function timeText(at: InstantMs | null): string {
   return fraction % 10 !== 0 ? text : `${text.slice(0, fraction % 100 === 0 ? 21 : 22)}Z`;
 }
 
-/** The same time with all nine digits, as docker's logs print it. */
+/** Pads the fractional seconds to nine digits, as in Docker's logs. */
 export function withNineDigits(time: string): string {
   const parts = /^([^.Z+]+?)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/.exec(time);
   if (parts === null) return time;
@@ -23,8 +26,9 @@ export function withNineDigits(time: string): string {
 }
 
 /**
- * Nanoseconds since the epoch of `seconds[.fraction]`, of a date with or without time and zone, or of a duration before
- * `now` (moby api/types/time); null for nothing. Throws ShoalError("invalid").
+ * Parses `seconds[.fraction]`, a date with an optional time and zone, or a duration before `now`
+ * (api/types/time in moby). Returns nanoseconds since the epoch, or null for an empty string.
+ * Throws ShoalError("invalid").
  */
 export function parseTimestamp(
   name: string,
@@ -53,7 +57,7 @@ export function parseTimestamp(
   return BigInt(parsed) * 1_000_000n;
 }
 
-/** "About a minute", "3 hours": how long, in docker's words (go-units HumanDuration). */
+/** Formats a duration as "About a minute" or "3 hours", like HumanDuration in docker/go-units. */
 export function humanDuration(ms: number): string {
   const seconds = Math.floor(ms / 1000);
   if (seconds < 1) return "Less than a second";

@@ -1,24 +1,27 @@
-/** Resource usage of a container in docker's stats format. The command computes its percentages from two samples. */
+/**
+ * Converts a container's resource usage to Docker's stats format. The Docker CLI computes
+ * percentages from two samples.
+ */
 
 import type { ContainerUsage } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container } from "../../model/container.ts";
 import { timeText } from "./time.ts";
 
-/** `before`: the sample that processor times are compared with; null: none. */
+/** `previous` is the earlier sample for computing CPU usage, or null if there is none. */
 export function writeUsage(
   container: Container,
   usage: ContainerUsage | null,
-  before: ContainerUsage | null,
+  previous: ContainerUsage | null,
   cgroupVersion: "1" | "2",
 ): object {
-  const read = (one: ContainerUsage | null) =>
-    timeText(one === null ? null : (one.readAtMs as InstantMs));
+  const readTime = (sample: ContainerUsage | null) =>
+    timeText(sample === null ? null : (sample.readAtMs as InstantMs));
   return {
     name: `/${container.name}`,
     id: container.id,
-    read: read(usage),
-    preread: read(before),
+    read: readTime(usage),
+    preread: readTime(previous),
     pids_stats:
       usage === null
         ? {}
@@ -30,14 +33,15 @@ export function writeUsage(
     num_procs: 0,
     storage_stats: {},
     cpu_stats: writeCpu(usage),
-    precpu_stats: writeCpu(before),
+    precpu_stats: writeCpu(previous),
     memory_stats:
       usage === null
         ? {}
         : {
             usage: usage.memory.usageBytes,
             limit: usage.memory.limitBytes,
-            // The command takes from the usage what the kernel could drop, and finds it by the version's own name.
+            // The CLI subtracts inactive file cache from the usage. The key that it reads depends
+            // on the cgroup version.
             stats: {
               ...usage.memory.details,
               [cgroupVersion === "1" ? "total_inactive_file" : "inactive_file"]:
@@ -66,7 +70,7 @@ function writeCpu(usage: ContainerUsage | null): object {
 }
 
 function writeBlock(usage: ContainerUsage | null): object {
-  const both = (read: number, write: number) => [
+  const toReadWriteEntries = (read: number, write: number) => [
     { major: 0, minor: 0, op: "read", value: read },
     { major: 0, minor: 0, op: "write", value: write },
   ];
@@ -77,8 +81,8 @@ function writeBlock(usage: ContainerUsage | null): object {
     writes: 0,
   };
   return {
-    io_service_bytes_recursive: usage === null ? null : both(readBytes, writeBytes),
-    io_serviced_recursive: usage === null ? null : both(reads, writes),
+    io_service_bytes_recursive: usage === null ? null : toReadWriteEntries(readBytes, writeBytes),
+    io_serviced_recursive: usage === null ? null : toReadWriteEntries(reads, writes),
     io_queue_recursive: null,
     io_service_time_recursive: null,
     io_wait_time_recursive: null,
@@ -90,17 +94,17 @@ function writeBlock(usage: ContainerUsage | null): object {
 
 function writeNetworks(usage: ContainerUsage): object {
   return Object.fromEntries(
-    usage.networks.map((one) => [
-      one.name,
+    usage.networks.map((network) => [
+      network.name,
       {
-        rx_bytes: one.rxBytes,
-        rx_packets: one.rxPackets,
-        rx_errors: one.rxErrors,
-        rx_dropped: one.rxDropped,
-        tx_bytes: one.txBytes,
-        tx_packets: one.txPackets,
-        tx_errors: one.txErrors,
-        tx_dropped: one.txDropped,
+        rx_bytes: network.rxBytes,
+        rx_packets: network.rxPackets,
+        rx_errors: network.rxErrors,
+        rx_dropped: network.rxDropped,
+        tx_bytes: network.txBytes,
+        tx_packets: network.txPackets,
+        tx_errors: network.txErrors,
+        tx_dropped: network.txDropped,
       },
     ]),
   );

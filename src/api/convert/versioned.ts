@@ -36,7 +36,10 @@ export function containerForVersion(inspected: object, version: ClientVersion): 
   };
 }
 
-/** Before API 1.45, the aliases on a user-defined network included the short id and the hostname from the first start on. */
+/**
+ * Before API 1.45, the aliases on a user-defined network included the short ID and the hostname
+ * once the container had started.
+ */
 function withImplicitAliases(inspected: object): object {
   const { Id, State, Config, NetworkSettings } = inspected as {
     readonly Id: string;

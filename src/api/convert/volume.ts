@@ -1,9 +1,12 @@
-/** Volumes from docker's JSON and back. */
+/** Converts volumes to and from Docker's JSON. */
 import type { Volume, VolumeSpec } from "../../model/volume.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { timeText } from "./time.ts";
 
-/** Reads the body of `volume create`. Throws ShoalError("invalid") on a wrong shape, ("not-implemented") on cluster volumes. */
+/**
+ * Reads the body of `volume create`. Throws ShoalError("invalid") for a malformed body and
+ * ShoalError("not-implemented") for a cluster volume.
+ */
 export function readVolumeSpec(body: unknown): {
   readonly driver: string;
   readonly spec: VolumeSpec;
@@ -20,7 +23,7 @@ export function readVolumeSpec(body: unknown): {
   return { driver, spec };
 }
 
-/** Docker's JSON of a volume. */
+/** Converts a volume to Docker's JSON. */
 export function writeVolume(volume: Volume): object {
   const { name, labels, options, mountpoint, createdAt } = volume;
   return {

@@ -1,4 +1,7 @@
-/** `HostConfig` of an inspected container: what its user asked for, so that a client can make the same one again. */
+/**
+ * Builds the `HostConfig` of an inspected container. It reflects the original request, so that a
+ * client can recreate the container.
+ */
 
 import type { Container } from "../../model/container.ts";
 import { isVolumesEntry } from "../../model/declared-volumes.ts";
@@ -18,10 +21,10 @@ const shmBytesDefault: number = 64 * 1024 * 1024;
 
 export function writeHostConfig(container: Container): object {
   const { spec } = container;
-  const host = container.host ?? taskHost;
+  const host = container.host ?? taskHostConfig;
   const hidden = resolveHiddenPaths(host, []);
   const written = {
-    Binds: orNull(host.binds),
+    Binds: nullIfEmpty(host.binds),
     ContainerIDFile: "",
     LogConfig: { Type: container.logDriver.name, Config: container.logDriver.options },
     NetworkMode: networkMode(container),
@@ -32,26 +35,26 @@ export function writeHostConfig(container: Container): object {
     },
     AutoRemove: host.autoRemove,
     VolumeDriver: host.volumeDriver,
-    VolumesFrom: orNull(host.volumesFrom),
+    VolumesFrom: nullIfEmpty(host.volumesFrom),
     ConsoleSize: [host.terminalSize?.rows ?? 0, host.terminalSize?.columns ?? 0],
     ...omitEmpty({ Annotations: host.annotations }),
-    CapAdd: orNull(container.capabilityAdd),
-    CapDrop: orNull(container.capabilityDrop),
+    CapAdd: nullIfEmpty(container.capabilityAdd),
+    CapDrop: nullIfEmpty(container.capabilityDrop),
     CgroupnsMode: host.cgroupnsMode || "private",
     Dns: spec.dns?.nameservers ?? [],
     DnsOptions: spec.dns?.options ?? [],
     DnsSearch: spec.dns?.search ?? [],
-    ExtraHosts: orNull(spec.hosts.flatMap(writeExtraHosts)),
-    GroupAdd: orNull(spec.groups),
+    ExtraHosts: nullIfEmpty(spec.hosts.flatMap(writeExtraHosts)),
+    GroupAdd: nullIfEmpty(spec.groups),
     IpcMode: host.ipcMode || "private",
     Cgroup: "",
-    Links: orNull(linksOf(container.name, host)),
+    Links: nullIfEmpty(writeLinks(container.name, host)),
     OomScoreAdj: spec.oomScoreAdj,
     PidMode: host.pidMode,
     Privileged: host.privileged,
     PublishAllPorts: host.publishAll,
     ReadonlyRootfs: container.readOnly,
-    SecurityOpt: orNull(
+    SecurityOpt: nullIfEmpty(
       container.host === undefined ? securityOptions(spec) : host.securityOptions,
     ),
     ...omitEmpty({ StorageOpt: host.storageOptions, Tmpfs: writeTmpfs(spec) }),
@@ -63,15 +66,18 @@ export function writeHostConfig(container: Container): object {
     Isolation: spec.isolation ?? "",
     ...writeResources(container, host),
     Ulimits: spec.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
-    ...omitEmpty({ Mounts: ownMounts(container).map(writeMount) }),
-    MaskedPaths: host.maskedPaths ?? orNull(hidden.masked),
-    ReadonlyPaths: host.readonlyPaths ?? orNull(hidden.readonly),
+    ...omitEmpty({ Mounts: explicitMounts(container).map(writeMount) }),
+    MaskedPaths: host.maskedPaths ?? nullIfEmpty(hidden.masked),
+    ReadonlyPaths: host.readonlyPaths ?? nullIfEmpty(hidden.readonly),
     ...(spec.init !== null && { Init: spec.init }),
   };
   return container.host === undefined ? withoutEmptyLists(written) : written;
 }
 
-/** The docker command sends empty lists, which dockerd returns. For a task it has null instead. */
+/**
+ * Replaces empty lists with null, as dockerd reports for tasks. Other containers keep the empty
+ * lists that the Docker CLI sent.
+ */
 function withoutEmptyLists(fields: object): object {
   const isEmptyList = (name: string, value: unknown) =>
     name !== "Ulimits" && Array.isArray(value) && value.length === 0;
@@ -80,8 +86,8 @@ function withoutEmptyLists(fields: object): object {
   );
 }
 
-/** The options of a task's container: those of a request without any. */
-const taskHost: HostConfig = (() => {
+/** The HostConfig that is reported for a task's container, which has only default values. */
+const taskHostConfig: HostConfig = (() => {
   const unset = GoJsonReader.root(null, "container inspect", "HostConfig");
   return readHostConfig(unset, unset, { cpus: 1, cgroupVersion: "2" }).host;
 })();
@@ -114,10 +120,10 @@ function writeResources({ limits, hasUpdatedPids }: Container, host: HostConfig)
       PathInContainer: pathInContainer,
       CgroupPermissions: permissions,
     })),
-    DeviceCgroupRules: orNull(host.deviceCgroupRules),
-    DeviceRequests: orNull(host.deviceRequests.map(writeDeviceRequest)),
+    DeviceCgroupRules: nullIfEmpty(host.deviceCgroupRules),
+    DeviceRequests: nullIfEmpty(host.deviceRequests.map(writeDeviceRequest)),
     MemoryReservation: resources.memoryReservationBytes,
-    // Without an own number, swap may double the memory.
+    // If no swap limit was set, memory plus swap defaults to twice the memory limit.
     MemorySwap: resources.memorySwapBytes || memorySwapLimit(limits),
     MemorySwappiness: resources.memorySwappiness ?? requestedSwappiness(limits),
     OomKillDisable: resources.oomKillDisable,
@@ -137,20 +143,20 @@ function writeDeviceRequest(request: HostConfig["deviceRequests"][number]): obje
   return {
     Driver: request.driver,
     Count: request.count,
-    DeviceIDs: orNull(request.deviceIds),
+    DeviceIDs: nullIfEmpty(request.deviceIds),
     Capabilities: request.capabilities,
     Options: request.options,
   };
 }
 
-/** `ADDRESS NAME…` as `NAME:ADDRESS`. */
+/** Converts a hosts line, `ADDRESS NAME…`, to `NAME:ADDRESS` entries. */
 function writeExtraHosts(line: string): readonly string[] {
   const [address = "", ...names] = line.split(/\s+/);
   return names.map((name) => `${name}:${address}`);
 }
 
-/** Docker's form of links: `/CONTAINER:/OWN-NAME/ALIAS`. */
-function linksOf(name: string, { endpoints }: HostConfig): readonly string[] {
+/** Formats links as Docker does: `/TARGET:/CONTAINER/ALIAS`. */
+function writeLinks(name: string, { endpoints }: HostConfig): readonly string[] {
   const links = endpoints.flatMap((endpoint) => endpoint.links);
   return [...new Set(links)].map((link) => `/${link.replace(":", `:/${name}/`)}`);
 }
@@ -166,8 +172,8 @@ function writeTmpfs({ mounts }: ContainerSpec): Readonly<Record<string, string>>
   );
 }
 
-/** Mounts that `Binds`, `Tmpfs` and `Volumes` do not tell already. */
-function ownMounts(container: Container): ContainerSpec["mounts"] {
+/** Returns the mounts that are not already reported in `Binds`, `Tmpfs` or `Volumes`. */
+function explicitMounts(container: Container): ContainerSpec["mounts"] {
   const bound = bindModes(container.host?.binds ?? []);
   return container.spec.mounts.filter(
     (mount) =>
@@ -189,7 +195,7 @@ function securityOptions({
   ];
 }
 
-/** Go's nil list. */
-function orNull<T>(list: readonly T[]): readonly T[] | null {
+/** Returns null for an empty list, which is how Go encodes a nil slice. */
+function nullIfEmpty<T>(list: readonly T[]): readonly T[] | null {
   return list.length === 0 ? null : list;
 }

@@ -8,7 +8,7 @@ import type { ApiContext } from "../context.ts";
 import { readNodeSpec, writeNode } from "../convert/node.ts";
 import {
   type Filters,
-  inLowerCase,
+  lowercaseFilter,
   matchesExactly,
   matchesLabels,
   matchesPrefix,
@@ -35,7 +35,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
 
   routes.get("/nodes", { action: "list", resource: "node" }, async (request, reply) => {
     const given = parseFilters(queryOf(request).get("filters"), nodeFilters);
-    const filters = inLowerCase(inLowerCase(given, "role"), "membership");
+    const filters = lowercaseFilter(lowercaseFilter(given, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
     const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);

@@ -2,7 +2,7 @@
 
 import type { Secret } from "../../model/secret.ts";
 import { type ApiContext, requireManager } from "../context.ts";
-import { readFileSpec, writeFile } from "../convert/secret.ts";
+import { readFileSpec, writeSecretOrConfig } from "../convert/secret.ts";
 import {
   type Filters,
   matchesExactly,
@@ -28,12 +28,12 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
       ]);
       requireManager(backend);
       const found = (await files.list()).filter((row) => fileMatches(row, filters));
-      return sendJsonList(reply, found, (row) => writeFile(row, noun));
+      return sendJsonList(reply, found, (row) => writeSecretOrConfig(row, noun));
     });
 
     routes.get(`/${noun}s/:id`, { action: "inspect", resource: noun }, async (request, reply) => {
       requireManager(backend);
-      return sendJson(reply, writeFile(await files.get(pathPart(request, "id")), noun));
+      return sendJson(reply, writeSecretOrConfig(await files.get(pathPart(request, "id")), noun));
     });
 
     routes.post(

@@ -7,11 +7,11 @@ import type { Network } from "../../model/network.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { taskStates } from "../../model/task-state.ts";
 import type { ApiContext } from "../context.ts";
-import { shownDesired, taskText } from "../convert/task.ts";
+import { displayedDesiredState, serializeTask } from "../convert/task.ts";
 import {
   booleanFilter,
   type Filters,
-  inLowerCase,
+  lowercaseFilter,
   matchesExactly,
   matchesLabels,
   matchesPrefix,
@@ -40,7 +40,7 @@ const taskFilters = [
 export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
   routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
     const given = parseFilters(queryOf(request).get("filters"), taskFilters);
-    const filters = inLowerCase(given, "desired-state");
+    const filters = lowercaseFilter(given, "desired-state");
     requireValues(filters, "desired-state", taskStates);
     const [serviceIds, nodeIds] = await Promise.all([
       idsOf(filters, "service", async (name) => (await backend.services.get(name)).id),
@@ -58,12 +58,12 @@ export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext)
         ? await backend.tasks.upToDate(matching)
         : matching;
     const networks = await networksOf(backend, tasks);
-    return sendJsonTexts(reply, tasks, (task) => taskText(task, networks));
+    return sendJsonTexts(reply, tasks, (task) => serializeTask(task, networks));
   });
 
   routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
     const task = await backend.tasks.get(pathPart(request, "id"));
-    return sendJsonText(reply, taskText(task, await networksOf(backend, [task])));
+    return sendJsonText(reply, serializeTask(task, await networksOf(backend, [task])));
   });
 
   routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
@@ -85,7 +85,7 @@ function taskMatches(task: Task, filters: Filters): boolean {
     matchesPrefix(filters, "id", task.id) &&
     (!filters.has("name") || matchesPrefix(filters, "name", taskName(task))) &&
     matchesLabels(filters, "label", task.serviceLabels) &&
-    matchesExactly(filters, "desired-state", shownDesired(task)) &&
+    matchesExactly(filters, "desired-state", displayedDesiredState(task)) &&
     matchesExactly(filters, "runtime", "container")
   );
 }
