@@ -51,7 +51,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
   test("an image's own check decides: first not ready, then it works", async () => {
     const script = "trap 'exit 0' TERM; touch /ready; sleep 300 & wait";
     const executor = await started("good", script, null);
-    expect(await executor.works("good", forever)).toBe(true);
+    expect(await executor.waitUntilHealthy("good", forever)).toBe(true);
     const [container] = await node.engine.list();
     const { health } = await node.engine.get(container?.id ?? "");
     expect(health).toMatchObject({ status: "healthy", failingStreak: 0 });
@@ -61,7 +61,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
   test("one that is unhealthy is stopped, and says so though it ends well", async () => {
     const script = "trap 'exit 0' TERM; sleep 300 & wait";
     const executor = await started("bad", script, null);
-    expect(await executor.works("bad", forever)).toBe(false);
+    expect(await executor.waitUntilHealthy("bad", forever)).toBe(false);
     expect(await executor.wait("bad", forever)).toMatchObject({
       exitCode: 0,
       error: "task: unhealthy container",
@@ -71,7 +71,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
   test("a check that hangs ends at its timeout", async () => {
     const hangs = { ...quick, test: ["CMD-SHELL", "sleep 60"], timeoutNs: 100 * nsPerMs };
     const executor = await started("hangs", "sleep 300", hangs);
-    expect(await executor.works("hangs", forever)).toBe(false);
+    expect(await executor.waitUntilHealthy("hangs", forever)).toBe(false);
     const found = (await node.engine.list()).find(({ name }) => name.endsWith("hangs"));
     const { health } = await node.engine.get(found?.id ?? "");
     expect(health?.results.at(-1)).toMatchObject({
@@ -82,6 +82,6 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
 
   test("NONE checks nothing, whatever the image says", async () => {
     const executor = await started("none", "sleep 300", { ...quick, test: ["NONE"] });
-    expect(await executor.works("none", forever)).toBe(true);
+    expect(await executor.waitUntilHealthy("none", forever)).toBe(true);
   });
 });

@@ -125,7 +125,7 @@ export function executorOf({ engine }: EngineNode): Executor {
     engine,
     images: { fetch: async () => {} },
     clock: systemClock,
-    untilQuiet: () => Promise.resolve(),
+    waitForDrain: () => Promise.resolve(),
   });
 }
 

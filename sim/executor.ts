@@ -126,7 +126,7 @@ export class SimMachineExecutor {
           return { containerId: `container-${taskId}`, pid: container.pid };
         }),
       // Nothing here has a health check.
-      works: () => Promise.resolve(true),
+      waitUntilHealthy: () => Promise.resolve(true),
       wait: (taskId, signal) => this.#wait(process, () => find(taskId), signal),
       shutdown: (taskId, graceMs) => this.#shutdown(process, taskId, graceMs),
       remove: (taskId) =>

@@ -20,7 +20,7 @@ export function emptyExecutor(started: Set<string>): Executor {
       started.add(taskId);
       return { containerId: taskContainerId(taskId), pid: 1 };
     },
-    works: async () => true,
+    waitUntilHealthy: async () => true,
     wait: (_taskId, signal) =>
       new Promise((_resolve, reject) => {
         signal.throwIfAborted();

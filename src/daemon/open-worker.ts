@@ -49,7 +49,7 @@ export function createWorkerOpener(parts: {
           engine,
           images: parts.images,
           clock,
-          untilQuiet: (pid, mostMs) => waitForNoClients(clock, pid, mostMs),
+          waitForDrain: (pid, mostMs) => waitForNoClients(clock, pid, mostMs),
         }),
         networks: parts.networks.createTaskNetworks(),
         db,

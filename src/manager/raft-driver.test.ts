@@ -16,31 +16,31 @@ import {
 import { settle } from "./testing/clock.ts";
 import {
   append,
-  Bench,
+  DriverHarness,
+  emptyReady,
   entries,
   entry,
   membership,
-  nothing,
   reply,
   saving,
   snapshotAt,
   token,
-} from "./testing/driver-bench.ts";
+} from "./testing/driver-harness.ts";
 import { createTestRandom } from "./testing/random.ts";
 
 test("sends appends before it saves, and replies after", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const list = [entry(1)];
   expect(await bench.turn(saving(list, { messages: [append(list)] }))).toEqual([
     "send append 1 commit 0",
     "save 1",
   ]);
-  expect(await bench.ended(0)).toEqual(["send reply 1", "saved 1"]);
+  expect(await bench.completeSaves(0)).toEqual(["send reply 1", "saved 1"]);
 });
 
 test("replies immediately after a synchronous save, before applying anything", async () => {
-  const bench = await new Bench().started();
-  bench.inPlace = true;
+  const bench = await new DriverHarness().started();
+  bench.saveNowResult = true;
   const committed = { committed: [entry(1)] };
   expect(await bench.turn(saving([entry(1)]), saving([entry(2)], committed))).toEqual([
     "save now 1",
@@ -55,17 +55,17 @@ test("replies immediately after a synchronous save, before applying anything", a
 });
 
 test("does not save synchronously on the leader or while another save is in flight", async () => {
-  const bench = await new Bench().started();
-  bench.inPlace = true;
+  const bench = await new DriverHarness().started();
+  bench.saveNowResult = true;
   expect(await bench.turn(saving([entry(1)], { messagesAfterAppend: [] }))).toEqual(["save 1"]);
   expect(await bench.turn(saving([entry(2)]))).toEqual(["save 2"]);
-  expect(await bench.ended(0, 1)).toEqual(["saved 1", "send reply 2", "saved 2"]);
+  expect(await bench.completeSaves(0, 1)).toEqual(["saved 1", "send reply 2", "saved 2"]);
   expect(await bench.turn(saving([entry(3)]))).toEqual(["save now 3", "send reply 3", "saved 3"]);
 });
 
 test("sends and applies nothing after a failed synchronous save", async () => {
-  const bench = await new Bench().started();
-  bench.inPlace = failure("internal", "the disk");
+  const bench = await new DriverHarness().started();
+  bench.saveNowResult = failure("internal", "the disk");
   const next = saving([entry(2)], { messages: [append([entry(2)])], committed: [entry(1)] });
   expect(await bench.turn(saving([entry(1)], { committed: [entry(1)] }), next)).toEqual([
     "save now 1",
@@ -76,7 +76,7 @@ test("sends and applies nothing after a failed synchronous save", async () => {
 });
 
 test("continues while a save is in flight, and acknowledges saves in order", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   await bench.turn(saving([entry(1)]));
   expect(await bench.turn(saving([entry(2)], { messages: [append([entry(2)])] }))).toEqual([
     "send append 1 commit 0",
@@ -84,35 +84,45 @@ test("continues while a save is in flight, and acknowledges saves in order", asy
   ]);
   // Even if the storage completes out of order, the second save is not acknowledged before the
   // first.
-  expect(await bench.ended(1)).toEqual([]);
-  expect(await bench.ended(0)).toEqual(["send reply 1", "saved 1", "send reply 2", "saved 2"]);
+  expect(await bench.completeSaves(1)).toEqual([]);
+  expect(await bench.completeSaves(0)).toEqual([
+    "send reply 1",
+    "saved 1",
+    "send reply 2",
+    "saved 2",
+  ]);
 });
 
 test("sends replies that need no save after the last earlier save, or immediately if there is none", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   await bench.turn(saving([entry(1)]));
-  const waits: Ready = { ...nothing, messagesAfterAppend: [reply(9)], save: token(9) };
+  const waits: Ready = { ...emptyReady, messagesAfterAppend: [reply(9)], save: token(9) };
   expect(await bench.turn(waits)).toEqual([]);
-  expect(await bench.ended(0)).toEqual(["send reply 1", "saved 1", "send reply 9", "saved 9"]);
+  expect(await bench.completeSaves(0)).toEqual([
+    "send reply 1",
+    "saved 1",
+    "send reply 9",
+    "saved 9",
+  ]);
   expect(await bench.turn(waits)).toEqual(["send reply 9", "saved 9"]);
 });
 
 test("a commit index alone is saved only with the next save or on stop", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const commit = (index: number) => ({ term: 1, vote: null, commit: index });
-  expect(await bench.turn({ ...nothing, hardState: commit(5) })).toEqual([]);
+  expect(await bench.turn({ ...emptyReady, hardState: commit(5) })).toEqual([]);
   await bench.turn(saving([entry(6)]));
   expect(bench.saves[0]?.change.hardState).toEqual(commit(5));
-  await bench.ended(0);
-  await bench.turn({ ...nothing, hardState: commit(6) });
+  await bench.completeSaves(0);
+  await bench.turn({ ...emptyReady, hardState: commit(6) });
   const stopped = bench.driver.stop();
-  await bench.ended(1);
+  await bench.completeSaves(1);
   await stopped;
   expect(bench.saves[1]?.change.hardState).toEqual(commit(6));
 });
 
 test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends as if saved one by one`, async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const random = createTestRandom(7);
   /** The entries that a disk would hold without batching, as a reference for batched saves. */
   const oneByOne: Entry[] = [];
@@ -129,69 +139,69 @@ test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends a
     await bench.turn(saving(list));
   }
   expect(bench.saves.length).toBe(savesInFlightMax);
-  bench.news();
-  await bench.ended(...bench.saves.keys());
+  bench.takeEvents();
+  await bench.completeSaves(...bench.saves.keys());
   expect(bench.saves.length).toBe(savesInFlightMax + 1);
-  await bench.ended(savesInFlightMax);
+  await bench.completeSaves(savesInFlightMax);
   const disk: Entry[] = [];
   for (const { change } of bench.saves) write(disk, change.entries);
   expect(disk).toEqual(oneByOne);
 });
 
 test("a snapshot in a batched save replaces earlier entries and keeps later ones", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   for (let n = 1; n <= savesInFlightMax; n += 1) await bench.turn(saving([entry(n)]));
   await bench.turn(saving([entry(savesInFlightMax + 1)]));
   const arrived = { ...token(0), snapshotIndex: 500 };
   await bench.turn({ ...saving([]), snapshot: snapshotAt(500), save: arrived });
   await bench.turn(saving([entry(501)]));
-  await bench.ended(...bench.saves.keys());
-  bench.news();
+  await bench.completeSaves(...bench.saves.keys());
+  bench.takeEvents();
   const last = bench.saves.at(-1)?.change;
   expect(last?.snapshot?.index).toBe(500);
   expect(last?.entries.map(({ index }) => index)).toEqual([501]);
-  expect(await bench.ended(savesInFlightMax)).toContain("install 500");
+  expect(await bench.completeSaves(savesInFlightMax)).toContain("install 500");
 });
 
 test(`takes no new work while more than ${savesBytesMax} bytes are being saved`, async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   await bench.turn(saving([entry(1, savesBytesMax)]));
   expect(await bench.turn(saving([entry(2)]))).toEqual([]);
-  await bench.ended(0);
+  await bench.completeSaves(0);
   expect(await bench.turn()).toEqual(["save 2"]);
 });
 
 test("sends and applies nothing after a failed save", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   expect(await bench.turn(saving([entry(1)]), saving([entry(2)]))).toEqual(["save 1", "save 2"]);
   bench.saves[0]?.end(new Error("EIO"));
   await settle();
-  expect(bench.news()).toEqual(["fatal EIO"]);
-  expect(await bench.ended(1)).toEqual([]);
-  expect(await bench.turn({ ...nothing, committed: [entry(1)] })).toEqual([]);
+  expect(bench.takeEvents()).toEqual(["fatal EIO"]);
+  expect(await bench.completeSaves(1)).toEqual([]);
+  expect(await bench.turn({ ...emptyReady, committed: [entry(1)] })).toEqual([]);
   bench.receive(append([]));
   await bench.clock.advance(10 * tickMs);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   expect(bench.driver.running).toBe(false);
   await bench.driver.stop();
 });
 
 test("stops when the core throws", async () => {
-  const bench = await new Bench().started();
-  expect(await bench.turn({ ...nothing, committed: [entry(5)] })).toEqual([
+  const bench = await new DriverHarness().started();
+  expect(await bench.turn({ ...emptyReady, committed: [entry(5)] })).toEqual([
     expect.stringMatching(/^fatal .*entries are applied in order/),
   ]);
 });
 
 test("applies many entries in slices, with ticks between them", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const count = 2 * appliesPerTurnMax + 1;
-  expect(await bench.turn({ ...nothing, committed: entries(1, count) })).toEqual([
+  expect(await bench.turn({ ...emptyReady, committed: entries(1, count) })).toEqual([
     `apply 1-${appliesPerTurnMax}`,
     `applied ${appliesPerTurnMax}`,
   ]);
   await bench.clock.advance(tickMs);
-  expect(bench.news()).toEqual(["tick"]);
+  expect(bench.takeEvents()).toEqual(["tick"]);
   expect(await bench.turn()).toEqual([
     `apply ${appliesPerTurnMax + 1}-${2 * appliesPerTurnMax}`,
     `applied ${2 * appliesPerTurnMax}`,
@@ -201,17 +211,17 @@ test("applies many entries in slices, with ticks between them", async () => {
 });
 
 test("slices are bounded by bytes as well, and one large entry is still applied", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const large = [entry(1, appliesPerTurnBytesMax + 1), entry(2), entry(3)];
-  expect(await bench.turn({ ...nothing, committed: large })).toEqual(["apply 1-1", "applied 1"]);
+  expect(await bench.turn({ ...emptyReady, committed: large })).toEqual(["apply 1-1", "applied 1"]);
   expect(await bench.turn()).toEqual(["apply 2-3", "applied 3"]);
 });
 
 test("answers the proposer before it sends the commit index to the peers", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   expect(
     await bench.turn({
-      ...nothing,
+      ...emptyReady,
       committed: [entry(1)],
       messages: [{ kind: "heartbeat", from: "a", to: "b", term: 1, commit: 1, readId: null }],
     }),
@@ -219,9 +229,9 @@ test("answers the proposer before it sends the commit index to the peers", async
 });
 
 test(`a commit index waits ${commitNoticeMs} ms for an append with entries`, async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const commits = (index: number): Ready => ({
-    ...nothing,
+    ...emptyReady,
     committed: [entry(index)],
     messages: [append([], index)],
   });
@@ -232,107 +242,107 @@ test(`a commit index waits ${commitNoticeMs} ms for an append with entries`, asy
     "send append 1 commit 1",
   );
   await bench.clock.advance(commitNoticeMs);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   await bench.turn(commits(2));
   await bench.clock.advance(commitNoticeMs);
-  expect(bench.news()).toEqual(["send append 0 commit 2"]);
+  expect(bench.takeEvents()).toEqual(["send append 0 commit 2"]);
 });
 
 test("a commit index that waits for the local disk is also sent with the next entries", async () => {
-  const bench = await new Bench().started();
-  expect(await bench.turn({ ...nothing, messages: [append([], 1)] })).toEqual([]);
+  const bench = await new DriverHarness().started();
+  expect(await bench.turn({ ...emptyReady, messages: [append([], 1)] })).toEqual([]);
   await bench.clock.advance(commitNoticeMs);
-  expect(bench.news()).toEqual(["send append 0 commit 1"]);
+  expect(bench.takeEvents()).toEqual(["send append 0 commit 1"]);
 });
 
 test("each commit notice has the same delay, and is dropped if an append has carried it", async () => {
-  const bench = await new Bench().started();
-  const news = (index: number): Ready => ({ ...nothing, messages: [append([], index)] });
+  const bench = await new DriverHarness().started();
+  const news = (index: number): Ready => ({ ...emptyReady, messages: [append([], index)] });
   await bench.turn(news(1));
   await bench.clock.advance(commitNoticeMs - 1);
   // The first notice was superseded and a new one was queued. The new one must keep waiting past
   // the first one's deadline.
   await bench.turn(saving([entry(2)], { messages: [append([entry(2)], 1)] }));
   await bench.turn(news(2));
-  bench.news();
+  bench.takeEvents();
   await bench.clock.advance(1);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   await bench.clock.advance(commitNoticeMs - 1);
-  expect(bench.news()).toEqual(["send append 0 commit 2"]);
+  expect(bench.takeEvents()).toEqual(["send append 0 commit 2"]);
 });
 
 test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, all together`, async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   for (const [index, waitMs] of [
     [1, hedgeMs],
     [2, deferAppendsMs - hedgeMs - 1],
   ] as const) {
     bench.deferred = index;
     await bench.turn(saving([entry(index)], { messages: [append([entry(index)], index - 1)] }));
-    await bench.turn({ ...nothing, committed: [entry(index)] });
-    bench.news();
+    await bench.turn({ ...emptyReady, committed: [entry(index)] });
+    bench.takeEvents();
     await bench.clock.advance(waitMs);
-    expect(bench.news()).toEqual([]);
+    expect(bench.takeEvents()).toEqual([]);
   }
-  bench.readys.push({ ...nothing, messages: [append([entry(1), entry(2)], 2)] });
+  bench.readys.push({ ...emptyReady, messages: [append([entry(1), entry(2)], 2)] });
   await bench.clock.advance(hedgeMs);
-  expect(bench.news()).toEqual(["send deferred"]);
+  expect(bench.takeEvents()).toEqual(["send deferred"]);
   expect(await bench.turn()).toEqual(["send append 2 commit 2"]);
   await bench.clock.advance(2 * deferAppendsMs);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   // This repeats when more entries are deferred.
   bench.deferred = 3;
-  await bench.turn(nothing);
+  await bench.turn(emptyReady);
   await bench.clock.advance(deferAppendsMs);
-  expect(bench.news()).toEqual(["send deferred"]);
+  expect(bench.takeEvents()).toEqual(["send deferred"]);
 });
 
 test(`flushes deferred entries that are not committed after ${hedgeMs} ms`, async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   bench.deferred = 1;
-  await bench.turn(nothing);
-  await bench.turn({ ...nothing, committed: [entry(1)] });
+  await bench.turn(emptyReady);
+  await bench.turn({ ...emptyReady, committed: [entry(1)] });
   await bench.clock.advance(hedgeMs - 1);
   // The first entry was committed in time, but this one is not. Its timeout starts when it is
   // deferred.
   bench.deferred = 2;
-  await bench.turn(nothing);
-  bench.news();
+  await bench.turn(emptyReady);
+  bench.takeEvents();
   await bench.clock.advance(hedgeMs - 1);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   await bench.clock.advance(1);
-  expect(bench.news()).toEqual(["send deferred"]);
+  expect(bench.takeEvents()).toEqual(["send deferred"]);
 });
 
 test("does not flush entries that the core has already sent", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   bench.deferred = 1;
-  await bench.turn(nothing);
+  await bench.turn(emptyReady);
   bench.deferred = null;
-  await bench.turn(nothing);
+  await bench.turn(emptyReady);
   await bench.clock.advance(2 * deferAppendsMs);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
 });
 
 test("answers a read when the entries before it are applied", async () => {
-  const bench = await new Bench().started();
-  expect(await bench.turn({ ...nothing, reads: [{ readId: 7, index: 2 }] })).toEqual([]);
-  expect(await bench.turn({ ...nothing, committed: [entry(1)] })).toEqual([
+  const bench = await new DriverHarness().started();
+  expect(await bench.turn({ ...emptyReady, reads: [{ readId: 7, index: 2 }] })).toEqual([]);
+  expect(await bench.turn({ ...emptyReady, committed: [entry(1)] })).toEqual([
     "apply 1-1",
     "applied 1",
   ]);
   expect(
-    await bench.turn({ ...nothing, committed: [entry(2)], reads: [{ readId: 8, index: 1 }] }),
+    await bench.turn({ ...emptyReady, committed: [entry(2)], reads: [{ readId: 8, index: 1 }] }),
   ).toEqual(["apply 2-2", "applied 2", "reads 7 8"]);
 });
 
 test("a snapshot is installed when it is durable, and replaces the unapplied entries", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   const count = appliesPerTurnMax + 1;
-  await bench.turn({ ...nothing, committed: entries(1, count) });
+  await bench.turn({ ...emptyReady, committed: entries(1, count) });
   const arrived = { ...token(0), snapshotIndex: 5_000 };
   const ready: Ready = {
-    ...nothing,
+    ...emptyReady,
     snapshot: snapshotAt(5_000),
     save: arrived,
     mustSync: true,
@@ -340,46 +350,46 @@ test("a snapshot is installed when it is durable, and replaces the unapplied ent
   };
   bench.readys.push(ready);
   await bench.turn();
-  bench.news();
-  expect(await bench.ended(0)).toEqual(["install 5000", "send reply 5000", "saved 5000"]);
-  expect(await bench.turn({ ...nothing, committed: [entry(5_001)] })).toEqual([
+  bench.takeEvents();
+  expect(await bench.completeSaves(0)).toEqual(["install 5000", "send reply 5000", "saved 5000"]);
+  expect(await bench.turn({ ...emptyReady, committed: [entry(5_001)] })).toEqual([
     "apply 5001-5001",
     "applied 5001",
   ]);
 });
 
 test("a paused process counts one tick, after reading the messages that arrived during the pause", async () => {
-  const bench = await new Bench().started();
-  bench.news();
+  const bench = await new DriverHarness().started();
+  bench.takeEvents();
   // The process is paused for twenty ticks. The timer then fires once, before the sockets are read.
   bench.lateMs = 20 * tickMs;
   await bench.clock.advance(tickMs);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   bench.receive(append([]));
-  expect(bench.news()).toEqual(["step append"]);
+  expect(bench.takeEvents()).toEqual(["step append"]);
   expect(await bench.turn()).toEqual(["tick"]);
   await bench.clock.advance(tickMs - 1);
-  expect(bench.news()).toEqual([]);
+  expect(bench.takeEvents()).toEqual([]);
   await bench.clock.advance(1);
-  expect(bench.news()).toEqual(["tick"]);
+  expect(bench.takeEvents()).toEqual(["tick"]);
 });
 
 test("keeps its pace when timers fire a little late", async () => {
-  const bench = await new Bench().started();
-  bench.news();
+  const bench = await new DriverHarness().started();
+  bench.takeEvents();
   await bench.clock.advance(10 * tickMs);
-  expect(bench.news().filter((what) => what === "tick")).toHaveLength(10);
+  expect(bench.takeEvents().filter((what) => what === "tick")).toHaveLength(10);
 });
 
 test("forwards transport events to the core", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   bench.closed("b");
   bench.snapshotSent("c", false);
-  expect(bench.news()).toEqual(["unreachable b", "snapshot sent c false"]);
+  expect(bench.takeEvents()).toEqual(["unreachable b", "snapshot sent c false"]);
 });
 
 test("the only voter campaigns as soon as it has no leader", async () => {
-  const bench = new Bench();
+  const bench = new DriverHarness();
   bench.status = {
     ...bench.status,
     role: "follower",
@@ -387,25 +397,25 @@ test("the only voter campaigns as soon as it has no leader", async () => {
     membership: { ...membership, voters: ["a"] },
   };
   bench.driver.start();
-  expect(bench.news()).toEqual(["tick", "campaign"]);
+  expect(bench.takeEvents()).toEqual(["tick", "campaign"]);
 });
 
 test("compacts after the snapshot is durable, continues if the disk is full, and stops if the log fails", async () => {
-  const bench = await new Bench().started();
-  await bench.turn({ ...nothing, committed: entries(1, 10) });
-  bench.news();
+  const bench = await new DriverHarness().started();
+  await bench.turn({ ...emptyReady, committed: entries(1, 10) });
+  bench.takeEvents();
   expect(await bench.driver.compact(snapshotAt(10), 5)).toBe(true);
-  expect(bench.news()).toEqual(["compact 10", "core compact 10 5"]);
+  expect(bench.takeEvents()).toEqual(["compact 10", "core compact 10 5"]);
   bench.compactionError = failure("unavailable", "no room");
   expect(await bench.driver.compact(snapshotAt(10), 5)).toBe(false);
   expect(bench.driver.running).toBe(true);
   bench.compactionError = failure("internal", "EIO");
   expect(await bench.driver.compact(snapshotAt(10), 5)).toBe(false);
-  expect(bench.news()).toEqual(["compact 10", "compact 10", "fatal EIO"]);
+  expect(bench.takeEvents()).toEqual(["compact 10", "compact 10", "fatal EIO"]);
 });
 
 test("stop() waits for the save in flight", async () => {
-  const bench = await new Bench().started();
+  const bench = await new DriverHarness().started();
   await bench.turn(saving([entry(1)]));
   let stopped = false;
   const stopping = bench.driver.stop().then(() => {
@@ -413,7 +423,7 @@ test("stop() waits for the save in flight", async () => {
   });
   await settle();
   expect(stopped).toBe(false);
-  expect(await bench.ended(0)).toEqual([]);
+  expect(await bench.completeSaves(0)).toEqual([]);
   await stopping;
   expect(stopped).toBe(true);
 });

@@ -45,8 +45,8 @@ interface Waiter {
   readonly resolve: (committed: Committed) => void;
   readonly reject: (error: Error) => void;
   /** True once the proposal was sent to a leader, so it may be in a log. */
-  handedOver: boolean;
-  forget: () => void;
+  wasSent: boolean;
+  cancelTimer: () => void;
 }
 
 /** Creates the proposal tracker for `core`. It calls `wake` after each call to the core. */
@@ -60,7 +60,7 @@ export function createProposals(options: {
 }): Proposals {
   const { core, random, wake, timeouts } = options;
   const clock = monotonic(options.clock);
-  const scaled = (baseMs: number): InstantMs =>
+  const deadlineAfter = (baseMs: number): InstantMs =>
     after(clock.now(), timeouts?.scaled(baseMs) ?? baseMs);
   const waiters = new Map<string, Waiter>();
 
@@ -80,7 +80,7 @@ export function createProposals(options: {
       waiter.reject(failure("unavailable", `writing to the cluster's state: ${result.reason}`));
       return;
     }
-    waiter.handedOver ||= result.ok;
+    waiter.wasSent ||= result.ok;
     const checkProgress = (): void => {
       if (waiters.get(proposalId) !== waiter) return;
       // If the entry is in this leader's own log, it only needs a quorum and is not resent.
@@ -88,13 +88,14 @@ export function createProposals(options: {
       if (clock.now() >= deadline) {
         waiters.delete(proposalId);
         waiter.reject(
-          failure("unavailable", `${waiter.handedOver ? unknownOutcomeText : ""}${noLeaderText}`),
+          failure("unavailable", `${waiter.wasSent ? unknownOutcomeText : ""}${noLeaderText}`),
         );
-      } else if (inLog) waiter.forget = clock.wakeAt(scaled(proposeResendMs), checkProgress);
+      } else if (inLog)
+        waiter.cancelTimer = clock.wakeAt(deadlineAfter(proposeResendMs), checkProgress);
       else submit(proposalId, waiter, deadline);
     };
-    waiter.forget = clock.wakeAt(
-      result.ok ? scaled(proposeResendMs) : after(clock.now(), tickMs),
+    waiter.cancelTimer = clock.wakeAt(
+      result.ok ? deadlineAfter(proposeResendMs) : after(clock.now(), tickMs),
       checkProgress,
     );
     wake();
@@ -118,23 +119,30 @@ export function createProposals(options: {
         );
       }
       return new Promise<Committed>((resolve, reject) => {
-        const waiter = { data, term, resolve, reject, handedOver: false, forget: () => {} };
+        const waiter: Waiter = {
+          data,
+          term,
+          resolve,
+          reject,
+          wasSent: false,
+          cancelTimer: () => {},
+        };
         waiters.set(proposalId, waiter);
-        submit(proposalId, waiter, scaled(proposeTimeoutMs));
+        submit(proposalId, waiter, deadlineAfter(proposeTimeoutMs));
       });
     },
     applied(committed) {
       const waiter = waiters.get(committed.proposalId);
       if (waiter === undefined) return;
       waiters.delete(committed.proposalId);
-      waiter.forget();
+      waiter.cancelTimer();
       waiter.resolve(committed);
     },
     onSnapshotInstalled() {
       for (const [proposalId, waiter] of waiters) {
-        if (!waiter.handedOver) continue;
+        if (!waiter.wasSent) continue;
         waiters.delete(proposalId);
-        waiter.forget();
+        waiter.cancelTimer();
         waiter.reject(
           failure(
             "unavailable",
@@ -145,7 +153,7 @@ export function createProposals(options: {
     },
     rejectAll(error) {
       for (const waiter of waiters.values()) {
-        waiter.forget();
+        waiter.cancelTimer();
         waiter.reject(error);
       }
       waiters.clear();

@@ -25,7 +25,7 @@ export interface Reads {
 
 interface Read {
   readonly settle: ((error: Error | null) => void)[];
-  forget: () => void;
+  cancelTimer: () => void;
 }
 
 /**
@@ -51,7 +51,7 @@ export function createReads(options: {
 
   function request(readId: number, read: Read, deadline: InstantMs): void {
     core.readIndex(readId);
-    read.forget = clock.wakeAt(after(clock.now(), readRetryMs), () => {
+    read.cancelTimer = clock.wakeAt(after(clock.now(), readRetryMs), () => {
       if (!reads.has(readId)) return;
       // Resend a lost request with the same ID, because an answer to either request confirms the
       // read.
@@ -73,7 +73,7 @@ export function createReads(options: {
           openRound.settle.push(settle);
           return;
         }
-        const read: Read = { settle: [settle], forget: () => {} };
+        const read: Read = { settle: [settle], cancelTimer: () => {} };
         const readId = nextReadId;
         nextReadId += 1;
         reads.set(readId, read);
@@ -86,7 +86,7 @@ export function createReads(options: {
         const read = reads.get(readId);
         if (read === undefined) continue;
         reads.delete(readId);
-        read.forget();
+        read.cancelTimer();
         for (const settle of read.settle) settle(null);
       }
     },
@@ -95,7 +95,7 @@ export function createReads(options: {
     },
     rejectAll(error) {
       for (const read of reads.values()) {
-        read.forget();
+        read.cancelTimer();
         for (const settle of read.settle) settle(error);
       }
       reads.clear();

@@ -8,14 +8,14 @@ import { allocatorController } from "./allocator/allocator.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import { keepsMajority, simulateNodeLoss } from "./rehearsal.ts";
+import { type ClusterFixture, createClusterFixture } from "./testing/cluster-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
-import { createWorld, type World } from "./testing/world.ts";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
-async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<World> {
-  const world = createWorld(orchestratorControllers, seed, 5, [
+async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers, seed, 5, [
     allocatorController,
     placementController,
   ]);
@@ -24,7 +24,7 @@ async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<W
   await world.clock.advance(10_000);
   return world;
 }
-const tried = (world: World, ...lost: readonly string[]) =>
+const tried = (world: ClusterFixture, ...lost: readonly string[]) =>
   simulateNodeLoss({
     rows: world.store.save(),
     lost: new Set(lost),
@@ -48,7 +48,7 @@ describe.each([1, 2, 3, 4])("seed %i", (seed) => {
     const foretold = await tried(world, "n2");
     expect(world.store.view().index, "nothing is written").toBe(index);
     expect(foretold.length).toBeGreaterThanOrEqual(before.length);
-    world.dark.add("n2");
+    world.offlineNodes.add("n2");
     await world.clock.advance(3_000);
     world.setNode("n2", { state: "down" });
     await world.clock.advance(60_000);

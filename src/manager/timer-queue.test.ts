@@ -4,7 +4,7 @@ import { after } from "../lib/clock.ts";
 import { createTestClock } from "./testing/clock.ts";
 import { createTimerQueue } from "./timer-queue.ts";
 
-test("wakes each key once, at the last time that was set for it, with one alarm", async () => {
+test("fires each key once, at the most recently set time, using a single timer", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(
@@ -38,16 +38,19 @@ test("wakes each key once, at the last time that was set for it, with one alarm"
   );
 });
 
-test.each([3_600_000, -3_600_000])("a clock that is set by %i ms changes no wait", async (byMs) => {
-  const clock = createTestClock();
-  const rung: string[] = [];
-  const queue = createTimerQueue<string>(clock, (key) => rung.push(key));
-  queue.set("first", after(clock.now(), 100));
-  queue.set("last", after(clock.now(), 300));
-  clock.jump(byMs);
-  queue.set("second", after(clock.now(), 200));
-  await clock.advance(250);
-  expect(rung).toEqual(["first", "second"]);
-  await clock.advance(50);
-  expect(rung).toEqual(["first", "second", "last"]);
-});
+test.each([3_600_000, -3_600_000])(
+  "shifting the clock by %i ms does not change any wait",
+  async (byMs) => {
+    const clock = createTestClock();
+    const rung: string[] = [];
+    const queue = createTimerQueue<string>(clock, (key) => rung.push(key));
+    queue.set("first", after(clock.now(), 100));
+    queue.set("last", after(clock.now(), 300));
+    clock.jump(byMs);
+    queue.set("second", after(clock.now(), 200));
+    await clock.advance(250);
+    expect(rung).toEqual(["first", "second"]);
+    await clock.advance(50);
+    expect(rung).toEqual(["first", "second", "last"]);
+  },
+);

@@ -1,49 +1,52 @@
-/** When to look at which key again: the earliest time of each, and one alarm for the earliest of all. */
+/** Tracks a requeue time for each key, using a single timer for the earliest one. */
 import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 
 export interface TimerQueue<K> {
-  /** Wakes `key` at `at`, instead of whatever was set for it; null forgets it. */
+  /** Schedules `key` for `at`, replacing any earlier schedule. Null cancels it. */
   set(key: K, at: InstantMs | null): void;
-  /** Forgets everything. */
+  /** Cancels all keys. */
   clear(): void;
   has(key: K): boolean;
   readonly size: number;
 }
 
 interface Entry<K> {
-  /** The time that was asked for, and the same on the monotonic clock. */
+  /** The requested wall-clock time. `at` is the same time on the monotonic clock. */
   readonly wallAt: InstantMs;
   readonly at: InstantMs;
   readonly sequence: number;
   readonly key: K;
 }
 
-/** `due` is called with each key whose time has come, in the order of their times. Setting the clock changes no wait. */
+/**
+ * Creates a queue that calls `due` for each key when its time comes, in time order. Setting the
+ * wall clock does not affect the waits.
+ */
 export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQueue<K> {
   const clock = monotonic(wall);
-  const wanted = new Map<K, Entry<K>>();
-  // A binary heap; an entry that is no longer the wanted one of its key is skipped when it comes up.
+  const scheduled = new Map<K, Entry<K>>();
+  // A binary heap. Entries that were replaced or canceled are skipped when they reach the top.
   const heap: Entry<K>[] = [];
   let sequence = 0;
-  let alarm: { readonly at: InstantMs; readonly cancel: () => void } | null = null;
+  let timer: { readonly at: InstantMs; readonly cancel: () => void } | null = null;
 
   function rearm(): void {
-    for (let top = heap[0]; top !== undefined && wanted.get(top.key) !== top; top = heap[0]) {
+    for (let top = heap[0]; top !== undefined && scheduled.get(top.key) !== top; top = heap[0]) {
       pop(heap);
     }
     const at = heap[0]?.at ?? null;
-    if (alarm !== null && alarm.at === at) return;
-    alarm?.cancel();
-    alarm = at === null ? null : { at, cancel: clock.wakeAt(at, ring) };
+    if (timer !== null && timer.at === at) return;
+    timer?.cancel();
+    timer = at === null ? null : { at, cancel: clock.wakeAt(at, onTimer) };
   }
 
-  function ring(): void {
-    alarm = null;
+  function onTimer(): void {
+    timer = null;
     const now = clock.now();
     for (let top = heap[0]; top !== undefined && top.at <= now; top = heap[0]) {
       pop(heap);
-      if (wanted.get(top.key) !== top) continue;
-      wanted.delete(top.key);
+      if (scheduled.get(top.key) !== top) continue;
+      scheduled.delete(top.key);
       due(top.key);
     }
     rearm();
@@ -52,24 +55,24 @@ export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQu
   return {
     set(key, at) {
       if (at === null) {
-        wanted.delete(key);
+        scheduled.delete(key);
       } else {
-        if (wanted.get(key)?.wallAt === at) return;
+        if (scheduled.get(key)?.wallAt === at) return;
         sequence += 1;
         const entry = { wallAt: at, at: after(clock.now(), at - wall.now()), sequence, key };
-        wanted.set(key, entry);
+        scheduled.set(key, entry);
         push(heap, entry);
       }
       rearm();
     },
     clear() {
-      wanted.clear();
+      scheduled.clear();
       heap.length = 0;
       rearm();
     },
-    has: (key) => wanted.has(key),
+    has: (key) => scheduled.has(key),
     get size() {
-      return wanted.size;
+      return scheduled.size;
     },
   };
 }
@@ -83,9 +86,9 @@ function push<K>(heap: Entry<K>[], entry: Entry<K>): void {
   heap.push(entry);
   while (index > 0) {
     const parent = (index - 1) >>> 1;
-    const above = heap[parent] as Entry<K>;
-    if (!isBefore(entry, above)) break;
-    heap[index] = above;
+    const parentEntry = heap[parent] as Entry<K>;
+    if (!isBefore(entry, parentEntry)) break;
+    heap[index] = parentEntry;
     heap[parent] = entry;
     index = parent;
   }
@@ -102,9 +105,9 @@ function pop<K>(heap: Entry<K>[]): void {
     if (right < heap.length && isBefore(heap[right] as Entry<K>, heap[child] as Entry<K>)) {
       child = right;
     }
-    const below = heap[child] as Entry<K>;
-    if (!isBefore(below, last)) break;
-    heap[index] = below;
+    const childEntry = heap[child] as Entry<K>;
+    if (!isBefore(childEntry, last)) break;
+    heap[index] = childEntry;
     index = child;
   }
   heap[index] = last;

@@ -78,7 +78,7 @@ function diff(
 }
 
 describe("agent", () => {
-  test("networks get no assignment ahead of those that wait for the disk", async () => {
+  test("networks receive no assignment before earlier ones are saved to disk", async () => {
     const { agent, clock, db, networks, last, here } = world();
     await agent.start();
     await clock.pass(10);
@@ -108,7 +108,7 @@ describe("agent", () => {
     expect(agent.statusOf("a")).toMatchObject({ state: "shutdown" });
   });
 
-  test("networks of an earlier session confirm no revision of the next", async () => {
+  test("a network pass from an earlier session confirms no revision of the next session", async () => {
     const { agent, clock, networks, last } = world();
     networks.isSlow = true;
     await agent.start();
@@ -129,7 +129,7 @@ describe("agent", () => {
     expect(applied()).toEqual([{ kind: "applied", revision: 1 }]);
   });
 
-  test("after a restart a task waits for its secret, says so, and starts when it comes", async () => {
+  test("after a restart a task waits for its secret, reports that, and starts when the secret arrives", async () => {
     const secret = {
       id: "s1",
       meta: { version: 1, createdAt: instant(0), updatedAt: instant(0) },
@@ -170,7 +170,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("says hello, runs what it is assigned, tells what came of it", async () => {
+  test("sends a hello, runs its assigned tasks and reports their statuses", async () => {
     const { agent, clock, executor, last, told } = world();
     await agent.start();
     await clock.pass(0);
@@ -191,7 +191,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("a gap in the assignments means a new hello", async () => {
+  test("a gap in the assignments causes a new hello", async () => {
     const { agent, clock, last, sessions } = world();
     await agent.start();
     await clock.pass(0);
@@ -205,7 +205,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("statuses are sent again until they are stored, and with each hello", async () => {
+  test("statuses are resent until they are stored, and with each hello", async () => {
     const { agent, clock, last } = world();
     await agent.start();
     await clock.pass(0);
@@ -225,7 +225,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("follows a goodbye to the leader at once", async () => {
+  test("follows a goodbye to the leader immediately", async () => {
     const { agent, clock, dialled, last } = world();
     await agent.start();
     await clock.pass(0);
@@ -235,7 +235,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("the only manager finds itself under another address, at its start and later", async () => {
+  test("the only manager follows its own address change, at startup and later", async () => {
     const t = world({ managers: ["192.0.2.9:2377"] });
     t.here.address = "192.0.2.10:2377";
     await t.agent.start();
@@ -247,7 +247,7 @@ describe("agent", () => {
     expect(t.dialled.slice(1)).toEqual(["192.0.2.11:2377"]);
   });
 
-  test("without managers it dials all, ever slower, and everything keeps running", async () => {
+  test("without managers it redials with backoff, and its tasks keep running", async () => {
     const { agent, clock, dialled, down, executor, last } = world();
     await agent.start();
     await clock.pass(0);
@@ -273,7 +273,8 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  // A new leader moves the tasks of nodes that have not come within 6 s, of which a dial may take 3 s.
+  // A new leader moves the tasks of nodes that do not connect within 6 s, and one connection
+  // attempt may take 3 s.
   test.each([10_000, 11_000, 60_000])(
     "after %i ms without a leader it finds the new one within 2 s",
     async (outageMs) => {
@@ -287,14 +288,14 @@ describe("agent", () => {
       };
       await agent.start();
       await redirect("m2", outageMs);
-      // Waits of this test are the shortest: half of the longest.
+      // The jitter in this test always gives the shortest wait, which is half of the longest.
       await redirect("m9", 1_050);
       expect(dialled).toContain("m9");
       await agent.stop();
     },
   );
 
-  test("a silent manager is left", async () => {
+  test("disconnects from a silent manager", async () => {
     const { agent, clock, sessions } = world();
     await agent.start();
     await clock.pass(3_500);
@@ -303,7 +304,7 @@ describe("agent", () => {
     await agent.stop();
   });
 
-  test("after a restart it adopts what runs, goes on with what did not, removes what nobody knows", async () => {
+  test("after a restart it adopts running containers, resumes the other tasks and removes unknown containers", async () => {
     const db = new MemoryWorkerDb();
     const network = aNetwork("net");
     const attachment = {
@@ -330,7 +331,7 @@ describe("agent", () => {
     expect(networks.assignment?.networks).toEqual([network]);
     expect(executor.calls).not.toContain("start run");
     expect(executor.containers.get("fresh")?.state).toBe("running");
-    // Nobody has said yet that the stray one is not wanted.
+    // No manager has confirmed yet that the stray container is unwanted.
     expect(executor.containers.has("stray")).toBe(true);
     last().welcome();
     expect(db.statuses.get("ended")).toMatchObject({ state: "failed", exitCode: 4 });
@@ -341,7 +342,7 @@ describe("agent", () => {
     expect(executor.containers.get("run")?.state).toBe("running");
   });
 
-  test("the first hello does not call a container running that ended in a power cut", async () => {
+  test("the first hello does not report a container as running if it died in a power failure", async () => {
     const db = new MemoryWorkerDb();
     db.tasks.set("a", anAssigned("a"));
     db.statuses.set("a", aStatus({ state: "running" }));

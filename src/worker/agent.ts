@@ -1,4 +1,7 @@
-/** The agent of a worker: takes assignments, runs their tasks and reports statuses, also while no manager answers. */
+/**
+ * A node's agent receives assignments, runs their tasks and reports their statuses. Tasks keep
+ * running while no manager is reachable.
+ */
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -28,7 +31,7 @@ import {
 } from "./assignments.ts";
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
-import { describeMs, leaveNetworksMs, removedTasksMax, startsAtOnceMax } from "./limits.ts";
+import { concurrentStartsMax, describeMs, leaveNetworksMs, removedTasksMax } from "./limits.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
@@ -37,11 +40,19 @@ import { TaskRunner } from "./task-runner.ts";
 import { volumeOfPredecessor } from "./volume-handover.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
-/** How long a stopping daemon waits for the leader to store its notice. It covers an election. */
+/**
+ * How long a stopping daemon waits for the leader to store its notice. It is long enough for an
+ * election.
+ */
 const stopNoticeMs = 3_000;
-/** How long a starting agent waits for the exit statuses of containers that ended while no daemon ran. */
-const endsReportedMs = 5_000;
-/** Revision of the assignment of nothing when a node leaves; managers count from 1. */
+/**
+ * How long a starting agent waits for the exit statuses of containers that exited while the daemon
+ * was down.
+ */
+const exitReportWaitMs = 5_000;
+/**
+ * The revision of the empty assignment that a leaving node applies. Managers count revisions from 1.
+ */
 const leftRevision = 0;
 
 export type AgentMembership = Omit<
@@ -51,9 +62,11 @@ export type AgentMembership = Omit<
 
 export interface AgentOptions {
   readonly nodeId: string;
-  /** `host:port` where this node listens for managers, as it is now. */
+  /** Returns the current `host:port` on which this node listens for managers. */
   readonly clusterAddress: () => string;
-  /** `host:port` of managers, as known at the start; `membership` messages replace them. */
+  /**
+   * The `host:port` of each manager that is known at startup. Membership messages replace the list.
+   */
   readonly managers: readonly string[];
   readonly connect: SessionOptions["connect"];
   readonly executor: Executor;
@@ -64,41 +77,58 @@ export interface AgentOptions {
   readonly log: Log;
   /** `peers` are the data path addresses of the other nodes that share a network with this one. */
   readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
-  /** How busy this machine is, for people who look at the cluster; null while there is nothing new. Absent: not told. */
+  /**
+   * Returns the host's load for display, or null if there is no new sample. If absent, no load is
+   * reported.
+   */
   readonly load?: () => NodeLoad | null;
-  /** Where managers are and what this node is meant to be; to be kept for the next start. */
+  /**
+   * Called with the managers' addresses and this node's role, which should be saved for the next
+   * start.
+   */
   readonly onMembership: (membership: AgentMembership) => void;
-  /** The cluster has on record that this node is ready. Each session. */
+  /** Called once per session, when the cluster has stored that this node is ready. */
   readonly onRegistered?: () => void;
-  /** A manager refused this node: `removed` means that it is no member any more. */
+  /**
+   * Called when a manager rejects this node. The reason `removed` means that it is no longer a
+   * member.
+   */
   readonly onGoodbye?: (reason: GoodbyeReason) => void;
-  /** The daemon's timeouts. Absent: this component has its own. */
+  /** The daemon's timeouts. If absent, the agent creates its own. */
   readonly timeouts?: Timeouts | undefined;
 }
 
 export interface Agent {
-  /** Takes up what ran before, then looks for a manager. Rejects when the database is damaged. */
+  /**
+   * Restores the previous tasks and then connects to a manager. Rejects if the database is corrupt.
+   */
   start(): Promise<void>;
-  /** Tells the leader that this daemon stops. Resolves when that is stored, or after a short time. */
+  /**
+   * Notifies the leader that this daemon is stopping. Resolves when the notice is stored, or after
+   * a short timeout.
+   */
   announceStop(): Promise<void>;
-  /** Hands the tasks over and stops them when the host shuts down. */
+  /** Hands over and stops the tasks when the host shuts down. */
   readonly hostShutdown: Pick<HostShutdown, "handOver" | "stopTasks">;
-  /** This process ends: containers go on. */
+  /** Stops the agent. Its containers keep running. */
   stop(): Promise<void>;
-  /** This node leaves the swarm: every task is shut down and removed. Resolves when nothing is left. */
+  /** Leaves the swarm, which stops and removes every task. Resolves when nothing is left. */
   leave(): Promise<void>;
-  /** Describes the node again, at once. */
+  /** Refreshes the node's description immediately. */
   describe(): void;
-  /** A manager said welcome and the session is open. */
+  /** True while a session is open and a manager has sent its welcome. */
   readonly connected: boolean;
-  /** Why no manager can be reached; null while one can. */
+  /** The reason why no manager is reachable, or null. */
   readonly problem: string | null;
   /** The assignments of this node. */
   readonly assignments: AssignmentState;
   statusOf(taskId: string): TaskStatus | null;
 }
 
-/** A worker's agent; call `start`. The executor is ready to use, the networks are not started. */
+/**
+ * Creates an agent, which does nothing until `start` is called. The executor must be ready, and the
+ * networks must not be started yet.
+ */
 export function createAgent(options: AgentOptions): Agent {
   return new WorkerAgent(options);
 }
@@ -108,42 +138,54 @@ class WorkerAgent implements Agent {
   readonly #options: AgentOptions;
   readonly #session: Session;
   readonly #reports: StatusReports;
-  readonly #semaphore = new Semaphore(startsAtOnceMax);
+  readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
-  /** Last statuses of tasks that were removed, oldest first. A deposed leader of an earlier release may assign one again. */
+  /**
+   * The last statuses of removed tasks, oldest first. A deposed leader of an earlier release may
+   * assign such a task again.
+   */
   readonly #removed = new Map<string, TaskStatus>();
   #assignments: AssignmentState = noAssignments;
   #managers: readonly string[];
   #dataPathPort = defaultDataPathPort;
-  /** Never on disk. */
+  /** The network secrets are never written to disk. */
   #networkSecrets: NetworkSecrets | undefined;
   #description: NodeDescription | null = null;
   /** The cluster address that this node reported last. */
   #clusterAddress: string;
-  /** Random id of this process, so that managers can detect a copied machine. */
+  /** A random ID for this process, so that managers can detect a cloned host. */
   readonly #instance: string;
-  /** Updates are applied one after the other, each on disk before its tasks start. */
-  #last: Promise<void> = Promise.resolve();
-  /** Writes under way; a failed one is told once and does not stop what runs. */
+  /**
+   * The chain of assignment updates. They are applied in order, and each is saved before its tasks
+   * start.
+   */
+  #updates: Promise<void> = Promise.resolve();
+  /** The chain of pending database writes. A failed write is logged and does not stop any task. */
   #writes: Promise<void> = Promise.resolve();
-  /** Each session counts its revisions from 1. The networks get them with this added, so that a pass for an earlier session confirms nothing in this one. */
+  /**
+   * Each session counts revisions from 1. This offset is added to the revisions passed to the
+   * networks, so that a pass from an earlier session confirms nothing in this one.
+   */
   #revisionBase = 0;
-  /** The assignments that the networks got last, with their revision for them. Newer ones wait for the disk, and must not overtake each other. */
-  #ofNetworks: AssignmentState = noAssignments;
-  /** The open session has sent its assignments. */
+  /**
+   * The assignments that were last passed to the networks. Newer ones may still be waiting for the
+   * disk and must not be passed early.
+   */
+  #networkAssignments: AssignmentState = noAssignments;
+  /** True once the current session has sent its assignments. */
   #isAssigned = false;
-  #orphansKnown = false;
-  /** Other nodes whose heartbeat is late at the leader. */
+  #orphansChecked = false;
+  /** The other nodes whose heartbeat is late at the leader. */
   #suspects: ReadonlySet<string> = new Set();
   #stopped = false;
-  #leaving: (() => void) | null = null;
-  /** Tasks whose container ended while no daemon ran, until their end is reported. */
-  readonly #ended = new Set<string>();
-  readonly #endsReported = new Signal();
+  #onAllTasksRemoved: (() => void) | null = null;
+  /** The tasks whose container exited while the daemon was down, until their exit is reported. */
+  readonly #unreportedExits = new Set<string>();
+  readonly #exitsReported = new Signal();
   #stopNotice: ToManager | null = null;
   readonly #stopStored = new Signal();
   #cancelDescribe: () => void = () => {};
-  #forgetAvailable: () => void = () => {};
+  #unsubscribeAvailable: () => void = () => {};
 
   constructor(options: AgentOptions) {
     this.#options = options;
@@ -157,10 +199,12 @@ class WorkerAgent implements Agent {
       timeouts: options.timeouts,
       ownAddress: () => this.#clusterAddress,
       connect: async (address, timeoutFactor) => {
-        // If the hello called a dead container running, the leader would stop its replacement.
-        if (this.#ended.size > 0) await this.#endsReported.wait(options.clock, endsReportedMs);
-        this.#ended.clear();
-        // Describe the node anew for each session: the last one may have ended because its address changed.
+        // If the hello reported a dead container as running, the leader would stop its replacement.
+        if (this.#unreportedExits.size > 0)
+          await this.#exitsReported.wait(options.clock, exitReportWaitMs);
+        this.#unreportedExits.clear();
+        // Refresh the description for each session, because the last one may have ended due to an
+        // address change.
         await this.#describe().catch((error: unknown) => this.#describeFailed(error));
         return await options.connect(address, timeoutFactor);
       },
@@ -169,7 +213,7 @@ class WorkerAgent implements Agent {
         kind: "hello",
         version: sessionVersion,
         nodeId: options.nodeId,
-        description: this.#described(),
+        description: this.#requireDescription(),
         clusterAddress: this.#clusterAddress,
         instance: this.#instance,
         ...(this.hostShutdown.hasBegun && { isShuttingDown: true }),
@@ -226,22 +270,22 @@ class WorkerAgent implements Agent {
     for (const { taskId, status } of state.statuses) {
       if (!this.#assignments.tasks.has(taskId)) continue;
       this.#reports.restore(taskId, status);
-      if (status.state === "running") this.#ended.add(taskId);
+      if (status.state === "running") this.#unreportedExits.add(taskId);
     }
-    // The kernel's networks are compared with what is wanted only when all that runs is known.
+    // Adopt all existing containers before the networks start to reconcile the kernel's state.
     for (const item of await executor.list()) {
       const task = this.#assignments.tasks.get(item.taskId);
       if (task === undefined) continue;
       if (item.state === "exited") {
-        // A power cut can lose the stored status of a task that the managers know to be running.
+        // A power failure can lose the saved status of a task that the managers know to be running.
         const { state = "assigned" } = this.#reports.get(task.id) ?? {};
-        if (!isTerminal(state)) this.#ended.add(task.id);
+        if (!isTerminal(state)) this.#unreportedExits.add(task.id);
         continue;
       }
-      this.#ended.delete(task.id);
+      this.#unreportedExits.delete(task.id);
       networks.adopt(task, { ...item.networking, running: item.state === "running" });
     }
-    this.#forgetAvailable = executor.onAvailable(() => {
+    this.#unsubscribeAvailable = executor.onAvailable(() => {
       for (const runner of this.#runners.values()) runner.retryNow();
     });
     networks.onApplied((applied) => {
@@ -268,13 +312,13 @@ class WorkerAgent implements Agent {
 
   async stop(): Promise<void> {
     this.#stopped = true;
-    this.#forgetAvailable();
+    this.#unsubscribeAvailable();
     this.#cancelDescribe();
     this.#session.stop();
     this.#reports.stop();
     for (const runner of this.#runners.values()) runner.stop();
     this.#options.networks.stop();
-    await this.#last;
+    await this.#updates;
     await this.#writes;
   }
 
@@ -282,13 +326,13 @@ class WorkerAgent implements Agent {
     this.#session.send({ kind: "stopping", leavesSwarm: true });
     this.#session.stop();
     this.#cancelDescribe();
-    await this.#last;
+    await this.#updates;
     if (this.#runners.size > 0) {
-      const left = new Promise<void>((resolve) => {
-        this.#leaving = resolve;
+      const allRemoved = new Promise<void>((resolve) => {
+        this.#onAllTasksRemoved = resolve;
       });
       for (const runner of this.#runners.values()) runner.unassign();
-      await left;
+      await allRemoved;
     }
     this.#reports.stop();
     await this.#leaveNetworks();
@@ -301,14 +345,14 @@ class WorkerAgent implements Agent {
         const { kind: _, networkSecrets, ...membership } = message;
         this.#managers = membership.managers;
         this.#options.onMembership(membership);
-        const hasOtherSecrets = !isSameSecrets(networkSecrets, this.#networkSecrets);
+        const secretsChanged = !isSameSecrets(networkSecrets, this.#networkSecrets);
         this.#networkSecrets = networkSecrets;
-        const hasOtherPort = membership.dataPathPort !== this.#dataPathPort;
-        if (hasOtherPort) {
+        const portChanged = membership.dataPathPort !== this.#dataPathPort;
+        if (portChanged) {
           this.#dataPathPort = membership.dataPathPort;
           this.#write("the data path port", this.#options.db.saveDataPathPort(this.#dataPathPort));
         }
-        if (hasOtherPort || hasOtherSecrets) this.#assignNetworks();
+        if (portChanged || secretsChanged) this.#assignNetworks();
         return;
       }
       case "registered":
@@ -352,16 +396,20 @@ class WorkerAgent implements Agent {
     }
   }
 
-  /** Applies an update: in memory at once, as the next message builds on it; on disk before tasks start. */
-  #apply(update: AssignmentUpdate, all: boolean): void {
+  /**
+   * Applies an update in memory immediately, because the next message builds on it. The update is
+   * saved to disk before its tasks start.
+   */
+  #apply(update: AssignmentUpdate, isFullAssignment: boolean): void {
     this.#assignments = update.state;
     const base = this.#revisionBase;
     const saved = this.#options.db.saveAssignment(update.change);
-    this.#last = this.#last
+    this.#updates = this.#updates
       .then(() => saved)
       .catch((error: unknown) => {
-        // A full disk must not keep the node from doing what it is told; it is told again after a restart.
-        this.#options.log.error({ error: errorMessage(error) }, "keeping the assignments failed");
+        // A full disk must not keep the node from running its tasks. The assignments are sent again
+        // after a restart.
+        this.#options.log.error({ error: errorMessage(error) }, "saving the assignments failed");
       })
       .then(async () => {
         if (this.#stopped) return;
@@ -372,30 +420,35 @@ class WorkerAgent implements Agent {
           else this.#forget(id);
         }
         for (const task of update.change.putTasks) this.#run(task);
-        if (!all) return;
-        // Secrets that a task waited for came with it.
+        if (!isFullAssignment) return;
+        // A full assignment includes the secrets that tasks may be waiting for.
         for (const runner of this.#runners.values()) runner.retryNow();
         await this.#removeOrphans();
       });
   }
 
   #run(task: AssignedTask): void {
-    // Nothing runs for it: it holds the place of a container that a user made.
+    // An attachment task only reserves the address of a standalone container, so there is nothing
+    // to run.
     if (task.attached !== undefined) return;
-    const known = this.#runners.get(task.id);
-    if (known !== undefined) {
-      known.update(task);
+    const existing = this.#runners.get(task.id);
+    if (existing !== undefined) {
+      existing.update(task);
       return;
     }
-    // A leader that does not know of the shutdown still assigns tasks. They start after the boot.
+    // A leader that is unaware of the shutdown still assigns tasks. They start after the next boot.
     if (this.hostShutdown.hasBegun && !isTerminal(task.desired)) return;
     const { clock, db, executor, log, networks } = this.#options;
     const report = (taskId: string, status: TaskStatus): void => {
       const isWanted = this.#assignments.tasks.get(taskId)?.desired === "running";
-      const isPassing = isWanted && status.error === null && isBefore(status.state, "running");
-      this.#reports.put(taskId, status, isPassing);
-      if (isTerminal(status.state) && this.#ended.delete(taskId) && this.#ended.size === 0) {
-        this.#endsReported.fire();
+      const isTransient = isWanted && status.error === null && isBefore(status.state, "running");
+      this.#reports.put(taskId, status, isTransient);
+      if (
+        isTerminal(status.state) &&
+        this.#unreportedExits.delete(taskId) &&
+        this.#unreportedExits.size === 0
+      ) {
+        this.#exitsReported.fire();
       }
       this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
     };
@@ -408,12 +461,13 @@ class WorkerAgent implements Agent {
         clock,
         log,
         semaphore: this.#semaphore,
-        contentOf: (one) => contentOf(one, () => this.#assignments, this.#described()),
-        whyWait: (one) => {
-          const volume = volumeOfPredecessor(one, this.#runners.values());
+        contentOf: (assignedTask) =>
+          contentOf(assignedTask, () => this.#assignments, this.#requireDescription()),
+        whyWait: (assignedTask) => {
+          const volume = volumeOfPredecessor(assignedTask, this.#runners.values());
           return (
             volume &&
-            `waiting for a task of the removed service ${one.serviceName} to release volume ${volume}`
+            `waiting for a task of the removed service ${assignedTask.serviceName} to release volume ${volume}`
           );
         },
         report,
@@ -434,17 +488,17 @@ class WorkerAgent implements Agent {
     this.#runners.delete(taskId);
     this.#reports.forget(taskId);
     this.#forget(taskId);
-    if (this.#runners.size === 0) this.#leaving?.();
+    if (this.#runners.size === 0) this.#onAllTasksRemoved?.();
   }
 
   #forget(taskId: string): void {
-    this.#write(`that task ${taskId} is gone`, this.#options.db.forgetTask(taskId));
+    this.#write(`the removal of task ${taskId}`, this.#options.db.forgetTask(taskId));
   }
 
-  /** Once, when a manager has told all: containers of tasks that nobody knows any more go. */
+  /** Removes the containers of unknown tasks. It runs once, after the first full assignment. */
   async #removeOrphans(): Promise<void> {
-    if (this.#orphansKnown) return;
-    this.#orphansKnown = true;
+    if (this.#orphansChecked) return;
+    this.#orphansChecked = true;
     const { executor, log } = this.#options;
     try {
       for (const { taskId } of await executor.list()) {
@@ -453,8 +507,8 @@ class WorkerAgent implements Agent {
         await executor.remove(taskId);
       }
     } catch (error) {
-      this.#orphansKnown = false;
-      log.warn({ error: errorMessage(error) }, "removing orphans was put off");
+      this.#orphansChecked = false;
+      log.warn({ error: errorMessage(error) }, "failed to remove orphaned containers; will retry");
     }
   }
 
@@ -465,19 +519,19 @@ class WorkerAgent implements Agent {
     this.#assignNetworks();
   }
 
-  #assignNetworks(state: AssignmentState = this.#ofNetworks): void {
-    this.#ofNetworks = state;
+  #assignNetworks(state: AssignmentState = this.#networkAssignments): void {
+    this.#networkAssignments = state;
     this.#options.networks.assign({
       revision: state.revision,
       nodeId: this.#options.nodeId,
-      localAddress: this.#described().dataPathAddress,
-      ...(this.#described().externalDataPath && { isExternal: true }),
+      localAddress: this.#requireDescription().dataPathAddress,
+      ...(this.#requireDescription().externalDataPath && { isExternal: true }),
       dataPathPort: this.#dataPathPort,
       networks: [...state.networks.values()],
       peers: markSuspects([...state.peers.values()], this.#suspects),
       endpoints: [...state.endpoints.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
-      ...(state.isTold && { places: placesOf(state.tasks.values()) }),
+      ...(state.isTold && { places: heldAttachments(state.tasks.values()) }),
     });
   }
 
@@ -489,19 +543,20 @@ class WorkerAgent implements Agent {
     return [...addresses];
   }
 
-  #described(): NodeDescription {
+  #requireDescription(): NodeDescription {
     const description = this.#description;
-    if (description === null) throw new Error("the agent is started before it describes its node");
+    if (description === null)
+      throw new Error("the agent must be started before its description is used");
     return description;
   }
 
-  /** Resolves when the kernel has none of our networks left, or after a bounded wait. */
+  /** Resolves when all of the swarm's networks are removed from the kernel, or after a timeout. */
   async #leaveNetworks(): Promise<void> {
     const { clock, networks } = this.#options;
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), leaveNetworksMs), resolve);
       networks.onApplied((revision) => {
-        // A pass that was under way tells of what was assigned before.
+        // Ignore a pass that was already in progress, which reports an earlier revision.
         if (revision !== leftRevision) return;
         cancel();
         resolve();
@@ -521,41 +576,44 @@ class WorkerAgent implements Agent {
     });
   }
 
-  /** Describes this node again, and sends the description if it changed. */
+  /** Refreshes the node's description, and sends it if it has changed. */
   async #describe(): Promise<void> {
     const description = await this.#options.describe(this.#peerAddresses());
     if (this.#stopped) return;
-    const moved = this.#followAddress();
+    const addressChanged = this.#followAddress();
     if (JSON.stringify(description) !== JSON.stringify(this.#description)) {
       this.#description = description;
       this.#session.send({ kind: "describe", description });
       this.#assignNetworks();
     }
-    if (moved) this.#session.restart("this node has another address");
+    if (addressChanged) this.#session.restart("this node's address has changed");
   }
 
-  /** True when this node has another address than before. A manager finds itself under it, for there may be no other. */
+  /**
+   * Returns true if this node's address has changed. It also updates the node's own entry in the
+   * manager list, because it may be the only manager.
+   */
   #followAddress(): boolean {
     const before = this.#clusterAddress;
-    const now = this.#options.clusterAddress();
-    this.#clusterAddress = now;
-    this.#managers = this.#managers.map((address) => (address === before ? now : address));
-    return now !== before;
+    const current = this.#options.clusterAddress();
+    this.#clusterAddress = current;
+    this.#managers = this.#managers.map((address) => (address === before ? current : address));
+    return current !== before;
   }
 
   #describeFailed(error: unknown): void {
     this.#options.log.warn({ error: errorMessage(error) }, "describing this node failed");
   }
 
-  #write(what: string, write: Promise<void>): void {
+  #write(description: string, write: Promise<void>): void {
     const done = write.catch((error: unknown) => {
-      this.#options.log.error({ error: errorMessage(error) }, `keeping ${what} failed`);
+      this.#options.log.error({ error: errorMessage(error) }, `saving ${description} failed`);
     });
     this.#writes = this.#writes.then(() => done);
   }
 }
 
-function placesOf(tasks: Iterable<AssignedTask>): readonly HeldAttachment[] {
+function heldAttachments(tasks: Iterable<AssignedTask>): readonly HeldAttachment[] {
   return [...tasks].flatMap(({ id: taskId, attached, attachments }) =>
     attached === undefined
       ? []

@@ -1,4 +1,7 @@
-/** Goal: agents follow managers of an earlier release during an upgrade. How: messages that such a manager sent, recorded. */
+/**
+ * Checks that agents accept assignments from managers of an earlier release, using recorded
+ * messages.
+ */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { applyComplete, applyIncremental, noAssignments } from "./assignments.ts";
@@ -6,7 +9,7 @@ import { applyComplete, applyIncremental, noAssignments } from "./assignments.ts
 const file = new URL("./testing/earlier-assignments.json", import.meta.url);
 const { all, diff } = JSON.parse(readFileSync(file, "utf8"));
 
-test("an earlier manager's assignments are whole, with what came later left empty", () => {
+test("an earlier manager's assignments get empty values for the newer fields", () => {
   const { state, change } = applyComplete(noAssignments, all);
   expect([...state.tasks.values()]).toMatchObject([
     {

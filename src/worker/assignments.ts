@@ -1,4 +1,7 @@
-/** The assignments of this node: complete sets and differences from a manager become changes of the database. */
+/**
+ * Tracks this node's assignments, and converts full sets and diffs from a manager into database
+ * changes.
+ */
 import type { Network } from "../model/network.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import { completeAssignAll, completeAssignDiff } from "../wire/complete-assignments.ts";
@@ -11,10 +14,16 @@ export interface AssignmentState {
   readonly networks: ReadonlyMap<string, Network>;
   readonly peers: ReadonlyMap<string, NetworkPeer>;
   readonly endpoints: ReadonlyMap<string, ServiceEndpoint>;
-  /** In memory alone: after a restart they are there once a manager has told them again. */
+  /**
+   * Secrets and configs are kept only in memory. After a restart, they are missing until a manager
+   * sends them again.
+   */
   readonly secrets: ReadonlyMap<string, Secret>;
   readonly configs: ReadonlyMap<string, Config>;
-  /** A manager has told all since this process began: what is missing then does not exist. */
+  /**
+   * True once a manager has sent the full set since this process started. Anything that is missing
+   * after that does not exist.
+   */
   readonly isTold: boolean;
 }
 export const noAssignments: AssignmentState = {
@@ -36,7 +45,7 @@ export interface AssignmentUpdate {
 type AssignAll = Extract<ToAgent, { readonly kind: "assign-all" }>;
 type AssignDiff = Extract<ToAgent, { readonly kind: "assign-diff" }>;
 
-/** The state as it was on disk when the process ended. */
+/** Builds the state from what was saved to disk. */
 export function restoredState(state: WorkerState): AssignmentState {
   return {
     revision: state.revision,
@@ -50,7 +59,7 @@ export function restoredState(state: WorkerState): AssignmentState {
   };
 }
 
-/** Applies a complete set: tasks that it lacks are no longer assigned. */
+/** Applies a full set. Tasks that it does not include are no longer assigned. */
 export function applyComplete(before: AssignmentState, message: AssignAll): AssignmentUpdate {
   const { set, revision } = completeAssignAll(message);
   const next: AssignmentState = {
@@ -65,21 +74,21 @@ export function applyComplete(before: AssignmentState, message: AssignAll): Assi
   };
   return {
     state: next,
-    removedTasks: missing(before.tasks, next.tasks),
+    removedTasks: missingKeys(before.tasks, next.tasks),
     change: {
       revision,
-      putTasks: changed(before.tasks, next.tasks),
-      putNetworks: changed(before.networks, next.networks),
-      removeNetworks: missing(before.networks, next.networks),
-      putPeers: changed(before.peers, next.peers),
-      removePeers: missing(before.peers, next.peers),
-      putEndpoints: changed(before.endpoints, next.endpoints),
-      removeEndpoints: missing(before.endpoints, next.endpoints),
+      putTasks: changedValues(before.tasks, next.tasks),
+      putNetworks: changedValues(before.networks, next.networks),
+      removeNetworks: missingKeys(before.networks, next.networks),
+      putPeers: changedValues(before.peers, next.peers),
+      removePeers: missingKeys(before.peers, next.peers),
+      putEndpoints: changedValues(before.endpoints, next.endpoints),
+      removeEndpoints: missingKeys(before.endpoints, next.endpoints),
     },
   };
 }
 
-/** Applies a difference; null when it builds on another revision than ours: a gap. */
+/** Applies a diff. Returns null if it is based on a different revision, which indicates a gap. */
 export function applyIncremental(
   before: AssignmentState,
   message: AssignDiff,
@@ -89,12 +98,17 @@ export function applyIncremental(
   return {
     state: {
       revision,
-      tasks: merged(before.tasks, put.tasks, (item) => item.id, remove.tasks),
-      networks: merged(before.networks, put.networks, (item) => item.id, remove.networks),
-      peers: merged(before.peers, put.peers, (item) => item.key, remove.peers),
-      endpoints: merged(before.endpoints, put.endpoints, (item) => item.key, remove.endpoints),
-      secrets: merged(before.secrets, put.secrets, (item) => item.id, remove.secrets),
-      configs: merged(before.configs, put.configs, (item) => item.id, remove.configs),
+      tasks: applyChanges(before.tasks, put.tasks, (item) => item.id, remove.tasks),
+      networks: applyChanges(before.networks, put.networks, (item) => item.id, remove.networks),
+      peers: applyChanges(before.peers, put.peers, (item) => item.key, remove.peers),
+      endpoints: applyChanges(
+        before.endpoints,
+        put.endpoints,
+        (item) => item.key,
+        remove.endpoints,
+      ),
+      secrets: applyChanges(before.secrets, put.secrets, (item) => item.id, remove.secrets),
+      configs: applyChanges(before.configs, put.configs, (item) => item.id, remove.configs),
       isTold: before.isTold,
     },
     removedTasks: remove.tasks.filter((id) => before.tasks.has(id)),
@@ -111,27 +125,31 @@ export function applyIncremental(
   };
 }
 
-function merged<T>(
+function applyChanges<T>(
   before: ReadonlyMap<string, T>,
   put: readonly T[],
-  keyOf: (item: T) => string,
+  getKey: (item: T) => string,
   remove: readonly string[],
 ): ReadonlyMap<string, T> {
   const next = new Map(before);
   for (const key of remove) next.delete(key);
-  for (const item of put) next.set(keyOf(item), item);
+  for (const item of put) next.set(getKey(item), item);
   return next;
 }
 
-function missing<T>(
+function missingKeys<T>(
   before: ReadonlyMap<string, T>,
   next: ReadonlyMap<string, T>,
 ): readonly string[] {
   return [...before.keys()].filter((key) => !next.has(key));
 }
 
-function changed<T>(before: ReadonlyMap<string, T>, next: ReadonlyMap<string, T>): readonly T[] {
-  // Both come from the same writer, so equal values have equal text; a false difference only writes once more.
+function changedValues<T>(
+  before: ReadonlyMap<string, T>,
+  next: ReadonlyMap<string, T>,
+): readonly T[] {
+  // Both values come from the same writer, so equal values have equal JSON. A false difference only
+  // causes an extra write.
   return [...next].flatMap(([key, item]) =>
     JSON.stringify(before.get(key)) === JSON.stringify(item) ? [] : [item],
   );

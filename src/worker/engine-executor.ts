@@ -1,4 +1,4 @@
-/** Tasks as containers of this machine's engine. */
+/** Runs tasks as containers of this node's engine. */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
@@ -16,32 +16,34 @@ import { drainMsMax } from "./limits.ts";
 const taskIdLabel = "com.docker.swarm.task.id";
 
 export interface EngineExecutorOptions {
-  /** Which is open. */
+  /** The engine, which must already be open. */
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly clock: Clock;
-  /** Resolves when no client is connected to the container of this init, or after so many milliseconds. */
-  readonly untilQuiet: (pid: number, mostMs: number) => Promise<void>;
+  /**
+   * Resolves when the container with this init PID has no client connections, or after `timeoutMs`.
+   */
+  readonly waitForDrain: (pid: number, timeoutMs: number) => Promise<void>;
 }
 
-/** Tasks run by an engine. */
+/** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
-  const { engine, images, clock, untilQuiet } = options;
+  const { engine, images, clock, waitForDrain: untilQuiet } = options;
   return {
-    fetch: (task, tell, signal) => images.fetch(task.spec.container, tell, signal),
+    fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
     async prepare(task, signal) {
       signal.throwIfAborted();
-      await engine.check(requestOf(task, unconnected, () => []));
+      await engine.check(toContainerRequest(task, unconnected, () => []));
     },
     async create(task, networking, files) {
-      const container = await engine.create(requestOf(task, networking, files));
+      const container = await engine.create(toContainerRequest(task, networking, files));
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {
       const container = await engine.start(taskContainerId(taskId));
       return { containerId: container.id, pid: container.pid };
     },
-    async works(taskId, signal) {
+    async waitUntilHealthy(taskId, signal) {
       const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);
       return health === null || health.status === "healthy";
     },
@@ -56,16 +58,16 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const id = taskContainerId(taskId);
       const find = async () => (await engine.list()).find((item) => item.id === id);
       const running = await find();
-      const began = monotonic(clock).now();
-      // Nobody new is led to it any more; who is being answered still gets the answer.
+      const startedAt = monotonic(clock).now();
+      // The task has left the load balancer, so let its open requests finish.
       if (running?.state === "running" && running.networks.length > 0) {
         await untilQuiet(running.pid, Math.min(drainMsMax, graceMs / 2));
       }
-      await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - began)));
+      await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - startedAt)));
       const container = await find();
       if (container === undefined) return null;
       if (container.state === "created") {
-        // Parked and never to run: it would keep its namespaces for nothing.
+        // The container was created but will never start, so remove it to release its namespaces.
         await engine.remove(id, true);
         return null;
       }
@@ -88,15 +90,18 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
   };
 }
 
-/** The task's program learns from its environment which of the node's GPUs and the like are its own. */
+/**
+ * Adds environment variables that list the generic resources, such as GPUs, that are assigned to
+ * the task.
+ */
 function withGenericResources({ spec, genericResources }: AssignedTask): ContainerSpec {
-  const given = genericResourceEnvironment(genericResources);
-  return given.length === 0
+  const variables = genericResourceEnvironment(genericResources);
+  return variables.length === 0
     ? spec.container
-    : { ...spec.container, env: [...spec.container.env, ...given] };
+    : { ...spec.container, env: [...spec.container.env, ...variables] };
 }
 
-function requestOf(
+function toContainerRequest(
   task: AssignedTask,
   networking: Networking,
   files: () => readonly ContainerFile[],

@@ -1,4 +1,7 @@
-/** The contract that runs a worker's tasks: engine-executor.ts with real containers, the simulator in memory. */
+/**
+ * The interface for running a node's tasks. engine-executor.ts implements it with real containers,
+ * and the simulator implements it in memory.
+ */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Networking } from "../overlay-net/node/networks.ts";
@@ -6,11 +9,11 @@ import type { AssignedTask } from "../wire/session.ts";
 
 export interface TaskExit {
   readonly exitCode: number;
-  /** False when nobody could know the code. */
+  /** False if the exit code could not be determined. */
   readonly known: boolean;
   readonly oomKilled: boolean;
   readonly finishedAt: InstantMs;
-  /** Why it never started, or was ended; empty otherwise. */
+  /** The reason why the task failed to start or was terminated, or an empty string. */
   readonly error: string;
 }
 export interface ExecutedTask {
@@ -21,30 +24,53 @@ export interface ExecutedTask {
 }
 
 /**
- * Steps of a task's life. Every one may be asked again after a crash at any point, and finds what it did before.
- * They reject with ShoalError: "unavailable" means not now (it is tried again), anything else that the task cannot be run.
+ * The steps of a task's lifecycle. Each step is idempotent, so it can be repeated after a crash at
+ * any point. A step that rejects with ShoalError("unavailable") is retried, and any other
+ * ShoalError means that the task cannot run.
  */
 export interface Executor {
-  /** Brings the task's image, which may take long; `tell` is called with how far it is. */
-  fetch(task: AssignedTask, tell: (message: string) => void, signal: AbortSignal): Promise<void>;
-  /** Refuses what can never run here (no such image, another architecture, full disk) before anything is made. */
+  /**
+   * Pulls the task's image, which may take a long time. `onProgress` receives progress messages.
+   */
+  fetch(
+    task: AssignedTask,
+    onProgress: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /**
+   * Rejects a task that can never run here before anything is created, for example because of a
+   * missing image, a different architecture or a full disk.
+   */
   prepare(task: AssignedTask, signal: AbortSignal): Promise<void>;
-  /** Makes the container, parked: its networks can be attached, unless it is one of before a crash that has ended. `files` is called when there is none yet. */
+  /**
+   * Creates the container without starting it, so that its networks can be attached. `hasEnded` is
+   * true if it already exists from before a crash and has exited. `files` is called only if the
+   * container does not exist yet.
+   */
   create(
     task: AssignedTask,
     networking: Networking,
     files: () => readonly ContainerFile[],
   ): Promise<{ readonly containerId: string; readonly hasEnded: boolean }>;
   start(taskId: string): Promise<{ readonly containerId: string; readonly pid: number }>;
-  /** Of a started one: whether it runs as it should. Waits for the verdict of its health check, if it has one; false: it is unhealthy or ended before, and `wait` says how. */
-  works(taskId: string, signal: AbortSignal): Promise<boolean>;
-  /** Resolves when it ended, at once when it has; one that is unhealthy is ended. Rejects not-found when there is no container. */
+  /**
+   * Waits for the first verdict of a started task's health check, if it has one. Resolves to false
+   * if the task is unhealthy or has exited, in which case `wait` returns the details.
+   */
+  waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Resolves when the container has exited. An unhealthy container is stopped. Rejects with
+   * "not-found" if there is no container.
+   */
   wait(taskId: string, signal: AbortSignal): Promise<TaskExit>;
-  /** Ends it, asking first and killing after the grace. Null: it never ran. */
+  /** Stops the container, and kills it after the grace period. Resolves to null if it never ran. */
   shutdown(taskId: string, graceMs: number): Promise<TaskExit | null>;
   remove(taskId: string): Promise<void>;
-  /** Told when what was "unavailable" may be there again: who waits tries at once. The returned function ends it. */
+  /**
+   * Registers a listener that is called when an "unavailable" step may succeed again. Returns a
+   * function that unregisters it.
+   */
   onAvailable(listener: () => void): () => void;
-  /** All containers of tasks, from before a restart too. */
+  /** Lists all task containers, including those from before a restart. */
   list(): Promise<readonly ExecutedTask[]>;
 }

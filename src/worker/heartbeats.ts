@@ -1,30 +1,33 @@
-/** The agent's heartbeats on one connection to a manager, and what the replies show about that connection. */
+/**
+ * Sends the agent's heartbeats on one connection to a manager, and uses the replies to assess that
+ * connection.
+ */
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { normalDelayMs, type TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import {
   abandonAfterOverdueTimes,
   lossyBeatsPerPeriod,
-  lossyPatienceMin,
+  lossyMultiplierMin,
   overduePeriods,
   scaledOverduePeriods,
 } from "./limits.ts";
 
-export interface HeartbeatsParts {
-  /** Monotonic. */
+export interface HeartbeatsOptions {
+  /** A monotonic clock. */
   readonly clock: Clock;
   readonly timeouts: Timeouts;
-  /** Of this node's link. It outlives the connection. */
+  /** The timeout multiplier for this node's network link. It outlives the connection. */
   readonly link: TimeoutMultiplier;
   readonly send: (sequence: number) => void;
-  /** A reply is overdue. The connection may still recover. */
+  /** Called when a reply is overdue. The connection may still recover. */
   readonly onOverdue: () => void;
-  /** No reply came for so long that the connection is useless. */
+  /** Called when no reply has arrived for so long that the connection must be closed. */
   readonly onAbandoned: (reason: string) => void;
 }
 
 export class Heartbeats {
-  readonly #parts: HeartbeatsParts;
+  readonly #options: HeartbeatsOptions;
   /** When each unanswered heartbeat was sent, by sequence number, oldest first. */
   readonly #unanswered = new Map<number, InstantMs>();
   #sequence = 0;
@@ -32,22 +35,28 @@ export class Heartbeats {
   #scale = 1;
   #shortestRoundTripMs = Number.POSITIVE_INFINITY;
   #repliedAt: InstantMs;
-  /** Heartbeats up to this number were sent before the last late reply arrived, so the same delay held them up. */
+  /**
+   * Heartbeats up to this number were sent before the last late reply arrived, so their delay is
+   * not counted again.
+   */
   #delayedThrough = 0;
   #isOverdue = false;
   #cancelBeat: () => void = () => {};
   #cancelDeadline: () => void = () => {};
 
-  constructor(parts: HeartbeatsParts) {
-    this.#parts = parts;
-    this.#repliedAt = parts.clock.now();
+  constructor(options: HeartbeatsOptions) {
+    this.#options = options;
+    this.#repliedAt = options.clock.now();
   }
 
   get isOverdue(): boolean {
     return this.#isOverdue;
   }
 
-  /** Sends a heartbeat now and then one every `periodMs * scale`. Call it on a message that proves that the manager is alive. */
+  /**
+   * Sends a heartbeat immediately and then every `periodMs * scale`. Call it when a message shows
+   * that the manager is alive.
+   */
   restart(periodMs: number, scale: number): void {
     this.stop();
     this.#periodMs = periodMs;
@@ -62,14 +71,17 @@ export class Heartbeats {
     this.#isOverdue = false;
   }
 
-  /** A reply also stands for all earlier heartbeats, which the manager may have left unanswered during an election. */
+  /**
+   * Records a reply. It also acknowledges all earlier heartbeats, which the manager may have left
+   * unanswered during an election.
+   */
   noteReply(sequence: number): void {
     const sentAt = this.#unanswered.get(sequence);
     if (sentAt === undefined) return;
     for (const earlier of this.#unanswered.keys()) {
       if (earlier <= sequence) this.#unanswered.delete(earlier);
     }
-    const { clock, link } = this.#parts;
+    const { clock, link } = this.#options;
     const now = clock.now();
     this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
     if (sequence > this.#delayedThrough) {
@@ -85,9 +97,9 @@ export class Heartbeats {
   }
 
   #beat(): void {
-    const { clock, link, send } = this.#parts;
-    // On a lossy link more packets help TCP to recover, and they show sooner that the loss has ended.
-    const isLossy = this.#scale === 1 && link.factor >= lossyPatienceMin;
+    const { clock, link, send } = this.#options;
+    // On a lossy link, more packets help TCP to recover and show sooner that the loss has ended.
+    const isLossy = this.#scale === 1 && link.factor >= lossyMultiplierMin;
     const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
     this.#cancelBeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () => this.#beat());
     this.#unanswered.set(++this.#sequence, clock.now());
@@ -96,11 +108,11 @@ export class Heartbeats {
   }
 
   #setDeadline(): void {
-    const { clock, timeouts, link, onOverdue, onAbandoned } = this.#parts;
+    const { clock, timeouts, link, onOverdue, onAbandoned } = this.#options;
     const scale = Math.max(this.#scale, timeouts.floor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
-    const patience = Math.max(timeouts.patience, link.factor);
-    const overdueMs = Math.round(this.#periodMs * (periods + patience - 1));
+    const multiplier = Math.max(timeouts.patience, link.factor);
+    const overdueMs = Math.round(this.#periodMs * (periods + multiplier - 1));
     const abandonMs = overdueMs * abandonAfterOverdueTimes;
     const now = clock.now();
     this.#cancelDeadline = clock.wakeAt(after(now, overdueMs), () => {

@@ -1,4 +1,7 @@
-/** The agent's part of a host shutdown: the leader moves the tasks, and the agent stops those that remain. */
+/**
+ * The agent's part of a host shutdown. The leader moves the tasks, and the agent stops those that
+ * remain.
+ */
 import { type Clock, monotonic } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { isTerminal } from "../model/task-state.ts";
@@ -8,12 +11,15 @@ import type { Signal } from "./signal.ts";
 import type { StatusReports } from "./status-reports.ts";
 import type { TaskRunner } from "./task-runner.ts";
 
-/** How long the leader may take to store the notice, or the final task statuses. It covers an election. */
+/**
+ * How long the leader may take to store the notice or the final task statuses. It is long enough
+ * for an election.
+ */
 export const leaderReplyMs = 10_000;
 /** How long tasks keep serving while their replacements start. */
 export const handOverMs = 30_000;
 
-export interface HostShutdownParts {
+export interface HostShutdownOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly session: Pick<Session, "send" | "problem">;
@@ -23,13 +29,13 @@ export interface HostShutdownParts {
 }
 
 export class HostShutdown {
-  readonly #parts: HostShutdownParts;
+  readonly #options: HostShutdownOptions;
   readonly #clock: Clock;
   #hasBegun = false;
 
-  constructor(parts: HostShutdownParts) {
-    this.#parts = parts;
-    this.#clock = monotonic(parts.clock);
+  constructor(options: HostShutdownOptions) {
+    this.#options = options;
+    this.#clock = monotonic(options.clock);
   }
 
   get hasBegun(): boolean {
@@ -38,42 +44,47 @@ export class HostShutdown {
 
   /** Sends the notice on a new session, whose hello may be older than the shutdown. */
   repeatNotice(): void {
-    if (this.#hasBegun) this.#parts.session.send({ kind: "host-shutdown" });
+    if (this.#hasBegun) this.#options.session.send({ kind: "host-shutdown" });
   }
 
   /**
-   * Notifies the leader, and resolves when it has told every task to stop. The leader does that
-   * only after all nodes have removed the task from load balancing.
+   * Notifies the leader, and resolves when it has requested every task to stop. The leader does
+   * that only after all nodes have removed the task from load balancing.
    */
   async handOver(): Promise<void> {
-    const { log, noticeStored } = this.#parts;
+    const { log, noticeStored } = this.#options;
     this.#hasBegun = true;
     this.repeatNotice();
-    if (!(await this.#untilLeaderHas(() => noticeStored.hasFired, leaderReplyMs))) {
+    if (!(await this.#waitForLeader(() => noticeStored.hasFired, leaderReplyMs))) {
       log.warn({}, "no leader confirmed the shutdown, so tasks stop without a handover");
       return;
     }
     const areReleased = () => this.#unfinished().every((runner) => runner.isStopping);
-    if (!(await this.#untilLeaderHas(areReleased, handOverMs))) {
+    if (!(await this.#waitForLeader(areReleased, handOverMs))) {
       log.warn({}, "the handover did not finish, so the remaining tasks stop now");
     }
   }
 
-  /** Stops all tasks. Resolves when they have ended or `timeoutMs` has passed, and the leader knows. */
+  /**
+   * Stops all tasks and waits up to `timeoutMs` for them to end. It then waits until the leader has
+   * stored their statuses.
+   */
   async stopTasks(timeoutMs: number): Promise<void> {
-    const { runners, reports, noticeStored } = this.#parts;
+    const { runners, reports, noticeStored } = this.#options;
     for (const runner of runners.values()) runner.shutDown();
     await pollUntil(this.#clock, () => this.#unfinished().length === 0, timeoutMs);
-    if (noticeStored.hasFired) await this.#untilLeaderHas(() => reports.areStored, leaderReplyMs);
+    if (noticeStored.hasFired) await this.#waitForLeader(() => reports.areStored, leaderReplyMs);
   }
 
   #unfinished(): readonly TaskRunner[] {
-    return [...this.#parts.runners.values()].filter(({ status }) => !isTerminal(status.state));
+    return [...this.#options.runners.values()].filter(({ status }) => !isTerminal(status.state));
   }
 
-  /** Gives up early if no manager can be reached. */
-  async #untilLeaderHas(isDone: () => boolean, timeoutMs: number): Promise<boolean> {
-    const { session } = this.#parts;
+  /**
+   * Waits for a condition that depends on the leader. It gives up early if no manager is reachable.
+   */
+  async #waitForLeader(isDone: () => boolean, timeoutMs: number): Promise<boolean> {
+    const { session } = this.#options;
     await pollUntil(this.#clock, () => isDone() || session.problem !== null, timeoutMs);
     return isDone();
   }

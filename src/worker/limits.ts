@@ -1,49 +1,82 @@
-/** Limits of the worker, each with its unit. */
+/** Limits and timeouts of the worker. */
 
-/** Tasks that prepare or start at once on one node; the others wait for their turn. */
-export const startsAtOnceMax = 10;
-/** Removed tasks that a node remembers, so that it does not start them a second time. */
+/** Maximum number of tasks that prepare or start concurrently on one node. */
+export const concurrentStartsMax = 10;
+/** Maximum number of removed tasks that a node remembers, so that it does not start them again. */
 export const removedTasksMax = 1_000;
-/** First wait before a step that could not be done now is tried again; doubles up to the maximum. */
+/** The initial backoff before an unavailable step is retried. It doubles up to the maximum. */
 export const retryMsMin = 50;
 export const retryMsMax = 2_000;
-/** How long statuses are gathered before they are sent. */
+/** How long statuses are batched before they are sent. */
 export const statusBatchMs = 1;
-/** How long a step on the way to running waits at most before it is sent: most tasks run by then. */
-export const passingStatusMs = 1_000;
-/** A status that is not known to be stored is sent again after so long; the wait doubles up to the maximum, as the leader may be busy. */
+/** The maximum delay before a transient startup status is sent. Most tasks are running by then. */
+export const transientStatusMs = 1_000;
+/**
+ * The initial delay before an unacknowledged status is resent. It doubles up to the maximum,
+ * because the leader may be busy.
+ */
 export const statusResendMs = 5_000;
 export const statusResendMsMax = 40_000;
-/** Statuses in one message. */
+/** Maximum number of statuses in one message. */
 export const statusesPerMessageMax = 1_000;
-/** First wait before managers are dialled again when none answered; doubles up to the maximum. */
+/**
+ * The initial backoff before the managers are dialed again after none responded. It doubles up to
+ * the maximum.
+ */
 export const reconnectMsMin = 100;
-/** Longest such wait. With a dial that times out it stays below a new leader's grace, after which this node's tasks are moved. */
+/**
+ * The maximum reconnect backoff. Together with a dial timeout, it stays below a new leader's grace
+ * period, after which this node's tasks are moved.
+ */
 export const reconnectMsMax = 2_000;
-/** A manager that has not answered for so long does not keep the next one from being dialled. */
+/** If a manager has not responded within this time, the next one is dialed in parallel. */
 export const dialStaggerMs = 200;
-/** The wait before the next dial in a large cluster, times its heartbeat scale: there a slow manager is mostly a busy one, and a second dial adds to the load. */
+/**
+ * The dial stagger in a large cluster, multiplied by the heartbeat scale. A slow manager there is
+ * usually just busy, and a second dial adds load.
+ */
 export const slowDialStaggerMs = 1_000;
-/** How long a manager may take to say welcome. */
+/** How long a manager may take to send its welcome. */
 export const welcomeTimeoutMs = 3_000;
-/** Largest factor by which a lossy link lengthens a dial. Beyond it a new dial is more likely to succeed than a stalled one. */
-export const linkDialPatienceMax = 3;
-/** Period of heartbeats until a welcome has named one. */
+/**
+ * The maximum factor by which a lossy link extends a dial timeout. Beyond it, a new dial is more
+ * likely to succeed than a stalled one.
+ */
+export const linkDialMultiplierMax = 3;
+/** The heartbeat interval until a welcome specifies one. */
 export const defaultHeartbeatMs = 1_000;
-/** A reply is overdue after this many heartbeat periods. That leaves time to move to another manager before the leader counts three. */
+/**
+ * A reply is overdue after this many heartbeat periods. This leaves time to switch managers before
+ * the leader counts three missed heartbeats.
+ */
 export const overduePeriods = 1.25;
-/** The same in a large swarm, where thousands of new connections would overload a manager that is only late. */
+/**
+ * The equivalent of `overduePeriods` in a large swarm, where thousands of new connections would
+ * overload a manager that is only late.
+ */
 export const scaledOverduePeriods = 2;
-/** A connection is closed when its reply is this many times overdue, even if no other connection could be opened. */
+/**
+ * A connection is closed after this multiple of the overdue time, even if no other connection could
+ * be opened.
+ */
 export const abandonAfterOverdueTimes = 8;
-/** From this patience on, the agent of a small swarm sends `lossyBeatsPerPeriod` heartbeats in each period. */
-export const lossyPatienceMin = 1.2;
+/**
+ * At or above this timeout multiplier, an agent in a small swarm sends `lossyBeatsPerPeriod`
+ * heartbeats per period.
+ */
+export const lossyMultiplierMin = 1.2;
 export const lossyBeatsPerPeriod = 4;
-/** Goodbyes that are followed at once to another manager, before back-off. */
+/** Maximum number of redirects that are followed immediately before backing off. */
 export const redirectsMax = 3;
-/** How often the node looks whether it has to describe itself anew. */
+/** The interval at which the node checks whether its description has changed. */
 export const describeMs = 20_000;
-/** How long leaving the swarm waits for the kernel's networks to be gone; the next start removes what is left. */
+/**
+ * How long a leaving node waits for its networks to be removed from the kernel. The next start
+ * removes any that remain.
+ */
 export const leaveNetworksMs = 3_000;
-/** How long a task that is told to stop may go on answering its clients, within its grace. */
+/**
+ * How long a stopping task may keep serving its open connections. This counts toward its stop grace
+ * period.
+ */
 export const drainMsMax = 2_000;

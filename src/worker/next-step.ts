@@ -1,26 +1,28 @@
-/** Which step a task takes next: a pure function of what is wanted and what was reached (swarmkit agent/exec Do). */
+/**
+ * Chooses a task's next step from its desired and observed states (Do in swarmkit's agent/exec).
+ */
 import { isTerminal, stateRank, type TaskState } from "../model/task-state.ts";
 
 export type Step =
   | "accept"
   | "prepare"
-  /** Prepared; waits until it is wanted to run. */
+  /** The task is prepared and waits for the desired state running. */
   | "hold"
   | "start"
   | "wait"
   | "shutdown"
-  /** Over, and nobody asks for it any more: its container goes. */
+  /** The task has ended and is no longer needed, so its container is removed. */
   | "remove"
   | "none";
 
 export interface TaskView {
-  /** Null: no longer assigned to this node. */
+  /** Null if the task is no longer assigned to this node. */
   readonly desired: TaskState | null;
   readonly state: TaskState;
   readonly removed: boolean;
 }
 
-/** One step; asked again after each. */
+/** Returns the next step. Call it again after each step. */
 export function nextStep({ desired, state, removed }: TaskView): Step {
   const unwanted = desired === null || desired === "remove";
   if (isTerminal(state)) return unwanted && !removed ? "remove" : "none";

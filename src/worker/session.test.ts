@@ -4,7 +4,7 @@ import { Session, type SessionOptions } from "./session.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import { FakeManager } from "./testing/fakes.ts";
 
-/** A session that was slowed down five times; chance always gives the middle. */
+/** Creates a session with a slowdown of five. The random source always returns the midpoint. */
 async function slowed() {
   const clock = new FakeClock();
   const managers: FakeManager[] = [];
@@ -36,7 +36,7 @@ async function slowed() {
   return { clock, managers, last, beats, dials, busy };
 }
 
-test("a slowed agent beats at once, then at the longer period", async () => {
+test("a slowed agent sends a heartbeat immediately, and then at the longer period", async () => {
   const { clock, beats } = await slowed();
   await clock.pass(4_900);
   expect(beats()).toBe(2);
@@ -57,7 +57,7 @@ test("slowed agents do not all dial at once, and follow one redirect after each 
   expect(await dialsAfter(4_900)).toBe(3);
 });
 
-test("a slowed agent waits for a busy leader, since a follower would only send it back", async () => {
+test("a slowed agent waits for a busy leader, because a follower would only redirect it", async () => {
   const { clock, last, dials, busy } = await slowed();
   busy.add("m2");
   last().say({ kind: "goodbye", reason: "not-leader", leader: "m2" });
@@ -65,7 +65,7 @@ test("a slowed agent waits for a busy leader, since a follower would only send i
   expect(dials).toEqual(["m1 x1", "m2 x5"]);
 });
 
-test("a leader that tells no pace gets the heartbeats of its welcome", async () => {
+test("the agent uses the welcome's heartbeat period if the leader sends no pace", async () => {
   const { clock, last, beats } = await slowed();
   last().hangUp("gone");
   await clock.pass(5_000);

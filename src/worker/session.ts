@@ -13,7 +13,7 @@ import { Heartbeats } from "./heartbeats.ts";
 import {
   defaultHeartbeatMs,
   dialStaggerMs,
-  linkDialPatienceMax,
+  linkDialMultiplierMax,
   reconnectMsMax,
   reconnectMsMin,
   redirectsMax,
@@ -124,7 +124,7 @@ export class Session {
 
   /** The factor on the timeouts of the handshake and of the welcome. */
   #timeoutFactor(): number {
-    const ofLink = Math.min(this.#link.factor, linkDialPatienceMax);
+    const ofLink = Math.min(this.#link.factor, linkDialMultiplierMax);
     return Math.max(this.#scale, this.#timeouts.factor, ofLink);
   }
 

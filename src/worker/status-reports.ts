@@ -3,11 +3,11 @@ import { after, type Clock } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { StatusReport } from "../wire/session.ts";
 import {
-  passingStatusMs,
   statusBatchMs,
   statusesPerMessageMax,
   statusResendMs,
   statusResendMsMax,
+  transientStatusMs,
 } from "./limits.ts";
 
 interface Entry {
@@ -112,7 +112,7 @@ export class StatusReports {
 
   #sendIfLasting(taskId: string): void {
     this.#passing.add(taskId);
-    this.#cancelPassing ??= this.#clock.wakeAt(after(this.#clock.now(), passingStatusMs), () => {
+    this.#cancelPassing ??= this.#clock.wakeAt(after(this.#clock.now(), transientStatusMs), () => {
       this.#cancelPassing = null;
       for (const id of this.#passing) this.#due.add(id);
       if (this.#due.size > 0) this.#flush();

@@ -172,7 +172,7 @@ export class TaskRunner {
       case "start": {
         this.#report("starting", "starting", {});
         const made = await semaphore.run(() => this.#abortable((signal) => this.#startNow(signal)));
-        if (!(await this.#abortable((signal) => executor.works(id, signal)))) {
+        if (!(await this.#abortable((signal) => executor.waitUntilHealthy(id, signal)))) {
           return this.#ended(await this.#abortable((signal) => executor.wait(id, signal)));
         }
         return this.#report("running", "started", made);

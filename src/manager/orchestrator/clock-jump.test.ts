@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
+import { createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 test.each([0, -2_000, -60_000, -600_000, 60_000])(
   "a task that completed is not started again after the clock jumps by %i ms",
   async (jumpMs) => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1");
     const started = new Set<string>();
     world.plan = {

@@ -6,8 +6,8 @@ import { expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import { isSuspended } from "../../model/task.ts";
 import { stateRank } from "../../model/task-state.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 /** An image that always fails to run. */
@@ -51,7 +51,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ kind: fc.constant("wait" as const), ms: fc.integer({ min: 0, max: 8_000 }) }),
 );
 
-async function run(world: World, one: Command): Promise<void> {
+async function run(world: ClusterFixture, one: Command): Promise<void> {
   const spec = world.service("web").spec;
   if (one.kind === "scale" && spec.mode.kind === "replicated") {
     world.updateService("web", { ...spec, mode: { kind: "replicated", replicas: one.replicas } });
@@ -75,22 +75,22 @@ async function run(world: World, one: Command): Promise<void> {
 }
 
 function setNode(
-  world: World,
+  world: ClusterFixture,
   id: string,
   to: "down" | "ready" | "drain" | "active" | "pause",
 ): void {
   if (to === "down" || to === "ready") {
-    if (to === "down") world.dark.add(id);
+    if (to === "down") world.offlineNodes.add(id);
     if (world.node(id).state !== to) world.setNode(id, { state: to });
-    if (to === "ready") world.relight(id);
+    if (to === "ready") world.restorePower(id);
   } else {
     world.setNode(id, { spec: { ...world.node(id).spec, availability: to } });
   }
 }
 
-function crash(world: World, share: number): void {
+function crash(world: ClusterFixture, share: number): void {
   for (const [index, task] of world.running("web").entries()) {
-    if (index % share !== 0 || world.dark.has(task.nodeId ?? "")) continue;
+    if (index % share !== 0 || world.offlineNodes.has(task.nodeId ?? "")) continue;
     const { meta, ...row } = task;
     const now = world.clock.now();
     const status = { ...row.status, state: "failed", at: now, appliedAt: now } as const;
@@ -100,7 +100,7 @@ function crash(world: World, share: number): void {
   }
 }
 
-function watchDesired(world: World): string[] {
+function watchDesired(world: ClusterFixture): string[] {
   const wrong: string[] = [];
   world.store.watch(({ changes }) => {
     for (const { table, before, after } of changes) {
@@ -114,7 +114,7 @@ function watchDesired(world: World): string[] {
   return wrong;
 }
 
-async function heal(world: World): Promise<void> {
+async function heal(world: ClusterFixture): Promise<void> {
   for (const id of ["n1", "n2", "n3"]) {
     setNode(world, id, "ready");
     setNode(world, id, "active");
@@ -126,7 +126,7 @@ function wanted(spec: ServiceSpec): number {
   return spec.mode.kind === "replicated" ? spec.mode.replicas : 3;
 }
 
-function expectAtRest(world: World, isPaused: boolean): void {
+function expectAtRest(world: ClusterFixture, isPaused: boolean): void {
   const { spec, updateStatus } = world.service("web");
   const running = world.running("web");
   const live = running.filter(({ desired }) => desired === "running");
@@ -147,7 +147,7 @@ test.each(["replicated", "global"] as const)(
         fc.array(command, { maxLength: 14 }),
         fc.integer(),
         async (commands, seed) => {
-          const world = createWorld(orchestratorControllers, seed);
+          const world = createClusterFixture(orchestratorControllers, seed);
           world.plan = {
             ...healthy,
             stopMs: () => 700,

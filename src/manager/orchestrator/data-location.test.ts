@@ -9,8 +9,10 @@ import type { Mount, TaskSpec } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { aMount } from "../../model/testing/rows.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
+import { type ClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import {
-  end,
+  endTask,
+  firstServingTask,
   ids,
   minute,
   reconnect,
@@ -19,15 +21,13 @@ import {
   silence,
   specWith,
   swarmWith,
-  theTask,
   volume,
   waitReasons,
-} from "../testing/silence-world.ts";
-import { healthy, type World } from "../testing/world.ts";
+} from "../testing/silence-fixture.ts";
 
 const db = [volume("db")];
 const replicas = (count: number) => ({ mode: { kind: "replicated", replicas: count } }) as const;
-const nodesOf = (world: World) => serving(world).map(({ nodeId }) => nodeId);
+const nodesOf = (world: ClusterFixture) => serving(world).map(({ nodeId }) => nodeId);
 const pinnedTo = (hostname: string) => ({
   placement: {
     constraints: [`node.hostname==${hostname}`],
@@ -38,14 +38,14 @@ const pinnedTo = (hostname: string) => ({
 });
 
 /** Sets up n1, which has the data, as the node that spreading would choose last. */
-async function setUpWithBusyDataNode(spec: ServiceSpec, historyLimit = 5): Promise<World> {
+async function setUpWithBusyDataNode(spec: ServiceSpec, historyLimit = 5): Promise<ClusterFixture> {
   const world = await swarmWith(spec, 3, historyLimit);
   world.createService("other", specWith([], { name: "other", ...replicas(4) }, pinnedTo("n1")));
   await world.clock.advance(second);
   return world;
 }
 
-function setAvailability(world: World, availability: "active" | "pause" | "drain"): void {
+function setAvailability(world: ClusterFixture, availability: "active" | "pause" | "drain"): void {
   world.setNode("n1", { spec: { ...world.node("n1").spec, availability } });
 }
 
@@ -53,11 +53,11 @@ describe("a task returns to its volume", () => {
   test.each([0, 5])("after many failures, with a history limit of %i", async (historyLimit) => {
     const world = await setUpWithBusyDataNode(specWith(db), historyLimit);
     for (let failures = 0; failures < 8; failures += 1) {
-      end(world, theTask(world), "failed");
+      endTask(world, firstServingTask(world), "failed");
       await world.clock.advance(6 * second);
       expect(nodesOf(world)).toEqual(["n1"]);
     }
-    expect(taskNotice(theTask(world))).toBeNull();
+    expect(taskNotice(firstServingTask(world))).toBeNull();
   });
 
   const hostPort = { name: "", protocol: "tcp", target: 80, published: 80, mode: "host" } as const;
@@ -105,7 +105,7 @@ describe("a task returns to its volume", () => {
   test.each([true, false])("in the next run of a job (completed: %s)", async (hasCompleted) => {
     const mode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
     const world = await setUpWithBusyDataNode(specWith(db, { mode }));
-    if (hasCompleted) end(world, theTask(world), "complete");
+    if (hasCompleted) endTask(world, firstServingTask(world), "complete");
     await world.clock.advance(second);
     world.updateService("web", specWith(db, { mode }));
     await world.clock.advance(second);
@@ -118,7 +118,7 @@ describe("a task returns to its volume", () => {
     silence(world, "n1", "n2", "n3");
     for (const task of before.toReversed()) {
       await world.clock.advance(4 * minute);
-      end(world, task, "failed");
+      endTask(world, task, "failed");
       reconnect(world, task.nodeId ?? "");
     }
     await world.clock.advance(second);
@@ -137,7 +137,7 @@ describe("a task returns to its volume", () => {
     world.updateService("web", specWith([volume("new")]));
     await world.clock.advance(minute);
     expect(nodesOf(world)).toEqual(["n2"]);
-    expect(taskNotice(theTask(world))).toBeNull();
+    expect(taskNotice(firstServingTask(world))).toBeNull();
   });
 });
 
@@ -219,13 +219,13 @@ describe("the wait for a silent node", () => {
     expect(nodesOf(world)).toEqual(["n3", "n2"]);
     reconnect(world, "n1");
     await world.clock.advance(second);
-    end(world, theTask(world), "failed");
+    endTask(world, firstServingTask(world), "failed");
     await world.clock.advance(minute);
     expect(nodesOf(world)).toEqual(["n1", "n2"]);
   });
 });
 
-test.each<[string, (world: World) => void]>([
+test.each<[string, (world: ClusterFixture) => void]>([
   ["a drain", (world) => setAvailability(world, "drain")],
   ["a long silence", (world) => silence(world, "n1")],
   ["a constraint", (world) => world.updateService("web", specWith(db, {}, pinnedTo("n2")))],
@@ -235,13 +235,13 @@ test.each<[string, (world: World) => void]>([
     const world = await swarmWith(specWith(db));
     cause(world);
     await world.clock.advance(6 * minute);
-    expect(taskNotice(theTask(world))).toBe(
+    expect(taskNotice(firstServingTask(world))).toBe(
       "data left on node n1: this task uses an empty or older copy of volume db",
     );
   },
 );
 
-test.each<[string, (world: World) => void]>([
+test.each<[string, (world: ClusterFixture) => void]>([
   ["draining", (world) => setAvailability(world, "drain")],
   ["removing", (world) => world.proposer.commit([removeRow("nodes", world.node("n1"))])],
 ])("%s a silent node ends the wait", async (_how, giveUp) => {
@@ -250,5 +250,5 @@ test.each<[string, (world: World) => void]>([
   await world.clock.advance(second);
   giveUp(world);
   await world.clock.advance(second);
-  expect(taskNotice(theTask(world))).toContain("data left on node n1");
+  expect(taskNotice(firstServingTask(world))).toContain("data left on node n1");
 });

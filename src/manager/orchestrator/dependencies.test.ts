@@ -7,8 +7,8 @@ import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import { explainTask } from "../placement/explain-task.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -17,12 +17,12 @@ const job: ServiceMode = { kind: "replicated-job", maxConcurrent: 1, totalComple
 const waiting = (dependency: string, mode: ServiceMode = replicated): ServiceSpec =>
   testServiceSpec({ name: "web", mode, labels: { "shoal.depends_on": dependency } });
 
-function worldOf(): World {
-  const world = createWorld(orchestratorControllers);
+function worldOf(): ClusterFixture {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1", "n2");
   return world;
 }
-const reasons = (world: World): string[] =>
+const reasons = (world: ClusterFixture): string[] =>
   world
     .tasks("web")
     .map((task) => explainTask(world.store.view(), task, world.clock.now()).reason)

@@ -1,12 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { updateRow } from "../../store/actions.ts";
+import { type ClusterFixture, createClusterFixture } from "../testing/cluster-fixture.ts";
 import { testDescription, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
-async function worldOf(task: ReturnType<typeof testTaskSpec>, replicas: number): Promise<World> {
-  const world = createWorld(orchestratorControllers);
+async function worldOf(
+  task: ReturnType<typeof testTaskSpec>,
+  replicas: number,
+): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1", "n2");
   world.createService("web", testServiceSpec({ mode: { kind: "replicated", replicas }, task }));
   await world.clock.advance(second);
@@ -83,7 +86,7 @@ describe("a node that is lost", () => {
     const world = await worldOf(testTaskSpec(), 2);
     world.loop.stop();
     const { meta } = world.node("n1");
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.proposer.commit([{ table: "nodes", kind: "remove", id: "n1", expect: meta.version }]);
     world.loop.start();
     await world.clock.advance(second);
@@ -94,7 +97,7 @@ describe("a node that is lost", () => {
 
   test("orphans its tasks after it has been down for a day, and not earlier", async () => {
     const world = await worldOf(testTaskSpec(), 2);
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.setNode("n1", { state: "down" });
     const states = (): string[] =>
       world

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import type { Availability } from "../../model/node.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
-async function worldOf(constraints: readonly string[] = []): Promise<World> {
-  const world = createWorld(orchestratorControllers);
+async function worldOf(constraints: readonly string[] = []): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1", "n2", "n3");
   const placement = { constraints, spreadOver: [], maxReplicas: 0, platforms: [] };
   world.createService(
@@ -16,12 +16,12 @@ async function worldOf(constraints: readonly string[] = []): Promise<World> {
   await world.clock.advance(second);
   return world;
 }
-const nodes = (world: World): (string | null)[] =>
+const nodes = (world: ClusterFixture): (string | null)[] =>
   world
     .running("web")
     .map(({ nodeId }) => nodeId)
     .sort();
-function setAvailability(world: World, id: string, availability: Availability): void {
+function setAvailability(world: ClusterFixture, id: string, availability: Availability): void {
   world.setNode(id, { spec: { ...world.node(id).spec, availability } });
 }
 
@@ -78,10 +78,10 @@ describe("a global service", () => {
   test("keeps its task on a node that was down", async () => {
     const world = await worldOf();
     world.plan = { ...healthy, stopMs: () => 500 };
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.setNode("n1", { state: "down" });
     await world.clock.advance(second);
-    world.dark.delete("n1");
+    world.offlineNodes.delete("n1");
     world.setNode("n1", { state: "ready" });
     const old = world.tasks("web").find(({ nodeId }) => nodeId === "n1");
     expect(old?.desired).toBe("shutdown");
@@ -94,7 +94,7 @@ describe("a global service", () => {
   test("loses the tasks of a node that is removed", async () => {
     const world = await worldOf();
     const { meta } = world.node("n1");
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.proposer.commit([{ table: "nodes", kind: "remove", id: "n1", expect: meta.version }]);
     await world.clock.advance(second);
     expect(world.tasks("web").map(({ nodeId }) => nodeId)).not.toContain("n1");

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
 import { removeRow } from "../../store/actions.ts";
+import { type ClusterFixture, createClusterFixture } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -15,14 +15,14 @@ const specOf = (replicas: number, version = 0): ServiceSpec =>
     task: testTaskSpec({ forceUpdate: version }),
   });
 /** Returns each slot with its node, such as `1 n2`. */
-const slotNodes = (world: World): string[] =>
+const slotNodes = (world: ClusterFixture): string[] =>
   world
     .running("db")
     .map(({ slot, nodeId }) => `${slot} ${nodeId}`)
     .sort();
 
-async function worldOf(replicas: number): Promise<World> {
-  const world = createWorld(orchestratorControllers);
+async function worldOf(replicas: number): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1", "n2", "n3");
   world.createService("db", specOf(replicas));
   await world.clock.advance(second);

@@ -2,7 +2,9 @@
 import { describe, expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
+import type { ClusterFixture } from "../testing/cluster-fixture.ts";
 import {
+  firstServingTask,
   minute,
   reconnect,
   second,
@@ -10,23 +12,21 @@ import {
   silence,
   specWith,
   swarmWith,
-  theTask,
   volume,
   waitReasons,
-} from "../testing/silence-world.ts";
-import type { World } from "../testing/world.ts";
+} from "../testing/silence-fixture.ts";
 
 const two = { mode: { kind: "replicated", replicas: 2 } } as const;
 const oneAttempt = {
   restart: { condition: "on-failure", delayNs: 3_600e9, maxAttempts: 1, windowNs: 0 },
 } as const;
 
-async function shutDown(world: World): Promise<void> {
+async function shutDown(world: ClusterFixture): Promise<void> {
   world.setNode("n1", { state: "disconnected", hostShutdown: true });
   await world.clock.advance(second);
 }
 
-async function boot(world: World, afterMs: number): Promise<void> {
+async function boot(world: ClusterFixture, afterMs: number): Promise<void> {
   silence(world, "n1");
   await world.clock.advance(afterMs);
   reconnect(world, "n1");
@@ -69,11 +69,11 @@ describe("a host that shuts down", () => {
   test("a task that its node stopped without a leader uses no restart attempt", async () => {
     const world = await swarmWith(specWith([], {}, oneAttempt), 1);
     for (let reboots = 0; reboots < 3; reboots++) {
-      const task = theTask(world);
+      const task = firstServingTask(world);
       const status = { ...task.status, state: "shutdown" } as const;
       world.proposer.commit([updateRow("tasks", task, { status })]);
       await world.clock.advance(second);
-      expect(theTask(world).id).not.toBe(task.id);
+      expect(firstServingTask(world).id).not.toBe(task.id);
     }
   });
 
@@ -85,7 +85,7 @@ describe("a host that shuts down", () => {
       expect(world.running("web")).toEqual([]);
       expect(waitReasons(world)).toEqual(["waiting for node n1, which has volume db"]);
       await boot(world, 4 * minute);
-      expect(theTask(world).nodeId).toBe("n1");
+      expect(firstServingTask(world).nodeId).toBe("n1");
     },
   );
 });

@@ -5,8 +5,8 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -44,7 +44,7 @@ function specOf(kind: "replicated-job" | "global-job", concurrent: number, total
   return testServiceSpec({ name: "job", mode, task: testTaskSpec({ restart }) });
 }
 
-async function run(world: World, one: Command, kind: "replicated-job" | "global-job") {
+async function run(world: ClusterFixture, one: Command, kind: "replicated-job" | "global-job") {
   if (one.kind === "update") {
     world.updateService("job", specOf(kind, one.concurrent, one.total));
   } else if (one.kind === "node") {
@@ -59,18 +59,22 @@ async function run(world: World, one: Command, kind: "replicated-job" | "global-
   }
 }
 
-function setNode(world: World, id: string, to: Extract<Command, { kind: "node" }>["to"]): void {
+function setNode(
+  world: ClusterFixture,
+  id: string,
+  to: Extract<Command, { kind: "node" }>["to"],
+): void {
   if (to === "down" || to === "ready") {
-    if (to === "down") world.dark.add(id);
+    if (to === "down") world.offlineNodes.add(id);
     if (world.node(id).state !== to) world.setNode(id, { state: to });
-    if (to === "ready") world.relight(id);
+    if (to === "ready") world.restorePower(id);
   } else {
     world.setNode(id, { spec: { ...world.node(id).spec, availability: to } });
   }
 }
 
 /** Records every task that is created for a slot that is known to have completed. */
-function watchRepeats(world: World): string[] {
+function watchRepeats(world: ClusterFixture): string[] {
   const keyOf = (task: Task): string => `${task.jobIteration}/${slotKey(task)}`;
   const completed = new Set<string>();
   const repeats: string[] = [];
@@ -92,7 +96,7 @@ test.each(["replicated-job", "global-job"] as const)(
         fc.array(command, { maxLength: 12 }),
         fc.integer({ min: 1, max: 1e6 }),
         async (commands, seed) => {
-          const world = createWorld(orchestratorControllers, seed);
+          const world = createClusterFixture(orchestratorControllers, seed);
           // About a third of the tasks fail, because IDs start with a random character.
           const fails = ({ id }: Task): boolean => id.charCodeAt(0) % 3 === 0;
           world.plan = {

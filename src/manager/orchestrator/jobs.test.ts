@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
 import type { RestartPolicy, Task } from "../../model/task.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -13,11 +13,14 @@ const policy = (changed: Partial<RestartPolicy>): RestartPolicy => ({
   windowNs: null,
   ...changed,
 });
-const completes: World["plan"] = {
+const completes: ClusterFixture["plan"] = {
   ...healthy,
   end: () => ({ afterMs: second, state: "complete" }),
 };
-const fails: World["plan"] = { ...healthy, end: () => ({ afterMs: 100, state: "failed" }) };
+const fails: ClusterFixture["plan"] = {
+  ...healthy,
+  end: () => ({ afterMs: 100, state: "failed" }),
+};
 
 function specOf(mode: ServiceMode, restart: RestartPolicy | null = null, forceUpdate = 0) {
   return testServiceSpec({ name: "job", mode, task: testTaskSpec({ restart, forceUpdate }) });
@@ -29,7 +32,7 @@ const replicated = (totalCompletions: number, maxConcurrent = totalCompletions):
 });
 
 /** Tracks how many tasks ran in total and how many ran concurrently. */
-function watchRuns(world: World) {
+function watchRuns(world: ClusterFixture) {
   const runs = { started: 0, most: 0 };
   world.store.watch(({ changes }) => {
     for (const { table, before, after } of changes) {
@@ -40,15 +43,19 @@ function watchRuns(world: World) {
   });
   return runs;
 }
-const slotsOfCompleted = (world: World): readonly number[] =>
+const slotsOfCompleted = (world: ClusterFixture): readonly number[] =>
   completedOf(world)
     .map(({ slot }) => slot)
     .sort((a, b) => a - b);
-const completedOf = (world: World): readonly Task[] =>
+const completedOf = (world: ClusterFixture): readonly Task[] =>
   world.tasks("job").filter(({ status }) => status.state === "complete");
 
-function start(mode: ServiceMode, plan: World["plan"], restart: RestartPolicy | null = null) {
-  const world = createWorld(orchestratorControllers);
+function start(
+  mode: ServiceMode,
+  plan: ClusterFixture["plan"],
+  restart: RestartPolicy | null = null,
+) {
+  const world = createClusterFixture(orchestratorControllers);
   const runs = watchRuns(world);
   world.plan = plan;
   world.addNodes("n1", "n2", "n3");
@@ -56,7 +63,7 @@ function start(mode: ServiceMode, plan: World["plan"], restart: RestartPolicy | 
   return { world, runs };
 }
 
-function newLeader(world: World): void {
+function newLeader(world: ClusterFixture): void {
   world.loop.stop();
   world.loop.start();
 }
@@ -75,7 +82,7 @@ describe("a replicated job", () => {
   });
 
   test("keeps completed tasks regardless of the history limit", async () => {
-    const world = createWorld(orchestratorControllers, 1, 0);
+    const world = createClusterFixture(orchestratorControllers, 1, 0);
     world.plan = completes;
     world.addNodes("n1");
     world.createService("job", specOf(replicated(2)));
@@ -84,7 +91,7 @@ describe("a replicated job", () => {
   });
 
   test("restarts a failed task after its delay, including with the condition any", async () => {
-    const failFirst: World["plan"] = {
+    const failFirst: ClusterFixture["plan"] = {
       ...healthy,
       end: ({ id }) => ({
         afterMs: 100,
@@ -154,7 +161,7 @@ describe("a replicated job", () => {
     });
     await world.clock.advance(second);
     world.setNode("n1", { spec: { ...world.node("n1").spec, availability: "drain" } });
-    world.dark.add("n2");
+    world.offlineNodes.add("n2");
     world.setNode("n2", { state: "down" });
     await world.clock.advance(20 * second);
     expect(slotsOfCompleted(world)).toEqual([1, 2, 3]);
@@ -170,7 +177,7 @@ describe("a replicated job", () => {
     await world.clock.advance(second);
     const [lost] = world.running("job");
     const nodeId = lost?.nodeId ?? "";
-    world.dark.add(nodeId);
+    world.offlineNodes.add(nodeId);
     world.setNode(nodeId, { state: "down" });
     await world.clock.advance(2 * second);
     const row = world.tasks("job").find(({ id }) => id === lost?.id);
@@ -196,7 +203,7 @@ describe("a replicated job", () => {
 
 describe("a global job", () => {
   const mode: ServiceMode = { kind: "global-job" };
-  const nodes = (world: World) =>
+  const nodes = (world: ClusterFixture) =>
     completedOf(world)
       .map(({ nodeId }) => nodeId)
       .sort();
@@ -224,12 +231,12 @@ describe("a global job", () => {
   test("runs again on a node that was lost before the task completed", async () => {
     const { world } = start(mode, completes);
     await world.clock.advance(500);
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.setNode("n1", { state: "down" });
     await world.clock.advance(3 * second);
     expect(nodes(world)).toEqual(["n2", "n3"]);
     world.setNode("n1", { state: "ready" });
-    world.relight("n1");
+    world.restorePower("n1");
     await world.clock.advance(5 * second);
     expect(nodes(world)).toEqual(["n1", "n2", "n3"]);
   });

@@ -6,8 +6,8 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { allocatorController } from "../allocator/allocator.ts";
 import { placementController } from "../placement/placement.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -21,9 +21,9 @@ const hostPort: PublishedPort = {
 const specOf = (version: number, changed: Partial<ServiceSpec> = {}): ServiceSpec =>
   testServiceSpec({ task: testTaskSpec({ forceUpdate: version }), ...changed });
 
-function worldOf(...nodes: readonly string[]): World {
+function worldOf(...nodes: readonly string[]): ClusterFixture {
   const placement = [allocatorController, placementController];
-  const world = createWorld(orchestratorControllers, 1, 5, placement);
+  const world = createClusterFixture(orchestratorControllers, 1, 5, placement);
   world.addNodes(...nodes);
   return world;
 }

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 import { reaperController } from "./reaper.ts";
 
 const second = 1_000;
-async function crashing(limit: number, maxAttempts: number | null): Promise<World> {
-  const world = createWorld(orchestratorControllers, 1, limit);
+async function crashing(limit: number, maxAttempts: number | null): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers, 1, limit);
   world.addNodes("n1");
   world.plan = { ...healthy, end: () => ({ afterMs: 50, state: "failed" }) };
   const restart = { condition: "any", delayNs: 1e9, maxAttempts, windowNs: null } as const;

@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
-function worldOf(...nodes: readonly string[]): World {
-  const world = createWorld(orchestratorControllers);
+function worldOf(...nodes: readonly string[]): ClusterFixture {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes(...nodes);
   return world;
 }
 const replicas = (count: number) => ({ kind: "replicated", replicas: count }) as const;
-const slotsOf = (world: World): number[] =>
+const slotsOf = (world: ClusterFixture): number[] =>
   world
     .running("web")
     .map(({ slot }) => slot)
@@ -78,13 +78,13 @@ describe("a replicated service", () => {
     const world = worldOf("n1", "n2");
     world.createService("web", testServiceSpec({ mode: replicas(4) }));
     await world.clock.advance(1_000);
-    world.dark.add("n1");
+    world.offlineNodes.add("n1");
     world.setNode("n1", { state: "down" });
     await world.clock.advance(100);
     const up = world.running("web").filter(({ nodeId }) => nodeId === "n2");
     expect(up).toHaveLength(4);
     // The node returns and is instructed to stop its old tasks.
-    world.dark.delete("n1");
+    world.offlineNodes.delete("n1");
     world.setNode("n1", { state: "ready" });
     const old = world.tasks("web").filter(({ nodeId }) => nodeId === "n1");
     expect(old.map(({ desired }) => desired)).toEqual(["shutdown", "shutdown"]);

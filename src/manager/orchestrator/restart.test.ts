@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { RestartPolicy, Task } from "../../model/task.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -13,15 +13,15 @@ const policy = (changed: Partial<RestartPolicy>): RestartPolicy => ({
   ...changed,
 });
 
-async function worldWith(restart: RestartPolicy | null, plan: Partial<World["plan"]>) {
-  const world = createWorld(orchestratorControllers);
+async function worldWith(restart: RestartPolicy | null, plan: Partial<ClusterFixture["plan"]>) {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1");
   world.plan = { ...healthy, ...plan };
   world.createService("web", testServiceSpec({ task: testTaskSpec({ restart }) }));
   await world.clock.advance(200);
   return world;
 }
-const failing: Partial<World["plan"]> = { end: () => ({ afterMs: 100, state: "failed" }) };
+const failing: Partial<ClusterFixture["plan"]> = { end: () => ({ afterMs: 100, state: "failed" }) };
 
 describe("a task that ends", () => {
   test("gets a replacement immediately, which starts after 5 s", async () => {
@@ -40,7 +40,7 @@ describe("a task that ends", () => {
   });
 
   test("waits longer after each consecutive failure if a label enables backoff", async () => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1");
     const made: string[] = [];
     // The fifth task runs for a long time.
@@ -121,7 +121,7 @@ describe("a task that ends", () => {
 
 describe("a task that takes long to stop", () => {
   test("delays its successor for its stop grace period plus a minute", async () => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1", "n2");
     const container = { ...testTaskSpec().container, stopGraceNs: 90e9 };
     const task = testTaskSpec({ container });
@@ -137,7 +137,7 @@ describe("a task that takes long to stop", () => {
   });
 
   test("no longer blocks its successor after that", async () => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1", "n2");
     world.createService("web", testServiceSpec());
     await world.clock.advance(second);

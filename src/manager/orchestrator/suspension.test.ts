@@ -7,8 +7,10 @@ import type { ServiceMode } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
 import { removeRow } from "../../store/actions.ts";
 import { massOutageWarnings } from "../silence-controller.ts";
+import type { ClusterFixture } from "../testing/cluster-fixture.ts";
 import {
-  end,
+  endTask,
+  firstServingTask,
   ids,
   minute,
   reconnect,
@@ -17,9 +19,7 @@ import {
   silence,
   specWith,
   swarmWith,
-  theTask,
-} from "../testing/silence-world.ts";
-import type { World } from "../testing/world.ts";
+} from "../testing/silence-fixture.ts";
 
 const replicas = (count: number): ServiceMode => ({ kind: "replicated", replicas: count });
 const restart = (condition: RestartPolicy["condition"], maxAttempts = 0) => ({
@@ -29,7 +29,11 @@ const only = (...constraints: string[]) => ({
   placement: { constraints, spreadOver: [], maxReplicas: 0, platforms: [] },
 });
 
-async function blip(world: World, durationMs: number, ...nodeIds: string[]): Promise<void> {
+async function blip(
+  world: ClusterFixture,
+  durationMs: number,
+  ...nodeIds: string[]
+): Promise<void> {
   silence(world, ...nodeIds);
   await world.clock.advance(durationMs);
   reconnect(world, ...nodeIds);
@@ -45,10 +49,10 @@ describe("a task without data", () => {
     { labels: { "shoal.node-grace": "0s" }, silentMs: second, winner: "replacement" },
   ])("after $silentMs ms with $labels, the $winner continues", async (row) => {
     const world = await swarmWith(specWith([], { labels: row.labels }));
-    const original = theTask(world);
+    const original = firstServingTask(world);
     silence(world, "n1");
     await world.clock.advance(200);
-    const replacement = theTask(world);
+    const replacement = firstServingTask(world);
     expect(replacement.nodeId).toBe("n2");
     await world.clock.advance(row.silentMs - 200);
     reconnect(world, "n1");
@@ -73,7 +77,7 @@ describe("a task without data", () => {
 
   test("continues after a long silence if its replacement no longer runs", async () => {
     const world = await swarmWith(specWith([]), 2);
-    const original = theTask(world);
+    const original = firstServingTask(world);
     silence(world, "n1");
     await world.clock.advance(5 * minute);
     world.setNode("n2", { spec: { ...world.node("n2").spec, availability: "drain" } });
@@ -83,11 +87,11 @@ describe("a task without data", () => {
 
   test("does not displace its replacement if it ended during the silence", async () => {
     const world = await swarmWith(specWith([]));
-    const original = theTask(world);
+    const original = firstServingTask(world);
     silence(world, "n1");
     await world.clock.advance(10 * second);
-    const replacement = theTask(world);
-    end(world, original, "failed");
+    const replacement = firstServingTask(world);
+    endTask(world, original, "failed");
     reconnect(world, "n1");
     await world.clock.advance(minute);
     expect(ids(serving(world))).toEqual([replacement.id]);
@@ -95,7 +99,7 @@ describe("a task without data", () => {
 
   test("is kept instead of both replacements when two nodes go silent in sequence", async () => {
     const world = await swarmWith(specWith([]), 7);
-    const original = theTask(world);
+    const original = firstServingTask(world);
     for (const nodeId of ["n1", "n2"]) {
       silence(world, nodeId);
       await world.clock.advance(5 * second);
@@ -108,7 +112,7 @@ describe("a task without data", () => {
     expect(ids(world.running("web"))).toEqual([original.id]);
   });
 
-  test.each<[string, (world: World) => void]>([
+  test.each<[string, (world: ClusterFixture) => void]>([
     ["updates", (world) => world.updateService("web", specWith([], {}, { forceUpdate: 1 }))],
     ["scales to zero", (world) => world.updateService("web", specWith([], { mode: replicas(0) }))],
     ["removes the service", (world) => world.removeService("web")],
@@ -122,7 +126,7 @@ describe("a task without data", () => {
     ],
   ])("stops on its return if the user %s in the meantime", async (_what, change) => {
     const world = await swarmWith(specWith([]));
-    const original = theTask(world);
+    const original = firstServingTask(world);
     silence(world, "n1");
     await world.clock.advance(second);
     change(world);
@@ -134,7 +138,7 @@ describe("a task without data", () => {
 
   test("is orphaned a day after its replacement took over", async () => {
     const world = await swarmWith(specWith([]));
-    const original = theTask(world);
+    const original = firstServingTask(world);
     silence(world, "n1");
     await world.clock.advance(24 * 60 * minute + second);
     expect(world.tasks("web").find(({ id }) => id === original.id)?.status.state).toBe("orphaned");
@@ -144,7 +148,7 @@ describe("a task without data", () => {
     "a clock jump of %i ms changes no wait",
     async (jumpMs) => {
       const world = await swarmWith(specWith([]));
-      const original = theTask(world);
+      const original = firstServingTask(world);
       silence(world, "n1");
       await world.clock.advance(second);
       world.clock.jump(jumpMs);
@@ -163,8 +167,9 @@ describe("restart policies", () => {
     const world = await swarmWith(specWith([], {}, restart("on-failure", 2)));
     let failures = 0;
     while (serving(world).length > 0 && failures < 10) {
-      for (const _round of [1, 2, 3]) await blip(world, silentMs, theTask(world).nodeId ?? "");
-      end(world, theTask(world), "failed");
+      for (const _round of [1, 2, 3])
+        await blip(world, silentMs, firstServingTask(world).nodeId ?? "");
+      endTask(world, firstServingTask(world), "failed");
       failures += 1;
       await world.clock.advance(second);
     }
@@ -174,7 +179,7 @@ describe("restart policies", () => {
   test("a task that completes after it has continued is not restarted", async () => {
     const world = await swarmWith(specWith([], {}, restart("on-failure")));
     await blip(world, 7 * second, "n1");
-    end(world, theTask(world), "complete");
+    endTask(world, firstServingTask(world), "complete");
     await world.clock.advance(minute);
     expect(serving(world)).toEqual([]);
   });
@@ -184,14 +189,14 @@ describe("restart policies", () => {
     const world = await swarmWith(specWith([], { mode }, restart("on-failure")));
     silence(world, "n1");
     await world.clock.advance(second);
-    end(world, theTask(world), "complete");
+    endTask(world, firstServingTask(world), "complete");
     await blip(world, second, "n1");
     expect(world.running("web")).toEqual([]);
   });
 });
 
 describe("a mass outage", () => {
-  const warnings = (world: World) => massOutageWarnings(world.store.view());
+  const warnings = (world: ClusterFixture) => massOutageWarnings(world.store.view());
 
   test.each([
     { nodes: 5, silent: 2, isMass: true },

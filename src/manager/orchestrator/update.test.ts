@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
@@ -23,21 +23,21 @@ const specOf = (version: number, changed: Partial<ServiceSpec> = {}): ServiceSpe
     ...changed,
   });
 
-async function worldOf(spec: ServiceSpec): Promise<World> {
-  const world = createWorld(orchestratorControllers);
+async function worldOf(spec: ServiceSpec): Promise<ClusterFixture> {
+  const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1", "n2", "n3");
   world.createService("web", spec);
   await world.clock.advance(second);
   return world;
 }
-const versions = (world: World): number[] =>
+const versions = (world: ClusterFixture): number[] =>
   world
     .running("web")
     .map(({ spec }) => spec.forceUpdate)
     .sort();
-const state = (world: World): string => world.service("web").updateStatus?.state ?? "none";
-const message = (world: World): string => world.service("web").updateStatus?.message ?? "";
-const failsAt = (version: number, afterMs = 200): World["plan"] => ({
+const state = (world: ClusterFixture): string => world.service("web").updateStatus?.state ?? "none";
+const message = (world: ClusterFixture): string => world.service("web").updateStatus?.message ?? "";
+const failsAt = (version: number, afterMs = 200): ClusterFixture["plan"] => ({
   ...healthy,
   end: (task: Task) => (task.spec.forceUpdate === version ? { afterMs, state: "failed" } : null),
 });
@@ -338,7 +338,7 @@ describe("a leader's clock that is set back by an hour", () => {
   });
 
   test("does not lengthen a restart delay", async () => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1");
     world.plan = failsAt(0);
     world.createService("web", specOf(0));

@@ -4,8 +4,8 @@
  */
 import { expect, test } from "vitest";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
+import { createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy } from "../testing/world.ts";
 import { explainTask } from "./explain-task.ts";
 
 test.each([
@@ -14,7 +14,7 @@ test.each([
 ] as const)(
   "condition %s with %i attempts, after tasks fail",
   async (condition, maxAttempts, cause) => {
-    const world = createWorld(orchestratorControllers);
+    const world = createClusterFixture(orchestratorControllers);
     world.addNodes("n1", "n2", "n3");
     const restart = { condition, delayNs: 0, maxAttempts, windowNs: 0 };
     const specOf = (forceUpdate: number) =>

@@ -8,8 +8,8 @@ import { aMount } from "../../model/testing/rows.ts";
 import { updateRow } from "../../store/actions.ts";
 import { allocatorController } from "../allocator/allocator.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
+import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, healthy, type World } from "../testing/world.ts";
 import { placementController } from "./placement.ts";
 import { rebalanceController } from "./rebalance.ts";
 
@@ -17,20 +17,23 @@ const second = 1_000;
 const startFirst = { "shoal.drain": "start-first" };
 const auto = { "shoal.rebalance": "auto" };
 
-async function worldWith(replicas: number, over: Partial<ServiceSpec> = {}): Promise<World> {
+async function worldWith(
+  replicas: number,
+  over: Partial<ServiceSpec> = {},
+): Promise<ClusterFixture> {
   const placement = [allocatorController, placementController, rebalanceController];
-  const world = createWorld(orchestratorControllers, 1, 5, placement);
+  const world = createClusterFixture(orchestratorControllers, 1, 5, placement);
   world.addNodes("n1");
   world.createService("web", testServiceSpec({ mode: { kind: "replicated", replicas }, ...over }));
   await world.clock.advance(second);
   expect(world.running("web")).toHaveLength(replicas);
   return world;
 }
-function countOn(world: World, node: string): number {
+function countOn(world: ClusterFixture, node: string): number {
   return world.running("web").filter(({ nodeId }) => nodeId === node).length;
 }
 /** Advances time and returns the lowest number of running tasks at any moment. */
-async function minRunningDuring(world: World, seconds: number): Promise<number> {
+async function minRunningDuring(world: ClusterFixture, seconds: number): Promise<number> {
   let fewest = Number.POSITIVE_INFINITY;
   for (let at = 0; at < seconds * second; at += 10) {
     await world.clock.advance(10);
@@ -38,7 +41,7 @@ async function minRunningDuring(world: World, seconds: number): Promise<number> 
   }
   return fewest;
 }
-async function ask(world: World, service: Service): Promise<void> {
+async function ask(world: ClusterFixture, service: Service): Promise<void> {
   await world.proposer.propose([[updateRow("services", service, { isRebalancing: true })]]);
 }
 

@@ -8,14 +8,14 @@ import type { ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { allocatorController } from "../allocator/allocator.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
+import { type ClusterFixture, createClusterFixture } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { createWorld, type World } from "../testing/world.ts";
 import { placementController } from "./placement.ts";
 
 const settleMs = 60_000;
 
-function emptyWorld(...nodes: readonly string[]): World {
-  const world = createWorld(orchestratorControllers, 1, 5, [
+function emptyWorld(...nodes: readonly string[]): ClusterFixture {
+  const world = createClusterFixture(orchestratorControllers, 1, 5, [
     allocatorController,
     placementController,
   ]);
@@ -33,16 +33,16 @@ function specOf(name: string, replicas: number, cpus: number, priority: number):
     }),
   });
 }
-async function create(world: World, ...of: Parameters<typeof specOf>): Promise<number> {
+async function create(world: ClusterFixture, ...of: Parameters<typeof specOf>): Promise<number> {
   const [name] = of;
   world.createService(name, specOf(...of));
   await world.clock.advance(settleMs);
   return world.running(name).length;
 }
-function victimsIn(world: World): readonly Task[] {
+function victimsIn(world: ClusterFixture): readonly Task[] {
   return [...world.store.view().table("tasks").all()].filter((task) => task.madeRoomFor);
 }
-function counts(world: World, ...names: readonly string[]): readonly number[] {
+function counts(world: ClusterFixture, ...names: readonly string[]): readonly number[] {
   return names.map((name) => world.running(name).length);
 }
 

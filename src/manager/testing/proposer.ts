@@ -1,4 +1,4 @@
-/** A proposer for tests that commits to one store at once. */
+/** A proposer for tests, which commits directly to one store. */
 
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -6,11 +6,11 @@ import { failure } from "../../lib/errors.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../../store/types.ts";
 
 export interface TestProposer extends Proposer {
-  /** Entries that were committed. */
+  /** The entries that were committed. */
   readonly entries: (readonly ActionGroup[])[];
-  /** Proposals fail while this is set: there is no leader. */
+  /** While this is true, proposals fail as if there were no leader. */
   unavailable: boolean;
-  /** Commits without waiting for a promise; the test wants every group to hold. */
+  /** Commits synchronously, and asserts that every group succeeds. */
   commit(...groups: readonly ActionGroup[]): Committed;
 }
 
@@ -27,7 +27,7 @@ export function createTestProposer(store: Store, clock: Clock): TestProposer {
     commit(...groups) {
       const committed = write(groups);
       const refused = committed.results.find((result) => !result.ok);
-      assert(refused === undefined, `a test's write holds: ${JSON.stringify(refused)}`);
+      assert(refused === undefined, `a test's write succeeds: ${JSON.stringify(refused)}`);
       return committed;
     },
     async propose(groups) {

@@ -1,7 +1,9 @@
-/** Chance from a seed, for tests. */
+/** A seeded random source for tests. */
 import type { Random } from "../../lib/random.ts";
 
-/** A small generator (mulberry32); ids are readable and in the order they were made. */
+/**
+ * Creates a mulberry32 generator. Its IDs have a random prefix, followed by the seed and a counter.
+ */
 export function createTestRandom(seed = 1): Random {
   let state = seed >>> 0;
   let ids = 0;
@@ -16,8 +18,8 @@ export function createTestRandom(seed = 1): Random {
     below: (limit) => Math.floor(next() * limit),
     id: () => {
       ids += 1;
-      const noise = Math.floor(next() * 36 ** 4).toString(36);
-      return `${noise.padStart(4, "0")}s${seed}x${ids}`.padEnd(25, "0");
+      const prefix = Math.floor(next() * 36 ** 4).toString(36);
+      return `${prefix.padStart(4, "0")}s${seed}x${ids}`.padEnd(25, "0");
     },
   };
 }

@@ -1,4 +1,4 @@
-/** Rows for tests, each with what does not matter filled in. */
+/** Test builders for rows, with defaults for the fields that a test does not override. */
 import { defaultClusterSpec } from "../../model/defaults.ts";
 import type { Node, NodeDescription } from "../../model/node.ts";
 import {
@@ -11,11 +11,11 @@ import type { Task, TaskSpec } from "../../model/task.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import type { Tables } from "../../store/types.ts";
 
-export function testTaskSpec(changed: Partial<TaskSpec> = {}): TaskSpec {
-  return aTaskSpec(changed);
+export function testTaskSpec(overrides: Partial<TaskSpec> = {}): TaskSpec {
+  return aTaskSpec(overrides);
 }
 
-export function testServiceSpec(changed: Partial<ServiceSpec> = {}): ServiceSpec {
+export function testServiceSpec(overrides: Partial<ServiceSpec> = {}): ServiceSpec {
   return {
     name: "web",
     labels: {},
@@ -25,7 +25,7 @@ export function testServiceSpec(changed: Partial<ServiceSpec> = {}): ServiceSpec
     rollback: null,
     endpointMode: null,
     ports: [],
-    ...changed,
+    ...overrides,
   };
 }
 
@@ -42,7 +42,7 @@ export function testService(id: string, spec: ServiceSpec): Omit<Service, "meta"
   };
 }
 
-export function testDescription(changed: Partial<NodeDescription> = {}): NodeDescription {
+export function testDescription(overrides: Partial<NodeDescription> = {}): NodeDescription {
   return {
     hostname: "host",
     os: "linux",
@@ -54,11 +54,11 @@ export function testDescription(changed: Partial<NodeDescription> = {}): NodeDes
     dataPathAddress: "192.0.2.1",
     underlayMtu: 1500,
     routes: [],
-    ...changed,
+    ...overrides,
   };
 }
 
-export function testNode(id: string, changed: Partial<Node> = {}): Omit<Node, "meta"> {
+export function testNode(id: string, overrides: Partial<Node> = {}): Omit<Node, "meta"> {
   return {
     id,
     spec: { name: "", labels: {}, role: "worker", availability: "active" },
@@ -71,7 +71,7 @@ export function testNode(id: string, changed: Partial<Node> = {}): Omit<Node, "m
     manager: null,
     ingressAddress: null,
     changedVersion: 0,
-    ...changed,
+    ...overrides,
   };
 }
 
@@ -88,11 +88,11 @@ export function testCluster(historyLimit = 5): Omit<Tables["clusters"], "meta"> 
   };
 }
 
-/** A task that runs on `nodeId`, unless `changed` says otherwise. */
+/** Returns a new, unassigned task of the service, with the given overrides. */
 export function testTask(
   id: string,
   service: Pick<Service, "id" | "spec" | "specVersion">,
-  changed: Partial<Task> = {},
+  overrides: Partial<Task> = {},
 ): Omit<Task, "meta"> {
   return {
     id,
@@ -119,6 +119,6 @@ export function testTask(
     attachments: [],
     hostPorts: [],
     genericResources: [],
-    ...changed,
+    ...overrides,
   };
 }

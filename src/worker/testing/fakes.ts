@@ -116,7 +116,7 @@ export class FakeExecutor implements Executor {
     return { containerId: taskContainerId(taskId), pid: 42 };
   }
 
-  async works(taskId: string, signal: AbortSignal): Promise<boolean> {
+  async waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean> {
     await this.held.get("works");
     signal.throwIfAborted();
     return !this.unhealthy.has(taskId);

@@ -1,4 +1,7 @@
-/** Everything around a raft driver: a core that hands out scripted Readys and notes what it is told, a storage whose saves end when the test says so, and turns of the event loop that the test runs. */
+/**
+ * A test harness for the Raft driver. Its core returns scripted Readys and records its calls, and
+ * the test controls when saves complete and when each event loop iteration ends.
+ */
 import { after } from "../../lib/clock.ts";
 import type {
   Entry,
@@ -25,7 +28,7 @@ export const membership: Membership = {
   learnersNext: [],
   autoLeave: false,
 };
-export const nothing: Ready = {
+export const emptyReady: Ready = {
   leader: "a",
   role: "leader",
   hardState: null,
@@ -44,21 +47,21 @@ export function entry(index: number, bytes = 1, term = 1): Entry {
   return { index, term, kind: "normal", data: new Uint8Array(bytes) };
 }
 export function entries(from: number, through: number, bytes = 1): Entry[] {
-  return Array.from({ length: through - from + 1 }, (_, at) => entry(from + at, bytes));
+  return Array.from({ length: through - from + 1 }, (_, index) => entry(from + index, bytes));
 }
 export function token(lastIndex: number): StorageAck {
   return { term: 1, lastIndex, lastTerm: 1, snapshotIndex: null };
 }
-/** A Ready that saves these entries, with an acknowledgement that waits for it. */
-export function saving(list: readonly Entry[], more: Partial<Ready> = {}): Ready {
+/** Returns a Ready that saves these entries, with an acknowledgement that waits for the save. */
+export function saving(list: readonly Entry[], overrides: Partial<Ready> = {}): Ready {
   const last = list.at(-1)?.index ?? 0;
   return {
-    ...nothing,
+    ...emptyReady,
     entries: list,
     mustSync: true,
     save: token(last),
     messagesAfterAppend: [reply(last)],
-    ...more,
+    ...overrides,
   };
 }
 export function reply(index: number): Message {
@@ -89,9 +92,9 @@ export function snapshotAt(index: number): Snapshot {
   return { index, term: 1, membership, data: new Uint8Array(0) };
 }
 
-/** Everything around one driver, and a list of all that it did, in order. */
-export class Bench {
-  readonly did: string[] = [];
+/** A driver with fake dependencies, and an ordered record of everything that it did. */
+export class DriverHarness {
+  readonly events: string[] = [];
   readonly clock: TestClock = createTestClock();
   readonly readys: Ready[] = [];
   readonly saves: {
@@ -113,11 +116,11 @@ export class Bench {
     progress: [],
   };
   compactionError: Error | null = null;
-  /** The answer of deferredThrough(). */
+  /** The value that deferredThrough() returns. */
   deferred: number | null = null;
-  /** The answer of saveNow(), or the error it throws. */
-  inPlace: boolean | Error = false;
-  /** By how much the driver's time is ahead of when its timers fire. */
+  /** The value that saveNow() returns, or the error that it throws. */
+  saveNowResult: boolean | Error = false;
+  /** How late the driver's timers fire. */
   lateMs = 0;
   receive: (message: Message) => void = () => {};
   closed: (peer: PeerId) => void = () => {};
@@ -125,9 +128,9 @@ export class Bench {
   #turn: (() => void)[] = [];
 
   constructor() {
-    const { did } = this;
+    const { events: did } = this;
     const unused = (): never => {
-      throw new Error("the driver does not do this by itself");
+      throw new Error("the driver must not call this method");
     };
     const core: RaftCore = {
       tickHeartbeat: () => {},
@@ -142,7 +145,7 @@ export class Bench {
       snapshotSent: (id, ok) => did.push(`snapshot sent ${id} ${ok}`),
       compact: (snapshot, keepFrom) => did.push(`core compact ${snapshot.index} ${keepFrom}`),
       hasReady: () => this.readys.length > 0,
-      ready: () => this.readys.shift() ?? nothing,
+      ready: () => this.readys.shift() ?? emptyReady,
       advance: unused,
       storageAcked: (saved) => did.push(`saved ${saved.snapshotIndex ?? saved.lastIndex}`),
       applied: (index) => did.push(`applied ${index}`),
@@ -163,9 +166,9 @@ export class Bench {
           this.saves.push({ change, end });
         }),
       saveNow: ({ entries: list }) => {
-        if (this.inPlace === false) return false;
+        if (this.saveNowResult === false) return false;
         did.push(`save now ${list.map(({ index }) => index).join(" ")}`.trim());
-        if (this.inPlace !== true) throw this.inPlace;
+        if (this.saveNowResult !== true) throw this.saveNowResult;
         return true;
       },
       compact: async (snapshot) => {
@@ -183,16 +186,16 @@ export class Bench {
         for (const message of messages) did.push(`send ${describe(message)}`);
       },
       onMessage: (receive) =>
-        listen((f) => {
-          this.receive = f ?? (() => {});
+        listen((listener) => {
+          this.receive = listener ?? (() => {});
         }, receive),
       onClosed: (closed) =>
-        listen((f) => {
-          this.closed = f ?? (() => {});
+        listen((listener) => {
+          this.closed = listener ?? (() => {});
         }, closed),
       onSnapshotSent: (sent) =>
-        listen((f) => {
-          this.snapshotSent = f ?? (() => {});
+        listen((listener) => {
+          this.snapshotSent = listener ?? (() => {});
         }, sent),
       setPeers: () => {},
     };
@@ -202,7 +205,7 @@ export class Bench {
       transport,
       clock: {
         now: () => after(this.clock.now(), this.lateMs),
-        wakeAt: (at, callback) => this.clock.wakeAt(after(at, -this.lateMs), callback),
+        wakeAt: (index, callback) => this.clock.wakeAt(after(index, -this.lateMs), callback),
       },
       tickMs,
       machine: {
@@ -216,23 +219,25 @@ export class Bench {
     });
   }
 
-  /** Runs this turn of the event loop to its end, and returns what was done since the last one. */
+  /**
+   * Runs the current event loop iteration to its end, and returns the events since the last call.
+   */
   async turn(...readys: readonly Ready[]): Promise<string[]> {
     this.readys.push(...readys);
     this.driver.wake();
     for (const work of this.#turn.splice(0)) work();
     await settle();
-    return this.news();
+    return this.takeEvents();
   }
 
-  async ended(...saves: readonly number[]): Promise<string[]> {
-    for (const at of saves) this.saves[at]?.end();
+  async completeSaves(...saves: readonly number[]): Promise<string[]> {
+    for (const index of saves) this.saves[index]?.end();
     await settle();
-    return this.news();
+    return this.takeEvents();
   }
 
-  news(): string[] {
-    return this.did.splice(0);
+  takeEvents(): string[] {
+    return this.events.splice(0);
   }
 
   async started(): Promise<this> {

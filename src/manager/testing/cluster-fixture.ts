@@ -1,4 +1,7 @@
-/** A small cluster for tests of the control loop: a real store and loop, and nodes that do what a plan says. */
+/**
+ * A small cluster for control loop tests. It has a real store and loop, and simulated nodes that
+ * follow a plan.
+ */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Node } from "../../model/node.ts";
@@ -21,62 +24,65 @@ import { createTestProposer, type TestProposer } from "./proposer.ts";
 import { createTestRandom } from "./random.ts";
 import { testCluster, testNode, testService } from "./rows.ts";
 
-/** How the nodes of a test treat a task. */
+/** How the simulated nodes handle a task. */
 export interface Plan {
-  /** Time from being told to run until it runs, in ms; null: it never gets there. */
+  /** Returns the time that the task takes to start, in ms, or null if it never starts. */
   startMs(task: Task): number | null;
-  /** How it ends by itself once it would run: `at` ms after that (0: instead of running). Null: it runs on. */
+  /**
+   * Returns how the task ends on its own, `afterMs` after it starts (0 means that it never runs).
+   * Null means that it keeps running.
+   */
   end(
     task: Task,
   ): { readonly afterMs: number; readonly state: "failed" | "complete" | "rejected" } | null;
-  /** Time from being told to stop until it has stopped, in ms. */
+  /** Returns the time that the task takes to stop, in ms. */
   stopMs(task: Task): number;
 }
 export const healthy: Plan = { startMs: () => 50, end: () => null, stopMs: () => 20 };
 
-export interface World {
+export interface ClusterFixture {
   readonly store: Store;
   readonly clock: TestClock;
   readonly proposer: TestProposer;
   readonly loop: ControllerLoop;
-  /** Most tasks of one slot that ran at once on nodes that are up. */
+  /** For each slot, the highest number of tasks that ran concurrently on nodes that were up. */
   readonly mostRunning: Map<string, number>;
   plan: Plan;
-  /** Nodes that lost power: nothing is heard from them. */
-  readonly dark: Set<string>;
-  /** Gives a node its power back: it goes on with its tasks as they are wanted now. */
-  relight(nodeId: string): void;
+  /** The nodes that have lost power and send no reports. */
+  readonly offlineNodes: Set<string>;
+  /** Restores a node's power. It then moves its tasks to their current desired states. */
+  restorePower(nodeId: string): void;
   addNodes(...ids: readonly string[]): void;
   setNode(id: string, changed: Partial<Node>): void;
   createService(id: string, spec: ServiceSpec): void;
-  /** As `docker service update` does it. */
+  /** Updates a service as `docker service update` does. */
   updateService(id: string, spec: ServiceSpec): void;
   removeService(id: string): void;
   service(id: string): Service;
   tasks(serviceId: string): readonly Task[];
-  /** Tasks whose process runs, by their own word. */
+  /** Returns the tasks whose reported state is running. */
   running(serviceId: string): readonly Task[];
   node(id: string): Node;
 }
 
-/** Starts a world with a cluster row and a running loop. */
-export function createWorld(
+/** Creates a cluster with a cluster row and a running controller loop. */
+export function createClusterFixture(
   controllers: readonly Controller[],
   seed = 1,
   historyLimit = 5,
   placement: readonly Controller[] = [testPlacement],
-): World {
-  return new TestWorld([...controllers, ...placement], seed, historyLimit);
+): ClusterFixture {
+  return new SimulatedCluster([...controllers, ...placement], seed, historyLimit);
 }
 
-class TestWorld implements World {
+class SimulatedCluster implements ClusterFixture {
   readonly store: Store = createStore();
   readonly clock: TestClock = createTestClock();
   readonly proposer: TestProposer = createTestProposer(this.store, this.clock);
   readonly loop: ControllerLoop;
   readonly mostRunning: Map<string, number> = new Map();
   plan: Plan = healthy;
-  readonly dark: Set<string> = new Set();
+  readonly offlineNodes: Set<string> = new Set();
   readonly #timers = new Map<string, () => void>();
 
   constructor(controllers: readonly Controller[], seed: number, historyLimit: number) {
@@ -93,11 +99,11 @@ class TestWorld implements World {
     store.watch(({ changes }) => {
       for (const { table, before, after: now } of changes) {
         if (table !== "tasks" || now === null) continue;
-        const same =
+        const isUnchanged =
           before?.desired === now.desired &&
           before.status.state === now.status.state &&
           isSuspended(before) === isSuspended(now);
-        if (!same) this.#act(now);
+        if (!isUnchanged) this.#handleTask(now);
         this.#countRunning(now);
       }
     });
@@ -105,9 +111,10 @@ class TestWorld implements World {
     this.loop.start();
   }
 
-  relight(nodeId: string): void {
-    this.dark.delete(nodeId);
-    for (const task of [...this.store.view().table("tasks").by("node", nodeId)]) this.#act(task);
+  restorePower(nodeId: string): void {
+    this.offlineNodes.delete(nodeId);
+    for (const task of [...this.store.view().table("tasks").by("node", nodeId)])
+      this.#handleTask(task);
   }
 
   addNodes(...ids: readonly string[]): void {
@@ -163,8 +170,8 @@ class TestWorld implements World {
     return this.tasks(serviceId).filter((task) => task.status.state === "running");
   }
 
-  /** Takes the next step of the task's node. */
-  #act(task: Task): void {
+  /** Simulates the next step that the task's node takes. */
+  #handleTask(task: Task): void {
     const { state } = task.status;
     if (isBefore(state, "assigned") || isTerminal(state) || isSuspended(task)) return;
     if (isTerminal(task.desired)) {
@@ -199,7 +206,7 @@ class TestWorld implements World {
     this.#timers.delete(id);
     const task = this.store.view().table("tasks").get(id);
     if (task === undefined || isTerminal(task.status.state)) return;
-    if (task.nodeId !== null && this.dark.has(task.nodeId)) return;
+    if (task.nodeId !== null && this.offlineNodes.has(task.nodeId)) return;
     const now = this.clock.now();
     const status = { ...task.status, state, message: state, at: now, appliedAt: now };
     const runningAt = state === "running" ? { runningAt: now } : {};
@@ -211,14 +218,17 @@ class TestWorld implements World {
     const key = `${changed.serviceId}/${slotKey(changed)}`;
     let count = 0;
     for (const task of view.table("tasks").by("slot", key)) {
-      const up = view.table("nodes").get(task.nodeId ?? "")?.state !== "down";
-      if (task.status.state === "running" && up) count += 1;
+      const isUp = view.table("nodes").get(task.nodeId ?? "")?.state !== "down";
+      if (task.status.state === "running" && isUp) count += 1;
     }
     this.mostRunning.set(key, Math.max(this.mostRunning.get(key) ?? 0, count));
   }
 }
 
-/** Puts each new task on the node with the fewest, in place of allocator and placement. */
+/**
+ * Assigns each new task to the node with the fewest tasks. It replaces the allocator and the
+ * placement controller.
+ */
 const testPlacement: Controller = {
   name: "test-placement",
   *keysForChange(changed) {
@@ -243,13 +253,13 @@ const testPlacement: Controller = {
     }
     const groups: ActionGroup[] = [];
     for (const task of waiting) {
-      const own = view.table("nodes").get(task.nodeId ?? "");
-      if (own !== undefined && !takesTasks(own)) continue;
+      const pinnedNode = view.table("nodes").get(task.nodeId ?? "");
+      if (pinnedNode !== undefined && !takesTasks(pinnedNode)) continue;
       const nodeId =
         task.nodeId ?? leastLoaded(load, view.table("nodes").get.bind(view.table("nodes")));
       if (nodeId === null) continue;
       load.set(nodeId, (load.get(nodeId) ?? 0) + 1);
-      groups.push([assigned(task, nodeId, now)]);
+      groups.push([assignTask(task, nodeId, now)]);
     }
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
@@ -265,18 +275,18 @@ function takesTasks({ state, spec }: Node): boolean {
 
 function leastLoaded(
   load: ReadonlyMap<string, number>,
-  nodeOf: (id: string) => Node | undefined,
+  getNode: (id: string) => Node | undefined,
 ): string | null {
   let found: string | null = null;
   for (const [id, count] of load) {
-    const node = nodeOf(id);
+    const node = getNode(id);
     if (node === undefined || !takesTasks(node)) continue;
     if (found === null || count < (load.get(found) ?? 0)) found = id;
   }
   return found;
 }
 
-function assigned(task: Task, nodeId: string, now: InstantMs): Action {
+function assignTask(task: Task, nodeId: string, now: InstantMs): Action {
   const status = { ...task.status, state: "assigned" as const, at: now, appliedAt: now };
   return updateRow("tasks", task, { nodeId, status });
 }
