@@ -6,7 +6,7 @@ import { Level } from "level";
 import { getNumber, putNumber, toDataView } from "../src/io/raft-log/bytes.ts";
 import { GROUP_BYTES_MAX, WAITING_MAX } from "../src/io/raft-log/segmented-log.ts";
 import { encodeSnapshot, openSnapshot, snapshotFrame } from "../src/io/raft-log/snapshot.ts";
-import { bytesOf, groupOf, type SaveChange } from "../src/io/raft-log/sync/group.ts";
+import { estimateSaveBytes, mergeSaves, type SaveChange } from "../src/io/raft-log/sync/group.ts";
 import { assert } from "../src/lib/assert.ts";
 import { crc32c } from "../src/lib/crc32c.ts";
 import { errorMessage, failure, type ShoalError } from "../src/lib/errors.ts";
@@ -130,7 +130,7 @@ class LevelRaftLog implements Storage {
     let bytes = 0;
     for (const { change } of this.#waiting) {
       const alone = change === null || change.snapshot !== null;
-      bytes += change === null ? 0 : bytesOf(change);
+      bytes += change === null ? 0 : estimateSaveBytes(change);
       if (count > 0 && (alone || bytes > GROUP_BYTES_MAX)) break;
       count += 1;
       if (alone) break;
@@ -149,7 +149,7 @@ class LevelRaftLog implements Storage {
       operations.push(...removals(this.#head.firstIndex, this.#head.lastIndex));
       this.#head = { ...this.#head, firstIndex: index + 1, lastIndex: index, snapshotIndex: index };
     }
-    const { hardState, entries, lastIndex } = groupOf(
+    const { hardState, entries, lastIndex } = mergeSaves(
       changes,
       this.#head.hardState,
       this.#head.lastIndex,

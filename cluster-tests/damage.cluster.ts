@@ -135,18 +135,18 @@ const swarmCases: readonly Case[] = [
     },
     /is empty, though this manager has run before.*Restore the directory/,
   ],
-  ["raft log, gone", /raft-\w+\/segment-\d+$/, remove, /is a snapshot without any segment/],
+  ["raft log, gone", /raft-\w+\/segment-\d+$/, remove, /there is a snapshot but no log segment/],
   [
     "raft snapshot, a bit",
     /raft-\w+\/snapshot-[\d-]+$/,
     flip(),
-    /the snapshot's checksum does not hold.*Restore the directory/,
+    /the snapshot's checksum does not match.*Restore the directory/,
   ],
   [
     "raft snapshot, cut",
     /raft-\w+\/snapshot-[\d-]+$/,
     cut,
-    /the snapshot's checksum does not hold/,
+    /the snapshot's checksum does not match/,
   ],
   ["raft snapshot, gone", /raft-\w+\/snapshot-[\d-]+$/, remove, /cannot be read/],
   ["swarm state, a bit", /swarm\/state\.json$/, flip(0.3), restore],
@@ -256,7 +256,7 @@ test("a torn tail of the raft log is cut with a warning, and the manager goes on
   bytes.fill(0, end - 40, end + 1);
   await writeFile(path, bytes);
   await node.start();
-  expect(node.output).toMatch(/raft log: cut a torn last save, which was never acknowledged/);
+  expect(node.output).toMatch(/raft log: truncated a torn last save, which was never acknowledged/);
   expect(node.output).toContain(path);
   await node.converged("web", 3);
   await node.docker(

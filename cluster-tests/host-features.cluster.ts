@@ -95,7 +95,7 @@ test("the daemon reports why the core refused to start", async () => {
     const core = join(other.folder, "core");
     await writeFile(core, "#!/bin/sh\necho 'the kernel is too old' >&2\nexit 1\n", { mode: 0o755 });
     expect(await other.tryStart("--core", core)).toBe(false);
-    expect(other.output).toContain("it ended with code 1; the kernel is too old");
+    expect(other.output).toContain("it exited with code 1; the kernel is too old");
   } finally {
     await other.destroy();
   }

@@ -56,7 +56,7 @@ test("a torn tail: check exits 1, repair says what it would lose, and does it on
   const checked = await raft("check", root);
   expect(checked.code).toBe(1);
   expect(checked.out).toMatch(
-    /1 problem:\n.*segment-0{15}1, byte \d+: \d+ bytes are no whole record/,
+    /1 problem:\n.*segment-0{15}1, byte \d+: \d+ bytes are not a complete record/,
   );
   const asked = await raft("repair", root);
   expect(asked.code).toBe(1);
@@ -81,7 +81,7 @@ test("damage before the tail: both name file, byte and the two ways out, and cha
   const repaired = await raft("repair", "--yes", root);
   expect(repaired.code).toBe(1);
   expect(repaired.err).toMatch(
-    /segment-0{15}1, byte 64: .*is not repaired.*join again as a new node/s,
+    /segment-0{15}1, byte 64: .*cannot be repaired without losing.*join again as a new node/s,
   );
   expect((await readFile(segment)).equals(bytes)).toBe(true);
 });

@@ -7,7 +7,7 @@ import { probeHost } from "../io/cluster/probe-host.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
-import { byCertificate } from "../io/raft-transport/identity.ts";
+import { checkByCertificate } from "../io/raft-transport/identity.ts";
 import { scaledLimits } from "../io/raft-transport/limits.ts";
 import {
   createRaftTransport,
@@ -75,7 +75,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   const storage = await openRaftLog({ directory, log, cipher, oldSnapshotsMax });
   /** A leader keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
-  const mayNotBe = byCertificate((nodeId, peer) =>
+  const mayNotBe = checkByCertificate((nodeId, peer) =>
     peerRejectionReason(store.view(), hasLeader(), nodeId, peer),
   );
   const transport = createRaftTransport(

@@ -154,7 +154,9 @@ describe("a missing key", () => {
     new DataView(patched.buffer, patched.byteOffset).setUint32(at + 8, sum, true);
     b.put(segmentName(1), patched);
     const opened = openLogOn(b, silentLog, { cipher: await openDataKeyCipher(keys) });
-    await expect(opened).rejects.toThrow(`damaged at byte ${at}: its checksum holds, but data key`);
+    await expect(opened).rejects.toThrow(
+      `damaged at byte ${at}: its checksum is valid, but data key`,
+    );
   });
 });
 

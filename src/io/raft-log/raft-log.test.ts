@@ -243,7 +243,7 @@ describe.each(modes)("corruption, %s", (_mode, cipher) => {
     const disk = await compacted(cipher);
     for (const name of [...disk.files.keys()])
       if (name.startsWith("segment")) disk.files.delete(name);
-    expect(String(await openedOrRefused(disk, cipher))).toContain("without any segment");
+    expect(String(await openedOrRefused(disk, cipher))).toContain("but no log segment");
   });
 
   test("a crash between a segment's creation and its first record is not corruption", async () => {

@@ -1,4 +1,4 @@
-/** The durable Raft log: where it is opened, on a directory of this machine or on any LogDisk. */
+/** Opens the durable Raft log, either in a local directory or on any LogDisk. */
 import { setImmediate } from "node:timers/promises";
 import { assert, present } from "../../lib/assert.ts";
 import type { Log } from "../../lib/log.ts";
@@ -9,27 +9,41 @@ import { type LogDisk, type LogFile, openLogDisk } from "./log-disk.ts";
 import { type Recovered, recover, type Segment, SPARE_NAME, segmentName } from "./recovery.ts";
 import { type RaftLog, SegmentedLog } from "./segmented-log.ts";
 
-/** Bytes of one segment, allocated ahead: overwriting allocated blocks syncs about twice as fast as growing a file. */
+/**
+ * The size of one segment. Segments are preallocated, because syncing overwritten blocks is about
+ * twice as fast as syncing a growing file.
+ */
 const SEGMENT_BYTES: number = 8 * 1024 * 1024;
-/** Bytes that stay free on the device when roomFor() says yes: for the next segment and for a snapshot being replaced. */
+/**
+ * The space that `roomFor` keeps free on the device, for the next segment and for replacing a
+ * snapshot.
+ */
 const FREE_MARGIN_BYTES: number = 32 * 1024 * 1024;
 export interface RaftLogOptions {
   readonly segmentBytes?: number;
   readonly freeMarginBytes?: number;
   readonly unlock?: () => Promise<void>;
-  /** Without it nothing is sealed, and a log that is cannot be read. */
+  /**
+   * The encryption keys. Without them, nothing is encrypted and an encrypted log cannot be read.
+   */
   readonly cipher?: LogCipher | null;
-  /** See WriterOptions; without it nothing else gets a turn between the slices. */
+  /** See WriterOptions. If absent, long operations do not yield to the event loop. */
   readonly nextTurn?: () => Promise<void>;
-  /** How many snapshots stay on the disk that newer ones replaced, read at each; absent: none. */
+  /**
+   * Returns how many superseded snapshots to keep on disk. It is called at each snapshot. The
+   * default is 0.
+   */
   readonly oldSnapshotsMax?: () => number;
 }
 
 /**
- * Opens the log in `directory`, made if it is not there, and owns it until close(). A save that changes nothing but the
- * commit index is kept for the next one: a restarted peer learns it again (Raft 5.2 needs term, vote and log only).
- * Throws ShoalError "conflict" when another process has it, "internal" naming file, byte and remedy when it is damaged,
- * or naming key and key file when it is sealed with a key that is not at hand.
+ * Opens and locks the log in `directory`, creating it if necessary. A save that changes only the
+ * commit index is deferred until the next write, because a restarted peer learns that index again
+ * (Raft 5.2 requires only the term, vote and log).
+ *
+ * Throws ShoalError "conflict" if another process holds the lock. Throws "internal" with the file,
+ * offset and remedy if the log is corrupt, or with the key ID and key file if its key is not
+ * available.
  */
 export async function openRaftLog(options: {
   readonly directory: string;
@@ -71,12 +85,12 @@ export async function openLogOn(
   const { segmentBytes = SEGMENT_BYTES, cipher = null } = options;
   assert(segmentBytes >= 2 * SEGMENT_HEADER_BYTES, "a segment holds more than its header");
   const keyId = cipher?.current.id ?? null;
-  const old = await recover(disk, log, cipher);
+  const existing = await recover(disk, log, cipher);
   await cipher?.ensure();
-  const found = old ?? (await begin(disk, segmentBytes, keyId));
-  const file = await disk.open(last(found.segments).name);
+  const found = existing ?? (await createFirstSegment(disk, segmentBytes, keyId));
+  const file = await disk.open(activeSegment(found.segments).name);
   try {
-    await tidy(disk, found, file);
+    await prepareForWriting(disk, found, file);
   } catch (error) {
     await file.close();
     throw error;
@@ -91,8 +105,8 @@ export async function openLogOn(
   });
 }
 
-/** Makes the first segment of a new log. */
-async function begin(
+/** Creates the first segment of a new log. */
+async function createFirstSegment(
   disk: LogDisk,
   segmentBytes: number,
   keyId: string | null,
@@ -115,13 +129,17 @@ async function begin(
   };
 }
 
-/** Brings the disk to where writing can go on: header written, torn tail zeroed, leftovers gone. */
-async function tidy(disk: LogDisk, found: Recovered, file: LogFile): Promise<void> {
-  if (found.headerMissing) file.write(encodeSegmentHeader(last(found.segments)), 0);
+/**
+ * Prepares a recovered log for writing: writes a missing header, zeroes a torn tail and removes
+ * leftover files.
+ */
+async function prepareForWriting(disk: LogDisk, found: Recovered, file: LogFile): Promise<void> {
+  if (found.headerMissing) file.write(encodeSegmentHeader(activeSegment(found.segments)), 0);
   if (found.cutBytes > 0) file.write(new Uint8Array(found.cutBytes), found.writeAt);
-  // The records just read will be built on, and may be in the system's cache only. A sync alone does not help: pages that a
-  // failed sync lost count as clean. Written again, they are written. Earlier segments were synced before this one began.
-  const { name } = last(found.segments);
+  // Rewrite the records that were just read, because they may exist only in the page cache. A sync
+  // alone is not enough, since the kernel marks pages as clean after a failed sync. Earlier
+  // segments were synced before this one was started.
+  const { name } = activeSegment(found.segments);
   const read = await disk.read(name);
   const from = found.headerMissing ? SEGMENT_HEADER_BYTES : 0;
   if (found.writeAt > from) file.write(read.subarray(from, found.writeAt), from);
@@ -130,6 +148,6 @@ async function tidy(disk: LogDisk, found: Recovered, file: LogFile): Promise<voi
   await disk.syncDirectory();
 }
 
-function last(segments: readonly Segment[]): Segment {
-  return present(segments.at(-1), "the segment that is written");
+function activeSegment(segments: readonly Segment[]): Segment {
+  return present(segments.at(-1), "the active segment");
 }

@@ -1,6 +1,7 @@
 /**
- * Reading the Raft log after a stop of any kind. A torn tail (the last save, which nobody was told of) is cut;
- * damage before it stops the manager: to go on without an entry that was acknowledged could lose committed state.
+ * Recovers the Raft log after a shutdown or crash. A torn tail is truncated, because that save was
+ * never acknowledged. Corruption before the tail stops the manager, because continuing without an
+ * acknowledged entry could lose committed state.
  */
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -18,27 +19,36 @@ import {
 import type { LogDisk } from "./log-disk.ts";
 import { openSnapshot, snapshotFrame } from "./snapshot.ts";
 
-/** A segment as it lies on the disk. */
+/** A segment file on disk. */
 export interface Segment extends SegmentHeader {
   readonly name: string;
   readonly bytes: number;
 }
-/** Where writing goes on. */
+/** The recovered state of the log, and the position at which writing resumes. */
 export interface Recovered {
   readonly state: SavedState;
   readonly mark: SnapshotMark | null;
   readonly lastIndex: number;
   readonly nextRecord: number;
-  /** In order; never empty. The last one is written on. */
+  /** The segments in order. There is at least one, and the last is the active segment. */
   readonly segments: readonly Segment[];
   readonly writeAt: number;
-  /** Bytes from writeAt on that are not zero and must be before anything is written there. */
+  /** The number of bytes from `writeAt` that must be zeroed before anything is written there. */
   readonly cutBytes: number;
-  /** The last segment's header is not on disk, or not whole: it was made just before the stop. */
+  /**
+   * True if the last segment's header is missing or incomplete, because the segment was created
+   * just before the crash.
+   */
   readonly headerMissing: boolean;
-  /** The key that sealed the snapshot; null also when there is none. */
+  /**
+   * The ID of the key that encrypts the snapshot. Null if it is unencrypted or there is no
+   * snapshot.
+   */
   readonly snapshotKeyId: string | null;
-  /** Files that belong to nothing: half-made snapshots, snapshots and segments that were replaced. */
+  /**
+   * The files that are no longer needed: incomplete snapshots, and superseded snapshots and
+   * segments.
+   */
   readonly leftovers: readonly string[];
 }
 
@@ -51,37 +61,48 @@ export function snapshotName(mark: Pick<SnapshotMark, "index" | "term">): string
   return `snapshot-${String(mark.index).padStart(16, "0")}-${String(mark.term).padStart(16, "0")}`;
 }
 
-/** Advice for a log that cannot be continued. It never says to remove the log alone: a voter without its votes may elect a leader that lacks committed entries. */
+/**
+ * The advice for an unrecoverable log. It never suggests removing only the log, because a voter
+ * that has forgotten its votes may elect a leader that lacks committed entries.
+ */
 export const lostLogRemedy: string =
-  "Restore the directory from a backup of this node; or, if other managers live, remove this node there (`docker node demote`, then `docker node rm --force`), remove the `swarm` directory that holds this log, and join again as a new node.";
+  "Restore the directory from a backup of this node; or, if other managers are running, remove this node there (`docker node demote`, then `docker node rm --force`), remove the `swarm` directory that holds this log, and join again as a new node.";
 
-/** Why this directory cannot be started from, and the two ways out. */
-export function damage(disk: LogDisk, name: string, offset: number, why: string): ShoalError {
+/** Returns the error for a corrupt log, including the two ways to recover. */
+export function corruptLogError(
+  disk: LogDisk,
+  name: string,
+  offset: number,
+  reason: string,
+): ShoalError {
   return failure(
     "internal",
-    `opening the raft log: ${disk.path}/${name} is damaged at byte ${offset}: ${why}. ` +
+    `opening the raft log: ${disk.path}/${name} is damaged at byte ${offset}: ${reason}. ` +
       `Nothing was changed. ${lostLogRemedy}`,
   );
 }
 
-/** Why what is sealed with this key cannot be read. The file may well be whole: it is not called damaged. */
-export function keyMissing(path: string, keyId: string, cipher: LogCipher | null): ShoalError {
-  const held = cipher?.keyIds ?? [];
-  const where =
+/**
+ * Returns the error for data whose key is not available. The file may be intact, so it is not
+ * reported as damaged.
+ */
+export function missingKeyError(path: string, keyId: string, cipher: LogCipher | null): ShoalError {
+  const keyIds = cipher?.keyIds ?? [];
+  const keySource =
     cipher === null
       ? "no key was given"
-      : `${cipher.source} holds ${held.length === 0 ? "no data key" : `data key ${held.join(" and ")}`}`;
+      : `${cipher.source} holds ${keyIds.length === 0 ? "no data key" : `data key ${keyIds.join(" and ")}`}`;
   return failure(
     "internal",
-    `opening the raft log: ${path} is encrypted with data key ${keyId}, and ${where}. ` +
+    `opening the raft log: ${path} is encrypted with data key ${keyId}, and ${keySource}. ` +
       `Nothing was changed. Put back the key file that belongs to this log. ${lostLogRemedy}`,
   );
 }
 
 /**
- * Reads the log in the directory, or null when it is new. Changes nothing on the disk.
- * Throws ShoalError("internal") naming file, byte and remedy when something before the tail is damaged or missing, and
- * naming key and key file when something is sealed with a key that is not at hand.
+ * Reads the log in the directory without changing it. Returns null if there is no log yet. Throws
+ * ShoalError("internal") with the file, offset and remedy if data before the tail is corrupt or
+ * missing, or with the key ID and key file if a key is not available.
  */
 export async function recover(
   disk: LogDisk,
@@ -94,22 +115,25 @@ export async function recover(
   if (segmentNames.length === 0) {
     const orphan = snapshotNames.find((name) => !name.endsWith(".tmp"));
     if (orphan === undefined) return null;
-    throw damage(disk, orphan, 0, "it is a snapshot without any segment of the log beside it");
+    throw corruptLogError(disk, orphan, 0, "there is a snapshot but no log segment");
   }
-  // Old segments go one by one, but a power failure may undo some removals and not others: what lies before a gap is
-  // old, if the snapshot reaches what lies behind it.
+  // Old segments are removed one by one, but a power failure may undo only some of the removals.
+  // Segments before a gap are obsolete, provided that the snapshot covers everything before the
+  // segment after the gap.
   const from = Math.max(
     0,
     segmentNames.findLastIndex(
-      (name, at) => at > 0 && numberOf(name) !== numberOf(segmentNames[at - 1] ?? "") + 1,
+      (name, offset) =>
+        offset > 0 &&
+        parseSegmentNumber(name) !== parseSegmentNumber(segmentNames[offset - 1] ?? "") + 1,
     ),
   );
   const replay = new Replay(disk, cipher);
   for (const name of segmentNames.slice(from)) {
-    await replay.segment(name, numberOf(name), name === segmentNames.at(-1), log);
+    await replay.segment(name, parseSegmentNumber(name), name === segmentNames.at(-1), log);
   }
   const firstName = segmentNames[from] ?? "";
-  replay.checkReach(firstName, from > 0);
+  replay.checkContinuity(firstName, from > 0);
   const snapshot = await readSnapshot(disk, replay.mark, cipher);
   const kept = replay.mark === null ? null : snapshotName(replay.mark);
   return {
@@ -137,26 +161,30 @@ async function readSnapshot(
   try {
     bytes = await disk.read(name);
   } catch (error) {
-    const why = `the snapshot that the log goes on from cannot be read: ${errorMessage(error)}`;
-    throw damage(disk, name, 0, why);
+    const reason = `the log's current snapshot cannot be read: ${errorMessage(error)}`;
+    throw corruptLogError(disk, name, 0, reason);
   }
   const frame = snapshotFrame(bytes);
   if (frame === null || frame.index !== mark.index || frame.term !== mark.term) {
-    throw damage(disk, name, 0, "the snapshot's checksum does not hold");
+    throw corruptLogError(disk, name, 0, "the snapshot's checksum does not match");
   }
   const key = findKey(cipher, frame.keyId);
-  if (key === undefined) throw keyMissing(`${disk.path}/${name}`, frame.keyId ?? "", cipher);
+  if (key === undefined) throw missingKeyError(`${disk.path}/${name}`, frame.keyId ?? "", cipher);
   const snapshot = openSnapshot(frame, key);
-  if (snapshot === null) throw damage(disk, name, 0, changedText(frame.keyId));
+  if (snapshot === null)
+    throw corruptLogError(disk, name, 0, describeDecryptionFailure(frame.keyId));
   return { snapshot, keyId: frame.keyId };
 }
 
-/** A checksum that holds and a key that does not: no accident of a disk. */
-export function changedText(keyId: string | null): string {
-  return `its checksum holds, but data key ${keyId} does not open it: it was put there from another log, or changed on purpose`;
+/**
+ * Describes data that has a valid checksum but cannot be decrypted, which a disk fault cannot
+ * cause.
+ */
+export function describeDecryptionFailure(keyId: string | null): string {
+  return `its checksum is valid, but data key ${keyId} cannot decrypt it: it was copied from another log or deliberately modified`;
 }
 
-/** Runs through the records in order and keeps what they add up to. */
+/** Replays the records in order to rebuild the log's state. */
 class Replay {
   readonly segments: Segment[] = [];
   nextRecord = 1;
@@ -167,12 +195,15 @@ class Replay {
   readonly #disk: LogDisk;
   readonly #cipher: LogCipher | null;
   #hardState: HardState = { term: 0, vote: null, commit: 0 };
-  /** Entries of index base+1, base+2, … */
+  /** The index before the first element of `#entries`. */
   #base = 0;
   #entries: Entry[] = [];
-  /** The segment read last, and where its last good record ends. */
-  #before: { readonly name: string; readonly bytes: Uint8Array; readonly end: number } | null =
-    null;
+  /** The most recently read segment, and the end of its last valid record. */
+  #previousSegment: {
+    readonly name: string;
+    readonly bytes: Uint8Array;
+    readonly end: number;
+  } | null = null;
 
   constructor(disk: LogDisk, cipher: LogCipher | null) {
     this.#disk = disk;
@@ -186,40 +217,41 @@ class Replay {
   async segment(name: string, number: number, last: boolean, log: Log): Promise<void> {
     const bytes = await this.#disk.read(name);
     const first = this.segments.length === 0;
-    const header = this.#header(name, number, bytes, first, last);
+    const header = this.#readHeader(name, number, bytes, first, last);
     this.segments.push({ ...header, name, bytes: bytes.length });
     if (first) {
       this.nextRecord = header.firstRecord;
       this.#base = header.lastIndexBefore;
     } else if (header.firstRecord !== this.nextRecord) {
-      const before = this.segments.at(-2)?.name ?? name;
-      throw damage(
+      const previous = this.segments.at(-2)?.name ?? name;
+      throw corruptLogError(
         this.#disk,
-        before,
+        previous,
         this.writeAt,
-        `record ${this.nextRecord} is missing or broken, though ${name} goes on with record ${header.firstRecord}`,
+        `record ${this.nextRecord} is missing or broken, though ${name} continues with record ${header.firstRecord}`,
       );
     }
-    const key = this.#key(name, header.keyId);
-    let at = SEGMENT_HEADER_BYTES;
+    const key = this.#requireKey(name, header.keyId);
+    let offset = SEGMENT_HEADER_BYTES;
     for (;;) {
-      const frame = frameAt(bytes, at);
+      const frame = frameAt(bytes, offset);
       if (frame === null) break;
       if (frame.number !== this.nextRecord) {
-        const why = `it holds record ${frame.number} where record ${this.nextRecord} belongs`;
-        throw damage(this.#disk, name, at, why);
+        const reason = `it holds record ${frame.number} where record ${this.nextRecord} belongs`;
+        throw corruptLogError(this.#disk, name, offset, reason);
       }
       const record = decodeFrame(frame, key);
-      if (record === null) throw damage(this.#disk, name, at, changedText(header.keyId));
-      this.#record(name, at, record);
-      at = frame.next;
+      if (record === null)
+        throw corruptLogError(this.#disk, name, offset, describeDecryptionFailure(header.keyId));
+      this.#applyRecord(name, offset, record);
+      offset = frame.next;
     }
-    this.writeAt = at;
-    this.#before = { name, bytes, end: at };
-    if (last) this.#tail(name, bytes, at, log);
+    this.writeAt = offset;
+    this.#previousSegment = { name, bytes, end: offset };
+    if (last) this.#checkTail(name, bytes, offset, log);
   }
 
-  #header(
+  #readHeader(
     name: string,
     number: number,
     bytes: Uint8Array,
@@ -228,14 +260,15 @@ class Replay {
   ): SegmentHeader {
     const header = decodeSegmentHeader(bytes);
     if (header !== null && header.number === number) return header;
-    // A segment gets its header with its first record, and either may be torn. Only the last one can be, and only one
-    // without a good record: then nothing in it was ever acknowledged.
-    const untouched =
+    // A segment's header is written together with its first record, so it can be torn. That is
+    // acceptable only for the last segment, and only if it has no valid record, because then
+    // nothing in it was acknowledged.
+    const isUnwritten =
       bytes.length >= SEGMENT_HEADER_BYTES && findRecord(bytes, SEGMENT_HEADER_BYTES, 0) === null;
-    if (!untouched || !last || (first && number !== 1)) {
-      throw damage(this.#disk, name, 0, "the segment's header is broken");
+    if (!isUnwritten || !last || (first && number !== 1)) {
+      throw corruptLogError(this.#disk, name, 0, "the segment's header is broken");
     }
-    this.#checkSealed(name);
+    this.#checkPreviousSegment(name);
     this.headerMissing = true;
     return {
       number,
@@ -246,24 +279,25 @@ class Replay {
   }
 
   /**
-   * A segment is begun when everything in the one before it is durable. So behind that one's last good record there are
-   * only zeros: anything else is a record that was acknowledged and is broken. A whole header of `next` would say so.
+   * Checks that the previous segment has only zeros after its last valid record. A new segment is
+   * started only after the previous one is durable, so any other data is a corrupt, acknowledged
+   * record. An intact header in `next` would have revealed the same problem.
    */
-  #checkSealed(next: string): void {
-    const before = this.#before;
-    if (before === null || usedBytes(before.bytes) <= before.end) return;
-    const why = `record ${this.nextRecord} is broken, though ${next} was begun after it`;
-    throw damage(this.#disk, before.name, before.end, why);
+  #checkPreviousSegment(next: string): void {
+    const previous = this.#previousSegment;
+    if (previous === null || usedBytes(previous.bytes) <= previous.end) return;
+    const reason = `record ${this.nextRecord} is broken, though ${next} was started after it`;
+    throw corruptLogError(this.#disk, previous.name, previous.end, reason);
   }
 
-  #key(name: string, keyId: string | null): LogKey | null {
+  #requireKey(name: string, keyId: string | null): LogKey | null {
     const key = findKey(this.#cipher, keyId);
     if (key === undefined)
-      throw keyMissing(`${this.#disk.path}/${name}`, keyId ?? "", this.#cipher);
+      throw missingKeyError(`${this.#disk.path}/${name}`, keyId ?? "", this.#cipher);
     return key;
   }
 
-  #record(name: string, offset: number, record: LogRecord): void {
+  #applyRecord(name: string, offset: number, record: LogRecord): void {
     this.nextRecord += 1;
     this.#hardState = record.hardState;
     this.mark = record.mark;
@@ -274,8 +308,8 @@ class Replay {
     const first = record.entries[0];
     if (first !== undefined) {
       if (first.index > this.lastIndex + 1) {
-        const why = `its entries begin at ${first.index}, but the log before it ends at ${this.lastIndex}`;
-        throw damage(this.#disk, name, offset, why);
+        const reason = `its entries begin at ${first.index}, but the log before it ends at ${this.lastIndex}`;
+        throw corruptLogError(this.#disk, name, offset, reason);
       }
       if (first.index <= this.#base) {
         this.#base = first.index - 1;
@@ -291,36 +325,52 @@ class Replay {
     }
   }
 
-  /** The rest after the last good record of the last segment: nothing, a torn save, or damage. */
-  #tail(name: string, bytes: Uint8Array, at: number, log: Log): void {
+  /**
+   * Checks the data after the last valid record of the last segment, which is either empty, a torn
+   * save, or corruption.
+   */
+  #checkTail(name: string, bytes: Uint8Array, offset: number, log: Log): void {
     const end = usedBytes(bytes);
-    if (end <= at) return;
-    const later = findRecord(bytes, at, this.nextRecord);
+    if (end <= offset) return;
+    const later = findRecord(bytes, offset, this.nextRecord);
     if (later !== null) {
-      const why = `record ${this.nextRecord} is broken, though there is a good record at byte ${later}`;
-      throw damage(this.#disk, name, at, why);
+      const reason = `record ${this.nextRecord} is broken, though there is a good record at byte ${later}`;
+      throw corruptLogError(this.#disk, name, offset, reason);
     }
-    this.cutBytes = end - at;
+    this.cutBytes = end - offset;
     log.warn(
-      { file: `${this.#disk.path}/${name}`, offset: at, bytes: this.cutBytes },
-      "raft log: cut a torn last save, which was never acknowledged",
+      { file: `${this.#disk.path}/${name}`, offset: offset, bytes: this.cutBytes },
+      "raft log: truncated a torn last save, which was never acknowledged",
     );
   }
 
-  /** The entries must reach back to the snapshot, or to the beginning. */
-  checkReach(firstName: string, afterGap: boolean): void {
+  /**
+   * Checks that the entries continue from the snapshot, or from the start of the log, and reach the
+   * commit index.
+   */
+  checkContinuity(firstName: string, afterGap: boolean): void {
     const covered = this.mark === null ? 0 : this.mark.index;
     if (this.#base > covered && afterGap) {
-      const missing = segmentName(numberOf(firstName) - 1);
-      throw damage(this.#disk, missing, 0, "this segment is missing, though there are later ones");
+      const missing = segmentName(parseSegmentNumber(firstName) - 1);
+      throw corruptLogError(
+        this.#disk,
+        missing,
+        0,
+        "this segment is missing, though there are later ones",
+      );
     }
     if (this.#base > covered) {
-      const why = `entries ${covered + 1} to ${this.#base} are missing: segments before this one are gone`;
-      throw damage(this.#disk, firstName, 0, why);
+      const reason = `entries ${covered + 1} to ${this.#base} are missing: segments before this one are gone`;
+      throw corruptLogError(this.#disk, firstName, 0, reason);
     }
     if (this.#hardState.commit > Math.max(this.lastIndex, covered)) {
-      const why = `entry ${this.#hardState.commit} was committed, but the log ends at ${this.lastIndex}`;
-      throw damage(this.#disk, this.segments.at(-1)?.name ?? firstName, this.writeAt, why);
+      const reason = `entry ${this.#hardState.commit} was committed, but the log ends at ${this.lastIndex}`;
+      throw corruptLogError(
+        this.#disk,
+        this.segments.at(-1)?.name ?? firstName,
+        this.writeAt,
+        reason,
+      );
     }
   }
 
@@ -329,24 +379,27 @@ class Replay {
   }
 }
 
-/** Bytes before the zeros that end a segment. */
+/** Returns the length of a segment without its trailing zeros. */
 export function usedBytes(bytes: Uint8Array): number {
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end -= 1;
   return end;
 }
 
-/** Where a whole record numbered from `number` on begins, at or after `from`; records lie at multiples of 8 bytes. */
+/**
+ * Returns the offset of the first valid record at or after `from` whose number is at least
+ * `number`, or null. Records are aligned to 8 bytes.
+ */
 export function findRecord(bytes: Uint8Array, from: number, number: number): number | null {
-  for (let at = Math.ceil(from / 8) * 8; at < bytes.length; at += 8) {
-    // Cheap before dear: most of a segment is zeros.
-    if (bytes[at] === 0) continue;
-    const found = frameAt(bytes, at);
-    if (found !== null && found.number >= number) return at;
+  for (let offset = Math.ceil(from / 8) * 8; offset < bytes.length; offset += 8) {
+    // Skip zeros cheaply, because they make up most of a segment.
+    if (bytes[offset] === 0) continue;
+    const found = frameAt(bytes, offset);
+    if (found !== null && found.number >= number) return offset;
   }
   return null;
 }
 
-export function numberOf(name: string): number {
+export function parseSegmentNumber(name: string): number {
   return Number(name.slice("segment-".length));
 }

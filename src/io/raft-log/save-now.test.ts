@@ -1,4 +1,7 @@
-/** Goal: what saveNow() says it saved is durable on return, and one log with what save() saves; else it did nothing. */
+/**
+ * Tests that `saveNow` either makes a change durable before it returns, in the same log as `save`,
+ * or does nothing.
+ */
 import { describe, expect, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
 import { storageSuite } from "../../raft/testing/storage-suite.ts";
@@ -10,7 +13,7 @@ import { openDataKeyCipher } from "./data-key-cipher.ts";
 import { openLogOn } from "./raft-log.ts";
 import type { RaftLog } from "./segmented-log.ts";
 
-/** Small, so that a handful of saves rotates. */
+/** The segments are small, so that a few saves cause a rotation. */
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };
 const modes: readonly (readonly [string, LogCipher | null])[] = [
   ["plain", null],
@@ -23,7 +26,7 @@ describe.each(modes)("%s", (mode, cipher) => {
     return {
       open: async () => {
         disk.isQuick = true;
-        return inPlace(await openLogOn(disk, silentLog, { ...SMALL, cipher }));
+        return preferSaveNow(await openLogOn(disk, silentLog, { ...SMALL, cipher }));
       },
       remove: async () => {},
       failNext: () => {
@@ -43,7 +46,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
     snapshot: null,
   });
 
-  test("is durable on return, and goes on in one log with save()", async () => {
+  test("is durable on return and can be mixed with save()", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     disk.isQuick = true;
@@ -57,11 +60,11 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
       expect(state.hardState).toEqual(next.hardState);
     }
     await log.close();
-    // The rest is a segment's first record or was not asked for.
+    // The other saves either started a new segment or did not use saveNow().
     expect(now).toBeGreaterThan(15);
   });
 
-  test("does nothing when it would take long, or cannot know", async () => {
+  test("does nothing if the save would or might be slow", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     expect(log.saveNow?.(change(entry(1))), "a device that is not quick").toBe(false);
@@ -85,7 +88,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
     expect((await loaded(disk, cipher)).entries).toEqual([entry(1), entry(2), entry(3)]);
   });
 
-  test("a sync that fails there ends the log for ever", async () => {
+  test("a failed sync disables the log permanently", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     disk.isQuick = true;
@@ -97,8 +100,10 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
   });
 });
 
-/** The log as a driver uses it that others wait for. */
-function inPlace(log: RaftLog): Storage {
+/**
+ * Wraps the log so that saves use `saveNow` where possible, as a driver with waiting clients does.
+ */
+function preferSaveNow(log: RaftLog): Storage {
   return {
     load: () => log.load(),
     async save(change) {

@@ -1,6 +1,7 @@
 /**
- * Writing the Raft log. Saves that arrive while a sync runs become one record, one write and one sync when it ends;
- * a failed write or sync ends the log for ever. Snapshots are written beside the saves, not between them.
+ * Writes the Raft log. Saves that arrive during a sync are combined into one record, which takes
+ * one write and one sync. A failed write or sync disables the log permanently. Snapshots are
+ * written concurrently with saves and do not block them.
  */
 import { assert, present } from "../../lib/assert.ts";
 import { type ErrorCode, errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
@@ -18,35 +19,42 @@ import {
 import type { LogDisk, LogFile } from "./log-disk.ts";
 import { pruneOldSnapshots, retireSnapshot } from "./old-snapshots.ts";
 import { type Recovered, type Segment, SPARE_NAME, segmentName, snapshotName } from "./recovery.ts";
-import { encodingSnapshot } from "./snapshot.ts";
-import { bytesOf, groupOf, type SaveChange } from "./sync/group.ts";
+import { encodeSnapshotInSlices } from "./snapshot.ts";
+import { estimateSaveBytes, mergeSaves, type SaveChange } from "./sync/group.ts";
 
 export interface RaftLog extends Storage {
   /**
-   * Whether `bytes` more can be proposed with the disk as it is. False when the device is nearly full (or the log has
-   * failed): refuse new work then. What is under way still fits into the segment that is allocated ahead.
+   * Returns true if the disk has space for proposals of `bytes` more bytes. If the device is nearly
+   * full or the log has failed, the caller must refuse new work. Work in flight still fits into the
+   * preallocated segment.
    */
   roomFor(bytes: number): Promise<boolean>;
   /**
-   * Index of the last entry that is not sealed with the current data key; null when there is none. While it is not
-   * null, the old key stays in the key file; a snapshot of this index or later ends that.
+   * Returns the index of the last entry that is not encrypted with the current data key, or null if
+   * there is none. The old key stays in the key file until a snapshot covers that index.
    */
   staleThrough(): number | null;
   /**
-   * Seals what comes from now on with a new data key. Resolves when the new key is durable in the key file.
-   * Rejects with ShoalError "failed-precondition" while the last rotation is not finished, "unavailable" when the key
-   * file cannot be written (then nothing changed).
+   * Switches to a new data key for all further writes, and resolves when it is durable in the key
+   * file. Rejects with ShoalError "failed-precondition" if the previous rotation has not finished.
+   * Rejects with "unavailable", without changing anything, if the key file cannot be written.
    */
   rotateKey(): Promise<void>;
 }
 
-/** Saves and compactions that may wait for their turn; the driver bounds them by bytes long before. */
+/**
+ * The maximum number of queued saves and compactions. The driver's limit on bytes applies long
+ * before this one.
+ */
 export const WAITING_MAX = 1024;
-/** Compactions that may wait for each other. */
+/** The maximum number of queued compactions. */
 const COMPACTIONS_MAX = 4;
-/** Bytes of saves that become one record, about: what is encoded in one go holds the event loop. One save may be larger. */
+/**
+ * The approximate maximum size of the saves in one record, because encoding a record blocks the
+ * event loop. A single save may be larger.
+ */
 export const GROUP_BYTES_MAX: number = 2 * 1024 * 1024;
-/** Bytes of the buffer that records are encoded in; a larger record gets one of its own. */
+/** The size of the reusable encoding buffer. A larger record gets its own buffer. */
 const BUFFER_BYTES = 256 * 1024;
 
 export interface WriterOptions {
@@ -54,28 +62,28 @@ export interface WriterOptions {
   readonly freeMarginBytes: number;
   readonly unlock: () => Promise<void>;
   readonly cipher: LogCipher | null;
-  /** Resolves in a later turn of the event loop: between the slices of long work. */
+  /** Yields to the event loop. Called between the slices of a long operation. */
   readonly nextTurn: () => Promise<void>;
-  /** Number of replaced snapshots that stay on the disk. */
+  /** Returns how many superseded snapshots to keep on disk. */
   readonly oldSnapshotsMax: () => number;
 }
-interface Settled {
+interface Completion {
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
 }
-interface WaitingSave extends Settled {
+interface QueuedSave extends Completion {
   readonly kind: "save";
   readonly change: SaveChange;
 }
-interface WaitingJob extends Settled {
+interface QueuedJob extends Completion {
   readonly kind: "job";
-  readonly doing: string;
+  readonly description: string;
   readonly run: () => Promise<void>;
 }
-type Waiting = WaitingSave | WaitingJob;
+type QueuedOperation = QueuedSave | QueuedJob;
 
-/** Name of a save in error messages. */
-const saving = "saving the raft log";
+/** The description of a save in error messages. */
+const saveDescription = "saving the raft log";
 
 export class SegmentedLog implements RaftLog {
   readonly #disk: LogDisk;
@@ -90,28 +98,41 @@ export class SegmentedLog implements RaftLog {
   #nextRecord: number;
   #lastIndex: number;
   #mark: SnapshotMark | null;
-  /** The key that sealed the snapshot of the last durable mark: it is needed until the next mark is durable. */
+  /**
+   * The key that encrypts the snapshot of the last durable mark. It is needed until the next mark
+   * is durable.
+   */
   #snapshotKeyId: string | null;
   #hardState: HardState;
-  /** The commit index moved and no record says so yet. */
+  /** Whether the commit index has advanced since the last record was written. */
   #commitUnsaved = false;
-  /** Set for ever by the first failure: after a failed sync nobody knows what the device holds. */
-  #dead: ShoalError | null = null;
+  /**
+   * Set permanently by the first failure, because the device's contents are unknown after a failed
+   * sync.
+   */
+  #fatalError: ShoalError | null = null;
   #closed = false;
-  /** In order. The first ones are not in it any more while they are worked on. */
-  #waiting: Waiting[] = [];
+  /** The queued operations, in order. An operation leaves the queue when it starts. */
+  #queue: QueuedOperation[] = [];
   #working = false;
-  /** Resolves when the last compaction asked for has ended. */
+  /** Resolves when the most recently requested compaction has finished. */
   #compaction: Promise<void> = Promise.resolve();
   #compactions = 0;
-  /** Resolves when everything that was replaced is removed; one removal after the other, oldest first. */
+  /**
+   * Resolves when all superseded files have been removed. Removals run in sequence, oldest first.
+   */
   #removal: Promise<void> = Promise.resolve();
   #removals = 0;
-  /** The segment allocated ahead, or null when there is none; resolves to its bytes, 0 when it could not be made. */
+  /**
+   * The preallocated segment, or null if there is none. Resolves to its size, or to 0 if it could
+   * not be created.
+   */
   #spare: Promise<number> | null = null;
-  /** The key file is being written: two of these at once would each forget what the other one did. */
+  /** Whether the key file is being written. Two concurrent updates would overwrite each other. */
   #changingKeys = false;
-  /** The segment allocated ahead is being put to use; nobody else may make one. */
+  /**
+   * Whether the preallocated segment is being activated, during which no new one may be created.
+   */
   #rotating = false;
 
   constructor(disk: LogDisk, log: Log, found: Recovered, file: LogFile, options: WriterOptions) {
@@ -129,14 +150,17 @@ export class SegmentedLog implements RaftLog {
     this.#snapshotKeyId = found.snapshotKeyId;
     this.#hardState = found.state.hardState;
     this.#spare = this.#makeSpare();
-    // Remove files that a compaction before the stop left, and a key that is not needed any more.
-    this.#remove(this.#unneeded(), null);
+    // Remove any files and key that a compaction left behind before the last shutdown.
+    this.#remove(this.#countObsoleteSegments(), null);
   }
 
-  /** The state that the log held when it was opened. Once: the log keeps no entries in memory. */
+  /**
+   * Returns the state that the log held when it was opened. It can be called only once, because the
+   * log keeps no entries in memory.
+   */
   async load(): Promise<SavedState> {
     this.#assertOpen();
-    const state = present(this.#loaded, "what was loaded, before it is loaded again");
+    const state = present(this.#loaded, "the recovered state, which can be loaded only once");
     this.#loaded = null;
     return state;
   }
@@ -144,36 +168,39 @@ export class SegmentedLog implements RaftLog {
   save(change: SaveChange): Promise<void> {
     this.#assertOpen();
     return new Promise((resolve, reject) => {
-      this.#wait({ kind: "save", change, resolve, reject });
+      this.#enqueue({ kind: "save", change, resolve, reject });
     });
   }
 
-  /** One small record into the segment that is written, and its sync in place, where the device is steadily quick. */
+  /**
+   * Writes one small record to the active segment and syncs it on the event loop, if the device has
+   * been consistently fast. Returns false if it did nothing.
+   */
   saveNow(change: SaveChange): boolean {
     this.#assertOpen();
-    if (this.#dead !== null) throw this.#dead;
+    if (this.#fatalError !== null) throw this.#fatalError;
     const isSmall = change.snapshot === null && change.entries.length <= 1;
-    const isAlone = !this.#working && this.#waiting.length === 0;
-    if (!isSmall || !isAlone || !this.#file.isQuick()) return false;
-    const group = groupOf([change], this.#hardState, this.#lastIndex);
-    if (group.entries.length === 0 && !group.promises) return false;
-    const record = this.#recordOf(group.hardState, group.entries, false);
+    const isIdle = !this.#working && this.#queue.length === 0;
+    if (!isSmall || !isIdle || !this.#file.isQuick()) return false;
+    const group = mergeSaves([change], this.#hardState, this.#lastIndex);
+    if (group.entries.length === 0 && !group.termOrVoteChanged) return false;
+    const record = this.#buildRecord(group.hardState, group.entries, false);
     if (!this.#fits(record)) return false;
     this.#hardState = group.hardState;
     this.#lastIndex = group.lastIndex;
     try {
       const bytes = this.#write(record, null);
       this.#file.syncNow();
-      this.#written(bytes);
+      this.#advance(bytes);
     } catch (error) {
-      throw this.#die(saving, error);
+      throw this.#fail(saveDescription, error);
     }
     return true;
   }
 
   compact(snapshot: Snapshot, keepFrom: number): Promise<void> {
     this.#assertOpen();
-    assert(keepFrom <= snapshot.index + 1, "every forgotten entry is in the snapshot");
+    assert(keepFrom <= snapshot.index + 1, "every discarded entry is in the snapshot");
     assert(this.#compactions < COMPACTIONS_MAX, "the driver waits for its compactions");
     this.#compactions += 1;
     const run = this.#compaction.then(() => this.#compactNow(snapshot, keepFrom));
@@ -186,19 +213,19 @@ export class SegmentedLog implements RaftLog {
   }
 
   async roomFor(bytes: number): Promise<boolean> {
-    if (this.#dead !== null || this.#closed) return false;
+    if (this.#fatalError !== null || this.#closed) return false;
     const free = await this.#disk.freeBytes();
     if (free < bytes + this.#options.freeMarginBytes) return false;
     if (this.#rotating) return true;
     const spare = this.#spare;
     if (spare !== null && (await spare) > 0) return true;
-    // The disk was full once and is not any more: allocate ahead again before more is promised.
+    // The disk was full but has space again. Preallocate a segment before accepting more work.
     if (this.#spare === spare && !this.#rotating) this.#spare = this.#makeSpare();
     return this.#spare === null || (await this.#spare) > 0;
   }
 
   staleThrough(): number | null {
-    const entries = this.#staleEntries();
+    const entries = this.#lastStaleIndex();
     if (this.#mark === null || this.#snapshotKeyId === this.#currentKeyId()) return entries;
     return Math.max(entries ?? 0, this.#mark.index);
   }
@@ -210,7 +237,7 @@ export class SegmentedLog implements RaftLog {
     if (cipher.previous !== null || this.#changingKeys) {
       throw failure(
         "failed-precondition",
-        `changing the data key of ${this.#disk.path}: the last change is not finished; it is when a snapshot covers entry ${this.staleThrough() ?? 0}. Try again then.`,
+        `changing the data key of ${this.#disk.path}: the last change is not finished; it finishes when a snapshot covers entry ${this.staleThrough() ?? 0}. Try again then.`,
       );
     }
     this.#changingKeys = true;
@@ -219,7 +246,7 @@ export class SegmentedLog implements RaftLog {
     } catch (error) {
       throw failure(
         "unavailable",
-        `changing the data key of ${this.#disk.path}: ${errorMessage(error)}; the key is what it was`,
+        `changing the data key of ${this.#disk.path}: ${errorMessage(error)}; the key is unchanged`,
         error,
       );
     } finally {
@@ -232,12 +259,13 @@ export class SegmentedLog implements RaftLog {
     this.#closed = true;
     try {
       await this.#compaction;
-      await this.#inTurn("closing the raft log", async () => {
+      await this.#enqueueJob("closing the raft log", async () => {
         if (this.#commitUnsaved) await this.#append([], false);
       });
     } catch (error) {
-      // The log says what failed; a commit index that is not kept is learned again.
-      if (error !== this.#dead) throw error;
+      // The failure has already been logged, and an unsaved commit index is learned again after a
+      // restart.
+      if (error !== this.#fatalError) throw error;
     } finally {
       await this.#removal;
       await this.#spare;
@@ -246,67 +274,73 @@ export class SegmentedLog implements RaftLog {
     }
   }
 
-  #inTurn(doing: string, run: () => Promise<void>): Promise<void> {
+  #enqueueJob(description: string, run: () => Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#wait({ kind: "job", doing, run, resolve, reject });
+      this.#enqueue({ kind: "job", description, run, resolve, reject });
     });
   }
 
-  #wait(what: Waiting): void {
-    if (this.#dead !== null) {
-      what.reject(this.#dead);
+  #enqueue(operation: QueuedOperation): void {
+    if (this.#fatalError !== null) {
+      operation.reject(this.#fatalError);
       return;
     }
-    assert(this.#waiting.length < WAITING_MAX, "the driver waits for its saves");
-    this.#waiting.push(what);
-    if (!this.#working) void this.#work();
+    assert(this.#queue.length < WAITING_MAX, "the driver waits for its saves");
+    this.#queue.push(operation);
+    if (!this.#working) void this.#processQueue();
   }
 
-  /** Works off what waits. Never rejects: failures go to those who wait. */
-  async #work(): Promise<void> {
+  /** Processes the queue. Never rejects, because failures are passed to the queued callers. */
+  async #processQueue(): Promise<void> {
     this.#working = true;
     for (;;) {
       const group = this.#takeGroup();
       const [first] = group;
       if (first === undefined) break;
       try {
-        if (this.#dead !== null) throw this.#dead;
+        if (this.#fatalError !== null) throw this.#fatalError;
         if (first.kind === "job") await first.run();
-        else await this.#saveGroup(group.flatMap((it) => (it.kind === "save" ? [it.change] : [])));
+        else
+          await this.#saveGroup(
+            group.flatMap((item) => (item.kind === "save" ? [item.change] : [])),
+          );
       } catch (error) {
-        const dead = this.#die(first.kind === "job" ? first.doing : saving, error);
-        for (const { reject } of group) reject(dead);
+        const fatalError = this.#fail(
+          first.kind === "job" ? first.description : saveDescription,
+          error,
+        );
+        for (const { reject } of group) reject(fatalError);
         continue;
       }
-      // The callers hear of it after the next write is under way: the device is not left waiting.
+      // The callers resume only after the next write has started, so the device is not left idle.
       for (const { resolve } of group) resolve();
     }
     this.#working = false;
   }
 
-  /** The next job, or the saves that can be one record. */
-  #takeGroup(): Waiting[] {
+  /** Dequeues the next job, or as many saves as fit into one record. */
+  #takeGroup(): QueuedOperation[] {
     let count = 0;
     let bytes = 0;
-    for (const next of this.#waiting) {
-      const alone = next.kind === "job" || next.change.snapshot !== null;
-      if (count > 0 && alone) break;
-      if (next.kind === "save") bytes += bytesOf(next.change);
+    for (const next of this.#queue) {
+      const mustRunAlone = next.kind === "job" || next.change.snapshot !== null;
+      if (count > 0 && mustRunAlone) break;
+      if (next.kind === "save") bytes += estimateSaveBytes(next.change);
       if (count > 0 && bytes > this.#groupBytesMax) break;
       count += 1;
-      if (alone) break;
+      if (mustRunAlone) break;
     }
-    return this.#waiting.splice(0, count);
+    return this.#queue.splice(0, count);
   }
 
   async #saveGroup(changes: readonly SaveChange[]): Promise<void> {
-    const [only] = changes;
-    const snapshot = only?.snapshot ?? null;
+    const [firstChange] = changes;
+    const snapshot = firstChange?.snapshot ?? null;
     const before = this.#hardState;
     const keyId = snapshot === null ? null : await this.#writeSnapshot(snapshot);
-    const group = groupOf(changes, before, snapshot?.index ?? this.#lastIndex);
+    const group = mergeSaves(changes, before, snapshot?.index ?? this.#lastIndex);
     this.#hardState = group.hardState;
-    if (group.entries.length === 0 && snapshot === null && !group.promises) {
+    if (group.entries.length === 0 && snapshot === null && !group.termOrVoteChanged) {
       this.#commitUnsaved ||= group.hardState.commit !== before.commit;
       return;
     }
@@ -321,14 +355,17 @@ export class SegmentedLog implements RaftLog {
     this.#remove(this.#segments.length - 1, replaced);
   }
 
-  /** One compaction; no other one runs. Its snapshot may fail for want of room without harm: the log still holds everything it would cover. */
+  /**
+   * Runs one compaction, never concurrently with another. It is harmless if its snapshot fails for
+   * lack of space, because the log still holds all of the entries.
+   */
   async #compactNow(snapshot: Snapshot, keepFrom: number): Promise<void> {
-    if (this.#dead !== null) throw this.#dead;
-    // A newer snapshot came from the leader while this one was made.
+    if (this.#fatalError !== null) throw this.#fatalError;
+    // The leader may have sent a newer snapshot while this one was being created.
     const superseded = (): boolean => this.#mark !== null && snapshot.index <= this.#mark.index;
     if (superseded()) return;
     const keyId = await this.#writeOwnSnapshot(snapshot);
-    await this.#inTurn("compacting the raft log", async () => {
+    await this.#enqueueJob("compacting the raft log", async () => {
       if (superseded()) {
         this.#remove(0, snapshot);
         return;
@@ -336,29 +373,30 @@ export class SegmentedLog implements RaftLog {
       assert(snapshot.index <= this.#lastIndex, "a snapshot covers entries of this log");
       const replaced = this.#mark;
       let kept = Math.max(keepFrom, replaced?.keepFrom ?? 1);
-      // A rotation of the key ends with the snapshot that covers its last entry: what slow followers may still want is in memory.
-      const stale = this.#staleEntries();
+      // Drop the entries that use the old key once the snapshot covers them, which completes the
+      // key rotation. Slow followers can still get them from memory.
+      const stale = this.#lastStaleIndex();
       if (stale !== null && stale <= snapshot.index) kept = Math.max(kept, stale + 1);
       this.#mark = { index: snapshot.index, term: snapshot.term, keepFrom: kept };
       await this.#append([], false);
       this.#snapshotKeyId = keyId;
-      this.#remove(this.#unneeded(), replaced);
+      this.#remove(this.#countObsoleteSegments(), replaced);
     });
     await this.#removal;
-    if (this.#dead !== null) throw this.#dead;
+    if (this.#fatalError !== null) throw this.#fatalError;
   }
 
-  #die(doing: string, error: unknown): ShoalError {
-    if (this.#dead !== null) return this.#dead;
+  #fail(description: string, error: unknown): ShoalError {
+    if (this.#fatalError !== null) return this.#fatalError;
     const full = isFull(error);
     const code: ErrorCode = full ? "unavailable" : "internal";
     const advice = full
       ? "free space on that device and start the manager again"
-      : "what the device holds is not known now; check the device and start the manager again";
-    const message = `${doing} in ${this.#disk.path}: ${errorMessage(error)}. This manager stops: ${advice}.`;
+      : "the contents of the device are now unknown; check the device and start the manager again";
+    const message = `${description} in ${this.#disk.path}: ${errorMessage(error)}. This manager stops: ${advice}.`;
     this.#log.error({ directory: this.#disk.path, error: errorMessage(error) }, "raft log failed");
-    this.#dead = failure(code, message, error);
-    return this.#dead;
+    this.#fatalError = failure(code, message, error);
+    return this.#fatalError;
   }
 
   #assertOpen(): void {
@@ -369,69 +407,87 @@ export class SegmentedLog implements RaftLog {
     return this.#options.cipher?.current.id ?? null;
   }
 
-  /** Index of the last entry in a segment that is not sealed with the current key; null when there is no such segment. */
-  #staleEntries(): number | null {
+  /**
+   * Returns the last entry index of the segments that do not use the current key, or null if there
+   * are none.
+   */
+  #lastStaleIndex(): number | null {
     const current = this.#currentKeyId();
-    const fresh = this.#segments.findLastIndex((segment) => segment.keyId !== current) + 1;
-    return fresh === 0 ? null : (this.#segments[fresh]?.lastIndexBefore ?? this.#lastIndex);
+    const firstCurrentIndex =
+      this.#segments.findLastIndex((segment) => segment.keyId !== current) + 1;
+    return firstCurrentIndex === 0
+      ? null
+      : (this.#segments[firstCurrentIndex]?.lastIndexBefore ?? this.#lastIndex);
   }
 
-  /** One record, one write, one sync. Synchronous up to the sync unless a new segment is begun. */
+  /**
+   * Appends one record with one write and one sync. It runs synchronously up to the sync, unless it
+   * starts a new segment.
+   */
   async #append(entries: LogRecord["entries"], install: boolean): Promise<void> {
-    const record = this.#recordOf(this.#hardState, entries, install);
+    const record = this.#buildRecord(this.#hardState, entries, install);
     let header: Uint8Array | null = null;
     if (!this.#fits(record)) {
       const first = entries[0];
       const before = first === undefined || install ? this.#lastIndex : first.index - 1;
-      const most = recordBytes(record, this.#options.cipher?.current ?? null);
-      header = await this.#nextSegment(SEGMENT_HEADER_BYTES + most, before);
+      const recordSize = recordBytes(record, this.#options.cipher?.current ?? null);
+      header = await this.#nextSegment(SEGMENT_HEADER_BYTES + recordSize, before);
     }
     const bytes = this.#write(record, header);
-    // One entry, and nobody behind it: who has one write at a time has nothing else to do meanwhile.
-    const patient = entries.length <= 1 && this.#waiting.length === 0;
-    await this.#file.sync(patient);
-    this.#written(bytes);
+    // With at most one entry and an empty queue, there is nothing else to do meanwhile, so the sync
+    // may block briefly.
+    const mayBlock = entries.length <= 1 && this.#queue.length === 0;
+    await this.#file.sync(mayBlock);
+    this.#advance(bytes);
   }
 
-  #recordOf(hardState: HardState, entries: LogRecord["entries"], install: boolean): LogRecord {
+  #buildRecord(hardState: HardState, entries: LogRecord["entries"], install: boolean): LogRecord {
     return { number: this.#nextRecord, hardState, mark: this.#mark, install, entries };
   }
 
-  /** Whether `record` goes into the segment that is written. */
+  /** Returns true if `record` can be written to the active segment. */
   #fits(record: LogRecord): boolean {
-    const { bytes: size, keyId } = last(this.#segments);
+    const { bytes: size, keyId } = activeSegment(this.#segments);
     if (keyId !== this.#currentKeyId()) return false;
-    return this.#writeAt + recordBytes(record, this.#keyOfLast()) <= size;
+    return this.#writeAt + recordBytes(record, this.#activeSegmentKey()) <= size;
   }
 
-  /** Hands `record` to the system, behind the header of a segment that it is the first of. Returns its bytes. */
+  /**
+   * Writes `record` without syncing, preceded by the segment's header if it is the first record.
+   * Returns the record's size.
+   */
   #write(record: LogRecord, header: Uint8Array | null): number {
-    const key = this.#keyOfLast();
+    const key = this.#activeSegmentKey();
     const bytes = recordBytes(record, key);
-    const lead = header === null ? 0 : header.length;
-    const whole = lead + bytes;
+    const headerBytes = header === null ? 0 : header.length;
+    const totalBytes = headerBytes + bytes;
     const buffer =
-      whole <= this.#buffer.length ? this.#buffer.subarray(0, whole) : new Uint8Array(whole);
+      totalBytes <= this.#buffer.length
+        ? this.#buffer.subarray(0, totalBytes)
+        : new Uint8Array(totalBytes);
     if (header !== null) buffer.set(header);
-    encodeRecord(record, buffer.subarray(lead), key);
-    this.#file.write(buffer, this.#writeAt - lead);
+    encodeRecord(record, buffer.subarray(headerBytes), key);
+    this.#file.write(buffer, this.#writeAt - headerBytes);
     return bytes;
   }
 
-  /** The record of so many bytes is durable. */
-  #written(bytes: number): void {
+  /** Advances the write position after a record of `bytes` bytes has become durable. */
+  #advance(bytes: number): void {
     this.#writeAt += bytes;
     this.#nextRecord += 1;
     this.#commitUnsaved = false;
   }
 
-  #keyOfLast(): LogKey | null {
-    const key = findKey(this.#options.cipher, last(this.#segments).keyId);
-    assert(key !== undefined, "the key of the segment that is written is at hand");
+  #activeSegmentKey(): LogKey | null {
+    const key = findKey(this.#options.cipher, activeSegment(this.#segments).keyId);
+    assert(key !== undefined, "the key of the active segment is available");
     return key;
   }
 
-  /** Goes on in a new segment of at least `bytes`; returns its header, yet to be written. */
+  /**
+   * Starts a new segment of at least `bytes` bytes. Returns its header, which the caller must
+   * write.
+   */
   async #nextSegment(bytes: number, lastIndexBefore: number): Promise<Uint8Array> {
     const spare = this.#spare ?? this.#makeSpare();
     this.#spare = null;
@@ -441,7 +497,7 @@ export class SegmentedLog implements RaftLog {
       size = Math.max(bytes, this.#options.segmentBytes);
       await this.#disk.create(SPARE_NAME, new Uint8Array(0), size);
     }
-    const number = last(this.#segments).number + 1;
+    const number = activeSegment(this.#segments).number + 1;
     const name = segmentName(number);
     await this.#disk.rename(SPARE_NAME, name);
     await this.#disk.syncDirectory();
@@ -457,7 +513,10 @@ export class SegmentedLog implements RaftLog {
     return encodeSegmentHeader(header);
   }
 
-  /** Allocates the next segment. Never rejects: without one, roomFor() says no and rotation tries again. */
+  /**
+   * Preallocates the next segment. Never rejects. After a failure, `roomFor` returns false and the
+   * next rotation tries again.
+   */
   async #makeSpare(): Promise<number> {
     const size = this.#options.segmentBytes;
     try {
@@ -468,17 +527,20 @@ export class SegmentedLog implements RaftLog {
         { directory: this.#disk.path, bytes: size, error: errorMessage(error) },
         "raft log: could not allocate the next segment; new work is refused until there is room",
       );
-      // Half of it would only keep the device full.
+      // A partial file would only keep the device full.
       await this.#removeOrWarn(SPARE_NAME);
       return 0;
     }
   }
 
-  /** Written whole under another name first, so that a file of the right name is never half. Returns the key's id that seals it. */
+  /**
+   * Writes a snapshot under a temporary name and renames it, so that a snapshot file is never
+   * incomplete. Returns the ID of the key that encrypts it.
+   */
   async #writeSnapshot(snapshot: Snapshot): Promise<string | null> {
     const name = snapshotName(snapshot);
     const key = this.#options.cipher?.current ?? null;
-    const bytes = await this.#inSlices(encodingSnapshot(snapshot, key));
+    const bytes = await this.#inSlices(encodeSnapshotInSlices(snapshot, key));
     await this.#disk.create(`${name}.tmp`, bytes, bytes.length);
     await this.#disk.rename(`${name}.tmp`, name);
     await this.#disk.syncDirectory();
@@ -497,7 +559,7 @@ export class SegmentedLog implements RaftLog {
     try {
       return await this.#writeSnapshot(snapshot);
     } catch (error) {
-      if (!isFull(error)) throw this.#die("writing a snapshot of the raft log", error);
+      if (!isFull(error)) throw this.#fail("writing a snapshot of the raft log", error);
       await this.#removeOrWarn(`${snapshotName(snapshot)}.tmp`);
       throw failure(
         "unavailable",
@@ -507,42 +569,46 @@ export class SegmentedLog implements RaftLog {
     }
   }
 
-  /** For files that nothing depends on: that one stays behind is worth a word, not a failure. */
+  /** Removes a file that nothing depends on. A failure is only logged. */
   async #removeOrWarn(name: string): Promise<void> {
     try {
       await this.#disk.remove(name);
     } catch (error) {
       this.#log.warn(
         { file: `${this.#disk.path}/${name}`, error: errorMessage(error) },
-        "raft log: leftover",
+        "raft log: failed to remove an unneeded file",
       );
     }
   }
 
-  /** How many of the first segments hold nothing that is needed: entries before the kept ones only. */
-  #unneeded(): number {
+  /** Returns how many leading segments contain only entries before the first one to keep. */
+  #countObsoleteSegments(): number {
     const keepFrom = this.#mark?.keepFrom ?? 1;
     const next = this.#segments.findIndex((segment) => segment.lastIndexBefore >= keepFrom);
     const unneeded = (next < 0 ? this.#segments.length : next) - 1;
-    // A segment that was begun and has no record yet says nothing: term, vote and snapshot stand in the one before it.
-    const begun = this.#nextRecord === last(this.#segments).firstRecord ? 1 : 0;
-    return Math.max(0, Math.min(unneeded, this.#segments.length - 1 - begun));
+    // If the last segment has no record yet, keep the one before it, which holds the term, vote and
+    // snapshot mark.
+    const emptySegments = this.#nextRecord === activeSegment(this.#segments).firstRecord ? 1 : 0;
+    return Math.max(0, Math.min(unneeded, this.#segments.length - 1 - emptySegments));
   }
 
-  /** Removes the first `count` segments and retires this snapshot, after what is being removed; then the old key, when nothing is sealed with it. */
+  /**
+   * Queues the removal of the first `count` segments and the retirement of `snapshot`. The old key
+   * is then retired if nothing uses it any more.
+   */
   #remove(count: number, snapshot: Pick<SnapshotMark, "index" | "term"> | null): void {
     const keep = this.#options.oldSnapshotsMax();
     const names = this.#segments.splice(0, count).map((segment) => segment.name);
     this.#removals += 1;
     this.#removal = this.#removal
       .then(async () => {
-        if (this.#dead !== null) return;
+        if (this.#fatalError !== null) return;
         for (const name of names) await this.#disk.remove(name);
         if (snapshot !== null) await retireSnapshot(this.#disk, snapshotName(snapshot), keep);
         if (names.length > 0 || snapshot !== null) await this.#disk.syncDirectory();
       })
       .catch((error: unknown) => {
-        this.#die("removing what was replaced in the raft log", error);
+        this.#fail("removing superseded files of the raft log", error);
       })
       .then(async () => {
         this.#removals -= 1;
@@ -550,21 +616,24 @@ export class SegmentedLog implements RaftLog {
       });
   }
 
-  /** Only when what it sealed is durably gone: else a power failure would bring back a file that nothing opens. */
+  /**
+   * Retires the old key, but only after the removal of its files is durable. Otherwise a power
+   * failure could restore a file that cannot be decrypted.
+   */
   async #retireKey(): Promise<void> {
     const { cipher } = this.#options;
-    if (this.#dead !== null || cipher === null || cipher.previous === null) return;
+    if (this.#fatalError !== null || cipher === null || cipher.previous === null) return;
     if (this.#changingKeys || this.staleThrough() !== null) return;
     this.#changingKeys = true;
     try {
-      // Old snapshots may be sealed with this key, and could not be read without it.
+      // Old snapshots may be encrypted with this key, and would be unreadable without it.
       await pruneOldSnapshots(this.#disk, 0);
       await this.#disk.syncDirectory();
       await cipher.retire();
     } catch (error) {
       this.#log.warn(
         { file: cipher.source, error: errorMessage(error) },
-        "raft log: could not forget the old data key; it is tried again after the next snapshot",
+        "raft log: could not remove the old data key; retrying after the next snapshot",
       );
     } finally {
       this.#changingKeys = false;
@@ -572,8 +641,8 @@ export class SegmentedLog implements RaftLog {
   }
 }
 
-function last(segments: readonly Segment[]): Segment {
-  return present(segments.at(-1), "the segment that is written");
+function activeSegment(segments: readonly Segment[]): Segment {
+  return present(segments.at(-1), "the active segment");
 }
 
 function isFull(error: unknown): boolean {

@@ -1,4 +1,7 @@
-/** Goal: a snapshot of many megabytes holds up nobody for long, and is whole. */
+/**
+ * Tests that writing a snapshot of many megabytes does not block the event loop for long and
+ * produces an intact file.
+ */
 import { expect, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
 import type { Snapshot } from "../../raft/types.ts";
@@ -15,7 +18,7 @@ const membership = {
   autoLeave: false,
 };
 
-test("a large snapshot is summed up in slices, and others have their turn between them", async () => {
+test("a large snapshot is checksummed in slices, and other work runs between them", async () => {
   const disk = new MemoryLogDisk();
   let turns = 0;
   const nextTurn = async (): Promise<void> => {
@@ -41,14 +44,14 @@ test("a large snapshot is summed up in slices, and others have their turn betwee
   await again.close();
 });
 
-test("as many old snapshots stay as are wanted, and none that a forgotten key sealed", async () => {
+test("keeps the configured number of old snapshots, except those encrypted with a retired key", async () => {
   const disk = new MemoryLogDisk();
   const cipher = await openDataKeyCipher(new MemoryKeyFile());
   let wanted = 2;
   const options = { freeMarginBytes: 0, cipher, oldSnapshotsMax: () => wanted };
   let log = await openLogOn(disk, silentLog, options);
   await log.load();
-  /** Indexes of all snapshots on the disk when there is one of `index`. */
+  /** Takes a snapshot at `index` and returns the indexes of all snapshots on disk. */
   const after = async (index: number): Promise<readonly number[]> => {
     const entries = [{ index, term: 1, kind: "normal" as const, data: new Uint8Array(3) }];
     await log.save({ hardState: { term: 1, vote: null, commit: index }, entries, snapshot: null });

@@ -1,39 +1,45 @@
-/** The bytes of a snapshot file: a header, a checksum over all of it, and membership and data, sealed when the log is. */
+/**
+ * The format of a snapshot file: a header with a checksum of the whole file, followed by the
+ * membership and the data. Those two are encrypted if the log is.
+ */
 import { crc32c } from "../../lib/crc32c.ts";
 import type { Membership, Snapshot } from "../../raft/types.ts";
 import { getNumber, putNumber, toDataView } from "./bytes.ts";
 import type { LogKey } from "./cipher.ts";
 
 const SNAPSHOT_MAGIC = 0x4e535348; // "HSSN"
-/** Version 1 knew no encryption; it is read, and not written any more. */
+/** Version 1 had no encryption. It is still read but no longer written. */
 const VERSION = 2;
 const HEADER_BYTES = 64;
-const OLD_HEADER_BYTES = 48;
+const VERSION_1_HEADER_BYTES = 48;
 
-/** A snapshot file whose checksum holds; what is in it may still be sealed. */
+/** A snapshot file with a valid checksum, whose payload may still be encrypted. */
 export interface SnapshotFrame {
   readonly index: number;
   readonly term: number;
   readonly keyId: string | null;
   readonly membershipBytes: number;
-  readonly bound: Uint8Array;
+  readonly associatedData: Uint8Array;
   readonly payload: Uint8Array;
 }
 
-/** Bytes that are summed up in one go, about half a millisecond of work. */
+/** The number of bytes to checksum in one slice, which takes about half a millisecond. */
 const SLICE_BYTES = 256 * 1024;
 
-/** The bytes of the file of `snapshot`, at once. */
+/** Encodes a snapshot file synchronously. */
 export function encodeSnapshot(snapshot: Snapshot, key: LogKey | null): Uint8Array {
-  const encoding = encodingSnapshot(snapshot, key);
+  const encoding = encodeSnapshotInSlices(snapshot, key);
   for (;;) {
     const step = encoding.next();
     if (step.done === true) return step.value;
   }
 }
 
-/** Encodes in slices: summing up megabytes in one go would hold up every write that waits for its answer. */
-export function* encodingSnapshot(
+/**
+ * Encodes a snapshot file in slices, because checksumming megabytes in one step would delay every
+ * pending write.
+ */
+export function* encodeSnapshotInSlices(
   snapshot: Snapshot,
   key: LogKey | null,
 ): Generator<undefined, Uint8Array> {
@@ -52,26 +58,26 @@ export function* encodingSnapshot(
   const plain = key === null ? payload : new Uint8Array(plainBytes);
   plain.set(membership);
   plain.set(snapshot.data, membership.length);
-  key?.seal(plain, boundOf(bytes), payload);
-  let sum = crc32c(bytes.subarray(0, 8));
+  key?.seal(plain, associatedDataBytes(bytes), payload);
+  let checksum = crc32c(bytes.subarray(0, 8));
   for (let from = 12; from < bytes.length; from += SLICE_BYTES) {
     yield;
-    sum = crc32c(bytes.subarray(from, from + SLICE_BYTES), sum);
+    checksum = crc32c(bytes.subarray(from, from + SLICE_BYTES), checksum);
   }
-  view.setUint32(8, sum, true);
+  view.setUint32(8, checksum, true);
   return bytes;
 }
 
-/** The snapshot file in `bytes`, or null when they are not a whole and undamaged one. */
+/** Parses a snapshot file. Returns null if it is incomplete or corrupt. */
 export function snapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
-  if (bytes.length < OLD_HEADER_BYTES) return null;
+  if (bytes.length < VERSION_1_HEADER_BYTES) return null;
   const view = toDataView(bytes);
   if (view.getUint32(0, true) !== SNAPSHOT_MAGIC) return null;
   const version = view.getUint32(4, true);
-  if (version === 1) return oldFrame(bytes, view);
+  if (version === 1) return parseVersion1Frame(bytes, view);
   if (version !== VERSION || bytes.length < HEADER_BYTES) return null;
-  const sum = crc32c(bytes.subarray(12), crc32c(bytes.subarray(0, 8)));
-  if (view.getUint32(8, true) !== sum || HEADER_BYTES + getNumber(view, 40) !== bytes.length) {
+  const checksum = crc32c(bytes.subarray(12), crc32c(bytes.subarray(0, 8)));
+  if (view.getUint32(8, true) !== checksum || HEADER_BYTES + getNumber(view, 40) !== bytes.length) {
     return null;
   }
   const keyId = view.getBigUint64(48, true);
@@ -80,14 +86,14 @@ export function snapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
     term: getNumber(view, 24),
     keyId: keyId === 0n ? null : keyId.toString(16).padStart(16, "0"),
     membershipBytes: view.getUint32(32, true),
-    bound: boundOf(bytes),
+    associatedData: associatedDataBytes(bytes),
     payload: bytes.subarray(HEADER_BYTES),
   };
 }
 
-/** The snapshot in `frame`, or null when `key` does not open it. */
+/** Decodes the snapshot in `frame`. Returns null if `key` cannot decrypt it. */
 export function openSnapshot(frame: SnapshotFrame, key: LogKey | null): Snapshot | null {
-  const plain = key === null ? frame.payload : key.open(frame.payload, frame.bound);
+  const plain = key === null ? frame.payload : key.open(frame.payload, frame.associatedData);
   if (plain === null) return null;
   const { index, term, membershipBytes } = frame;
   const text = new TextDecoder().decode(plain.subarray(0, membershipBytes));
@@ -99,22 +105,25 @@ export function openSnapshot(frame: SnapshotFrame, key: LogKey | null): Snapshot
   };
 }
 
-function oldFrame(bytes: Uint8Array, view: DataView): SnapshotFrame | null {
-  const sum = crc32c(bytes.subarray(16), crc32c(bytes.subarray(0, 8)));
-  if (view.getUint32(8, true) !== sum) return null;
+function parseVersion1Frame(bytes: Uint8Array, view: DataView): SnapshotFrame | null {
+  const checksum = crc32c(bytes.subarray(16), crc32c(bytes.subarray(0, 8)));
+  if (view.getUint32(8, true) !== checksum) return null;
   const membershipBytes = view.getUint32(32, true);
-  if (OLD_HEADER_BYTES + membershipBytes + getNumber(view, 40) !== bytes.length) return null;
+  if (VERSION_1_HEADER_BYTES + membershipBytes + getNumber(view, 40) !== bytes.length) return null;
   return {
     index: getNumber(view, 16),
     term: getNumber(view, 24),
     keyId: null,
     membershipBytes,
-    bound: bytes.subarray(0, 0),
-    payload: bytes.subarray(OLD_HEADER_BYTES),
+    associatedData: bytes.subarray(0, 0),
+    payload: bytes.subarray(VERSION_1_HEADER_BYTES),
   };
 }
 
-/** Which snapshot it is: what is sealed for one index does not open as another's. */
-function boundOf(bytes: Uint8Array): Uint8Array {
+/**
+ * Returns the associated data for encryption, which identifies the snapshot so that one snapshot's
+ * payload cannot be passed off as another's.
+ */
+function associatedDataBytes(bytes: Uint8Array): Uint8Array {
   return bytes.subarray(16, 40);
 }

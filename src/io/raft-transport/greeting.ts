@@ -1,68 +1,72 @@
 /**
- * How two managers get to know each other on a new connection: who each is, which life of it, which wire version they
- * share. Three greetings: after the third, each has seen its own nonce echoed, so that the other lives now, and bytes of
- * an older life of it that were still under way are told apart.
+ * The handshake between two managers on a new Raft connection. It exchanges their IDs, their
+ * incarnations and the wire versions that they support. After three messages, each side has seen
+ * its own nonce echoed. That proves that the peer is alive and rules out delayed data from an
+ * earlier incarnation.
  */
 import { randomUUID } from "node:crypto";
 import type { RawData, WebSocket } from "ws";
 import { errorMessage } from "../../lib/errors.ts";
 import type { PeerId } from "../../raft/types.ts";
 import { decodeLinkFrame, encodeLinkFrame, type Hello } from "../../wire/raft-link.ts";
-import type { PeerObjection } from "./identity.ts";
+import type { PeerValidator } from "./identity.ts";
 import type { RaftTransportLimits } from "./limits.ts";
 
-export interface Greeted {
+export interface HandshakeResult {
   readonly peer: PeerId;
-  /** Which life of the peer's process this is. */
+  /** Identifies the current run of the peer's process. */
   readonly incarnation: string;
-  /** The newest wire version that both speak. */
+  /** The newest wire version that both sides support. */
   readonly version: number;
 }
-export interface Greeter {
+export interface LocalPeer {
   readonly id: PeerId;
   readonly incarnation: string;
   readonly limits: RaftTransportLimits;
-  readonly objection: PeerObjection;
+  readonly objection: PeerValidator;
 }
 
-/** Close code of a refused greeting; the reason says why. */
+/** The close code for a rejected handshake. The close reason has the details. */
 const refusedCode = 4000;
-/** A websocket's close frame has room for 123 bytes of reason; a character that is cut takes up to three. */
+/**
+ * A WebSocket close reason is limited to 123 bytes, and a truncated character can take up to three.
+ */
 const reasonBytesMax = 120;
 
 /**
- * Greets on an open socket, as the one that dialed `expected`, or as the one that was dialed (null). Calls `done` once,
- * before any later frame is read: with who is there, or with why the connection is of no use, which is then closed.
+ * Performs the handshake on an open socket. `expected` is the peer that was dialed, or null for an
+ * incoming connection. Calls `done` exactly once, before any later frame is read, with either the
+ * peer or the reason why the connection was closed.
  */
 export function greet(
   socket: WebSocket,
-  self: Greeter,
+  self: LocalPeer,
   expected: PeerId | null,
-  done: (outcome: Greeted | { readonly refused: string }) => void,
+  done: (outcome: HandshakeResult | { readonly refused: string }) => void,
 ): void {
   const nonce = randomUUID();
   let first: Hello | null = null;
-  let over = false;
-  const waitMs = Math.round(self.limits.greetingMsMax * self.limits.patience());
-  const late = setTimeout(() => {
+  let isDone = false;
+  const waitMs = Math.round(self.limits.greetingMsMax * self.limits.timeoutFactor());
+  const timeout = setTimeout(() => {
     socket.terminate();
-    end({ refused: `no greeting in ${waitMs} ms` });
+    finish({ refused: `no greeting in ${waitMs} ms` });
   }, waitMs);
 
-  function end(outcome: Greeted | { readonly refused: string }): void {
-    if (over) return;
-    over = true;
+  function finish(outcome: HandshakeResult | { readonly refused: string }): void {
+    if (isDone) return;
+    isDone = true;
     socket.off("message", onMessage);
     done(outcome);
   }
 
-  function refuse(why: string): void {
-    // The timer ends a socket whose other end does not answer the close.
-    socket.close(refusedCode, shortened(why));
-    end({ refused: why });
+  function refuse(reason: string): void {
+    // If the peer does not respond to the close, the timeout terminates the socket.
+    socket.close(refusedCode, truncateReason(reason));
+    finish({ refused: reason });
   }
 
-  function say(to: PeerId, echo: string): void {
+  function sendHello(to: PeerId, echo: string): void {
     const { versionMin, versionMax } = self.limits;
     const { id: from, incarnation } = self;
     const hello: Hello = {
@@ -83,7 +87,7 @@ export function greet(
     try {
       const frame = decodeLinkFrame(data as Buffer);
       if (frame?.kind !== "hello") {
-        refuse("the first frame is no greeting");
+        refuse("the first frame is not a greeting");
         return;
       }
       hello = frame;
@@ -91,36 +95,37 @@ export function greet(
       refuse(errorMessage(error));
       return;
     }
-    const why = objection(hello, self, expected, first) ?? self.objection(socket, hello.from);
-    if (why !== null) {
-      refuse(why);
+    const reason =
+      validateHello(hello, self, expected, first) ?? self.objection(socket, hello.from);
+    if (reason !== null) {
+      refuse(reason);
       return;
     }
-    const isSecond = expected === null && first === null;
-    if (!isSecond && hello.echo !== nonce) {
+    const isInitialHello = expected === null && first === null;
+    if (!isInitialHello && hello.echo !== nonce) {
       refuse("the greeting echoes another connection");
       return;
     }
-    if (isSecond || expected !== null) say(hello.from, hello.nonce);
+    if (isInitialHello || expected !== null) sendHello(hello.from, hello.nonce);
     first ??= hello;
-    if (isSecond) return;
-    clearTimeout(late);
+    if (isInitialHello) return;
+    clearTimeout(timeout);
     const version = Math.min(hello.versionMax, self.limits.versionMax);
-    end({ peer: hello.from, incarnation: hello.incarnation, version });
+    finish({ peer: hello.from, incarnation: hello.incarnation, version });
   }
 
   socket.on("message", onMessage);
   socket.once("close", (code, reason) => {
-    clearTimeout(late);
-    end({ refused: reason.toString() || `connection closed (${code})` });
+    clearTimeout(timeout);
+    finish({ refused: reason.toString() || `connection closed (${code})` });
   });
-  if (expected !== null) say(expected, "");
+  if (expected !== null) sendHello(expected, "");
 }
 
-/** Why `hello` ends the acquaintance, or null. */
-function objection(
+/** Validates a hello message. Returns the reason to reject it, or null. */
+function validateHello(
   hello: Hello,
-  self: Greeter,
+  self: LocalPeer,
   expected: PeerId | null,
   first: Hello | null,
 ): string | null {
@@ -137,7 +142,9 @@ function objection(
   return null;
 }
 
-/** The peer chose some of these characters: they may be several bytes each. */
-function shortened(why: string): string {
-  return Buffer.from(why).subarray(0, reasonBytesMax).toString();
+/**
+ * Truncates a close reason by bytes, because it may contain multi-byte characters from the peer.
+ */
+function truncateReason(reason: string): string {
+  return Buffer.from(reason).subarray(0, reasonBytesMax).toString();
 }

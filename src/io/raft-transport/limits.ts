@@ -1,4 +1,4 @@
-/** The limits of one Raft transport, and the relations between them; tests make them small. */
+/** The limits of a Raft transport and the constraints between them. Tests use smaller values. */
 import { assert } from "../../lib/assert.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import { ENTRY_BYTES_MAX, ENTRY_OVERHEAD_BYTES, RAFT_DEFAULTS } from "../../raft/limits.ts";
@@ -24,13 +24,13 @@ import {
   raftVersionMin,
 } from "../../wire/limits.ts";
 
-/** Each is the constant of wire/limits.ts whose name it ends. */
+/** The defaults and their descriptions are in wire/limits.ts. */
 export interface RaftTransportLimits {
   readonly versionMin: number;
   readonly versionMax: number;
   readonly connectionsMax: number;
   readonly greetingMsMax: number;
-  readonly farewellMsMax: number;
+  readonly lingerMsMax: number;
   readonly redialMsMin: number;
   readonly redialMsMax: number;
   readonly pingMs: number;
@@ -44,8 +44,8 @@ export interface RaftTransportLimits {
   readonly snapshotAckMsGoal: number;
   readonly snapshotStallMsMax: number;
   readonly snapshotPartMsMax: number;
-  /** The current factor on `greetingMsMax` and `silentPingsMax`. */
-  readonly patience: () => number;
+  /** Returns the current multiplier for `greetingMsMax` and `silentPingsMax`. */
+  readonly timeoutFactor: () => number;
 }
 
 export const raftTransportLimits: RaftTransportLimits = {
@@ -53,7 +53,7 @@ export const raftTransportLimits: RaftTransportLimits = {
   versionMax: raftVersionMax,
   connectionsMax: raftConnectionsMax,
   greetingMsMax: raftHandshakeMsMax,
-  farewellMsMax: raftLingerMsMax,
+  lingerMsMax: raftLingerMsMax,
   redialMsMin: raftRedialMsMin,
   redialMsMax: raftRedialMsMax,
   pingMs: raftPingMs,
@@ -67,27 +67,30 @@ export const raftTransportLimits: RaftTransportLimits = {
   snapshotAckMsGoal: raftSnapshotAckMsGoal,
   snapshotStallMsMax: raftSnapshotStallMsMax,
   snapshotPartMsMax: raftSnapshotPartMsMax,
-  patience: () => 1,
+  timeoutFactor: () => 1,
 };
 
-/** Asserts that limits can work together: wrong ones are a bug in the program that made them. */
+/** Asserts that the limits are consistent. Inconsistent limits are a programming error. */
 export function validateTransportLimits(limits: RaftTransportLimits): void {
   const longest = Math.max(ENTRY_BYTES_MAX + ENTRY_OVERHEAD_BYTES, RAFT_DEFAULTS.appendBytesMax);
-  assert(
-    2 * limits.snapshotChunkBytesMax < raftFrameBytesMax,
-    "a piece of a snapshot fits a frame",
-  );
+  assert(2 * limits.snapshotChunkBytesMax < raftFrameBytesMax, "a snapshot chunk fits in a frame");
   assert(longest < raftFrameBytesMax, "an append of the largest entry fits a frame");
-  assert(limits.versionMin <= limits.versionMax, "wire versions are from the oldest to the newest");
-  assert(limits.redialMsMin <= limits.redialMsMax, "waits before redialing grow");
+  assert(
+    limits.versionMin <= limits.versionMax,
+    "the minimum wire version does not exceed the maximum",
+  );
+  assert(
+    limits.redialMsMin <= limits.redialMsMax,
+    "the minimum redial delay does not exceed the maximum",
+  );
   assert(
     limits.snapshotWindowBytesMin > 0 &&
       limits.snapshotWindowBytesMin <= limits.snapshotWindowBytesMax,
-    "a snapshot's window has room for a piece",
+    "a snapshot's window has room for a chunk",
   );
   assert(
     limits.socketBytesMax < limits.socketControlBytesMax,
-    "votes and heartbeats go on when appends no longer do",
+    "votes and heartbeats are still sent when appends are held back",
   );
   assert(
     limits.snapshotStallMsMax > limits.pingMs * limits.silentPingsMax + limits.redialMsMax,
@@ -95,16 +98,16 @@ export function validateTransportLimits(limits: RaftTransportLimits): void {
   );
 }
 
-/** The limits that follow the daemon's timeouts. */
+/** Returns the limits that scale with the daemon's timeouts. */
 export function scaledLimits(timeouts: Timeouts): Partial<RaftTransportLimits> {
   const names = [
     "greetingMsMax",
-    "farewellMsMax",
+    "lingerMsMax",
     "pingMs",
     "snapshotStallMsMax",
     "snapshotPartMsMax",
   ] as const;
   const { floor } = timeouts;
   const scaled = Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * floor]));
-  return { ...scaled, patience: () => timeouts.factor / floor };
+  return { ...scaled, timeoutFactor: () => timeouts.factor / floor };
 }

@@ -1,4 +1,7 @@
-/** Goal: what is urgent never waits behind what is long, and what waits is bounded. How: a socket whose buffer the test fills and empties. */
+/**
+ * Tests that urgent messages never wait behind large ones and that the queue is bounded. The tests
+ * fill and drain the buffer of a fake socket.
+ */
 import { EventEmitter } from "node:events";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { WebSocket } from "ws";
@@ -9,7 +12,7 @@ import { decodeMessages, EntryBlocks, encodeMessages } from "../../wire/raft-fra
 import { raftTransportLimits } from "./limits.ts";
 import { RaftLink } from "./link.ts";
 
-/** As much of a websocket as a link uses. */
+/** A fake with the parts of a WebSocket that a link uses. */
 class FakeSocket extends EventEmitter {
   readonly OPEN = 1;
   readyState = 1;
@@ -28,7 +31,7 @@ class FakeSocket extends EventEmitter {
     this.#pieces = [];
   }
 
-  /** The peer reads everything. */
+  /** Simulates the peer reading all buffered data. */
   drain(): void {
     this.bufferedAmount = 0;
     for (const sent of this.#waiting.splice(0)) sent();
@@ -78,7 +81,10 @@ function makeLink() {
       closed: (replaced) => closed.push(replaced),
     },
   );
-  /** Messages sent since the last call: an append by its last index, a heartbeat by its commit, negative. */
+  /**
+   * Returns the messages sent since the last call. An append is shown as its last index, and a
+   * heartbeat as its negated commit index.
+   */
   const out = (): number[][] =>
     socket.frames.splice(0).map((frame) =>
       decodeMessages(frame).map((message) => {
@@ -93,13 +99,13 @@ function makeLink() {
 const long = (index: number, bytes = 1_500) => append("a", "b", [entry(index, bytes)]);
 const urgent = (commit: number) => heartbeat("a", "b", commit);
 
-test("all of one send() is one frame, in order, while the socket keeps up", () => {
+test("the messages of one send() form one frame, in order, while the socket keeps up", () => {
   const { out, send } = makeLink();
   send(long(1), urgent(1), long(2));
   expect(out()).toEqual([[1, -1, 2]]);
 });
 
-test("heartbeats overtake appends that wait for a slow socket; appends stay in order", () => {
+test("heartbeats overtake appends that are queued for a slow socket, and appends stay in order", () => {
   const { socket, out, send } = makeLink();
   send(long(1));
   send(long(2), urgent(1));
@@ -107,7 +113,7 @@ test("heartbeats overtake appends that wait for a slow socket; appends stay in o
   expect(out()).toEqual([[1], [-1], [-2]]);
   socket.drain();
   expect(out()).toEqual([[2]]);
-  // An append without entries waits too: before those it follows it would be refused.
+  // An empty append is queued too, because it would be rejected if it overtook earlier appends.
   send(append("a", "b", []), urgent(3));
   expect(out()).toEqual([[-3]]);
   socket.drain();
@@ -116,7 +122,7 @@ test("heartbeats overtake appends that wait for a slow socket; appends stay in o
   expect(out()).toEqual([[0]]);
 });
 
-test("appends beyond the queue's limit are dropped, and come again once there is room", () => {
+test("appends beyond the queue's limit are dropped, and are accepted again once there is room", () => {
   const { socket, out, send } = makeLink();
   send(long(1));
   for (let index = 2; index <= 20; index += 1) send(long(index));
@@ -125,13 +131,13 @@ test("appends beyond the queue's limit are dropped, and come again once there is
     got.push(...out().flat());
     socket.drain();
   }
-  // 1 went at once; three of a good 1,500 bytes fit 5,000.
+  // Append 1 was sent immediately, and three more of just over 1,500 bytes fit into 5,000.
   expect(got).toEqual([1, 2, 3, 4]);
   send(long(21));
   expect(out()).toEqual([[21]]);
 });
 
-test("an append longer than the whole queue still gets through", () => {
+test("an append that is larger than the whole queue is still sent", () => {
   const { socket, out, send } = makeLink();
   send(long(1));
   send(long(2, 50_000));
@@ -151,7 +157,7 @@ test("heartbeats are dropped only above the second limit", () => {
   expect(out()).toEqual([[-3]]);
 });
 
-test("more messages than a frame has go in several", () => {
+test("messages that exceed one frame are split across several", () => {
   const { out, send } = makeLink();
   send(...Array.from({ length: 20_000 }, (_, at) => urgent(at)));
   const frames = out();
@@ -159,7 +165,7 @@ test("more messages than a frame has go in several", () => {
   expect(frames.flat().length).toBe(20_000);
 });
 
-test("a silent connection is asked, and ended after the named number of asks", () => {
+test("a silent connection is pinged, and is closed after the configured number of pings", () => {
   const { socket, closed } = makeLink();
   vi.advanceTimersByTime(limits.pingMs * 2);
   expect(socket.pings).toBeGreaterThan(0);
@@ -170,19 +176,19 @@ test("a silent connection is asked, and ended after the named number of asks", (
   expect(closed).toEqual([false]);
 });
 
-test("a busy connection is never asked", () => {
+test("a busy connection is never pinged", () => {
   const { socket, heard, closed } = makeLink();
   for (let round = 0; round < 20; round += 1) {
     socket.emit("message", encodeMessages([heartbeat("b", "a", round)]), true);
     vi.advanceTimersByTime(limits.pingMs);
   }
   expect(heard.length).toBe(20);
-  // The first interval knows no earlier count of bytes.
+  // The first interval has no earlier byte count to compare with.
   expect(socket.pings).toBe(0);
   expect(closed).toEqual([]);
 });
 
-test("after terminate() nothing is heard any more", () => {
+test("no events are delivered after terminate()", () => {
   const { socket, link, heard, closed } = makeLink();
   link.terminate();
   socket.emit("message", encodeMessages([heartbeat("b", "a", 1)]), true);

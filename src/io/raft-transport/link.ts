@@ -14,7 +14,7 @@ import {
   frameTypes,
 } from "../../wire/raft-frames.ts";
 import { decodeLinkFrame, encodeLinkPieces, type LinkFrame } from "../../wire/raft-link.ts";
-import type { Greeted } from "./greeting.ts";
+import type { HandshakeResult } from "./greeting.ts";
 import type { RaftTransportLimits } from "./limits.ts";
 import { innerSocket, wholeFrame, wholeFrameBytesMax } from "./ws-frame.ts";
 
@@ -47,7 +47,7 @@ export class RaftLink {
 
   constructor(
     socket: WebSocket,
-    greeted: Greeted,
+    greeted: HandshakeResult,
     dialer: PeerId,
     limits: RaftTransportLimits,
     log: Log,
@@ -222,7 +222,7 @@ export class RaftLink {
       this.#heard = false;
       bytesBefore = bytes;
       // Counted in intervals, not in time: a process that was stopped itself finds one missed, not all.
-      if (silent >= this.#limits.silentPingsMax * this.#limits.patience()) {
+      if (silent >= this.#limits.silentPingsMax * this.#limits.timeoutFactor()) {
         const silentMs = silent * this.#limits.pingMs;
         this.#log.info({ peer: this.peer, silentMs }, "raft connection closed: the peer is silent");
         this.terminate();

@@ -293,7 +293,7 @@ describe("connections", () => {
   });
 
   test("with a peer that is gone from the cluster carry its last messages, and end after a while", async () => {
-    const { a, ofA, ofB } = await oneWay({ farewellMsMax: 200 });
+    const { a, ofA, ofB } = await oneWay({ lingerMsMax: 200 });
     a.setPeers(new Map());
     a.send([heartbeat("a", "b", 99)]);
     await managers.until(
@@ -308,7 +308,7 @@ describe("connections", () => {
   });
 
   test("with a peer that is back in the cluster stay", async () => {
-    const { a, ofA, ofB } = await oneWay({ farewellMsMax: 50 });
+    const { a, ofA, ofB } = await oneWay({ lingerMsMax: 50 });
     const address = managers.addresses().get("b") ?? "";
     a.setPeers(new Map());
     a.setPeers(new Map([["b", address]]));

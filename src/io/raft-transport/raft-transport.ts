@@ -10,8 +10,8 @@ import type { Message, PeerId, Transport } from "../../raft/types.ts";
 import { raftFrameBytesMax } from "../../wire/limits.ts";
 import { EntryBlocks } from "../../wire/raft-frames.ts";
 import type { LinkFrame } from "../../wire/raft-link.ts";
-import { type Greeted, type Greeter, greet } from "./greeting.ts";
-import type { PeerObjection } from "./identity.ts";
+import { greet, type HandshakeResult, type LocalPeer } from "./greeting.ts";
+import type { PeerValidator } from "./identity.ts";
 import {
   type RaftTransportLimits,
   raftTransportLimits,
@@ -56,7 +56,7 @@ export function createRaftTransport(
   dial: Dial,
   log: Log,
   changedLimits: Partial<RaftTransportLimits> = {},
-  objection: PeerObjection = () => null,
+  objection: PeerValidator = () => null,
 ): RaftTransport {
   const limits: RaftTransportLimits = { ...raftTransportLimits, ...changedLimits };
   validateTransportLimits(limits);
@@ -68,8 +68,8 @@ class WebSocketTransport implements RaftTransport {
   readonly #dial: Dial;
   readonly #log: Log;
   readonly #limits: RaftTransportLimits;
-  readonly #objection: PeerObjection;
-  readonly #greeter: Greeter;
+  readonly #objection: PeerValidator;
+  readonly #greeter: LocalPeer;
   readonly #peers = new Map<PeerId, Peer>();
   readonly #sockets = new Set<WebSocket>();
   readonly #sender: SnapshotSender;
@@ -84,7 +84,7 @@ class WebSocketTransport implements RaftTransport {
     dial: Dial,
     log: Log,
     limits: RaftTransportLimits,
-    objection: PeerObjection,
+    objection: PeerValidator,
   ) {
     this.#self = self;
     this.#dial = dial;
@@ -215,7 +215,7 @@ class WebSocketTransport implements RaftTransport {
     peer.farewell = setTimeout(() => {
       peer.farewell = null;
       peer.link?.terminate();
-    }, this.#limits.farewellMsMax);
+    }, this.#limits.lingerMsMax);
     cancelRedial(peer);
     this.#sender.forget(id);
     this.#forgetStranger(id, peer);
@@ -276,7 +276,7 @@ class WebSocketTransport implements RaftTransport {
   }
 
   /** Takes a greeted connection into use, unless an equal one is kept. */
-  #adopt(socket: WebSocket, greeted: Greeted, dialer: PeerId): void {
+  #adopt(socket: WebSocket, greeted: HandshakeResult, dialer: PeerId): void {
     const id = greeted.peer;
     const peer = this.#peerOf(id);
     const link = this.#linkOf(socket, greeted, dialer, peer);
@@ -302,7 +302,7 @@ class WebSocketTransport implements RaftTransport {
     return before.dialer !== link.dialer && before.dialer === preferred;
   }
 
-  #linkOf(socket: WebSocket, greeted: Greeted, dialer: PeerId, peer: Peer): RaftLink {
+  #linkOf(socket: WebSocket, greeted: HandshakeResult, dialer: PeerId, peer: Peer): RaftLink {
     const link: RaftLink = new RaftLink(socket, greeted, dialer, this.#limits, this.#log, {
       message: (message) => {
         if (link.incarnation !== peer.incarnation || this.#over) return;

@@ -15,7 +15,7 @@ import { certificateAuthority, createNodeKey } from "../cluster/certificates.ts"
 import { openSocket } from "../cluster/client.ts";
 import { listenForCluster } from "../cluster/listener.ts";
 import { LoopbackManagers } from "../testing/loopback-managers.ts";
-import { byCertificate } from "./identity.ts";
+import { checkByCertificate } from "./identity.ts";
 import { createRaftTransport } from "./raft-transport.ts";
 
 const clusterId = "c".repeat(25);
@@ -153,7 +153,7 @@ async function open(
     (address) => openSocket(address, clusterPaths.raft, identity),
     log as Log,
     {},
-    byCertificate((holder, peer) => {
+    checkByCertificate((holder, peer) => {
       const owner = rows.get(peer);
       return owner === undefined || owner === holder
         ? null

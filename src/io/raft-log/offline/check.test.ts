@@ -58,7 +58,7 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
             const [problem] = checked.report.problems;
             expect(problem?.kind).toBe("damage");
             expect(problem?.file).toContain(disk.path);
-            expect(() => planRepair(checked)).toThrow("is not repaired");
+            expect(() => planRepair(checked)).toThrow("cannot be repaired without losing");
             continue;
           }
           const steps = planRepair(checked);

@@ -15,11 +15,11 @@ import {
 } from "../format.ts";
 import type { LogDisk } from "../log-disk.ts";
 import {
-  changedText,
+  describeDecryptionFailure,
   findRecord,
-  keyMissing,
   lostLogRemedy,
-  numberOf,
+  missingKeyError,
+  parseSegmentNumber,
   type Recovered,
   recover,
   SPARE_NAME,
@@ -218,7 +218,7 @@ class Scan {
   async segment(name: string, isLast: boolean): Promise<void> {
     const bytes = await this.#read(name);
     if (bytes === null) return;
-    if (this.#nextSegment !== null && numberOf(name) !== this.#nextSegment) {
+    if (this.#nextSegment !== null && parseSegmentNumber(name) !== this.#nextSegment) {
       this.addProblem(
         name,
         0,
@@ -227,11 +227,11 @@ class Scan {
       );
       this.#nextRecord = null;
     }
-    this.#nextSegment = numberOf(name) + 1;
+    this.#nextSegment = parseSegmentNumber(name) + 1;
     const header = decodeSegmentHeader(bytes);
     const isUnwritten =
       header === null && isLast && findRecord(bytes, SEGMENT_HEADER_BYTES, 0) === null;
-    if (!isUnwritten && header?.number !== numberOf(name)) {
+    if (!isUnwritten && header?.number !== parseSegmentNumber(name)) {
       this.addProblem(name, 0, "damage", "the segment's header is broken");
     }
     if (isUnwritten && this.#trailingData !== null) {
@@ -241,7 +241,7 @@ class Scan {
         previousName,
         offset,
         "damage",
-        `${record} is broken, though ${name} was begun after it`,
+        `${record} is broken, though ${name} was started after it`,
       );
     }
     const keyId = header?.keyId ?? null;
@@ -271,7 +271,8 @@ class Scan {
       this.#nextRecord = frame.number + 1;
       numbers.push(frame.number);
       const record = key === undefined || header === null ? undefined : decodeFrame(frame, key);
-      if (record === null) this.addProblem(name, position, "damage", changedText(keyId));
+      if (record === null)
+        this.addProblem(name, position, "damage", describeDecryptionFailure(keyId));
       for (const entry of record?.entries ?? []) {
         indexes.push(entry.index);
         terms.push(entry.term);
@@ -297,13 +298,14 @@ class Scan {
     if (bytes === null) return;
     const frame = snapshotFrame(bytes);
     if (frame === null || snapshotName(frame) !== name) {
-      this.addProblem(name, 0, "damage", "the snapshot's checksum does not hold");
+      this.addProblem(name, 0, "damage", "the snapshot's checksum does not match");
       return;
     }
     const key = findKey(this.#cipher, frame.keyId);
     const snapshot = key === undefined ? undefined : openSnapshot(frame, key);
     if (snapshot === undefined) this.#reportMissingKey(name, frame.keyId ?? "");
-    if (snapshot === null) this.addProblem(name, 0, "damage", changedText(frame.keyId));
+    if (snapshot === null)
+      this.addProblem(name, 0, "damage", describeDecryptionFailure(frame.keyId));
     if (snapshot === null || snapshot === undefined) return;
     const { index, term, membership } = snapshot;
     this.snapshots.push({ name, index, term, membership, bytes: bytes.length, keyId: frame.keyId });
@@ -322,7 +324,7 @@ class Scan {
       name,
       0,
       "sealed",
-      keyMissing(`${this.#disk.path}/${name}`, keyId, this.#cipher).message,
+      missingKeyError(`${this.#disk.path}/${name}`, keyId, this.#cipher).message,
     );
   }
 

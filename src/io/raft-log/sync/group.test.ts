@@ -1,10 +1,15 @@
-/** Goal: a group of saves leaves what the same saves leave one by one. Method: random saves against the plain rule. */
+/**
+ * Tests that a group of saves has the same effect as applying them one by one, using random saves.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Entry, HardState } from "../../../raft/types.ts";
-import { groupOf, type SaveChange } from "./group.ts";
+import { mergeSaves, type SaveChange } from "./group.ts";
 
-/** How far back a save goes, how many entries it brings, and how much it raises the term. */
+/**
+ * Each save specifies how far back it starts, how many entries it has, and how much it raises the
+ * term.
+ */
 const saves = fc.array(
   fc.tuple(
     fc.nat({ max: 4 }),
@@ -15,7 +20,7 @@ const saves = fc.array(
   { minLength: 1, maxLength: 12 },
 );
 
-test("groupOf() is the saves one by one", () => {
+test("mergeSaves() is equivalent to applying the saves one by one", () => {
   let replaced = 0;
   fc.assert(
     fc.property(fc.nat({ max: 6 }), saves, (before, steps) => {
@@ -35,24 +40,24 @@ test("groupOf() is the saves one by one", () => {
         if (count > 0) expected.splice(first - 1, expected.length, ...entries);
         changes.push({ hardState, entries, snapshot: null });
       }
-      const group = groupOf(changes, base, before);
+      const group = mergeSaves(changes, base, before);
       const start = group.entries[0]?.index ?? before + 1;
       expect([...log.slice(0, start - 1), ...group.entries]).toEqual(expected);
       expect(group.lastIndex).toBe(expected.length);
       expect(group.hardState).toEqual(hardState);
-      expect(group.promises).toBe(promises);
+      expect(group.termOrVoteChanged).toBe(promises);
     }),
     { seed: 7, numRuns: 500 },
   );
   expect(replaced).toBeGreaterThan(300);
 });
 
-test("groupOf() takes no save that does not follow", () => {
+test("mergeSaves() rejects a save that does not continue the log", () => {
   const hardState = { term: 3, vote: null, commit: 0 };
   const gap = { hardState: null, entries: [entry(4, 3)], snapshot: null };
-  expect(() => groupOf([gap], hardState, 2)).toThrow("join on");
+  expect(() => mergeSaves([gap], hardState, 2)).toThrow("contiguous");
   const old = { hardState: { ...hardState, term: 2 }, entries: [], snapshot: null };
-  expect(() => groupOf([old], hardState, 2)).toThrow("never falls");
+  expect(() => mergeSaves([old], hardState, 2)).toThrow("never decreases");
 });
 
 function entry(index: number, term: number): Entry {

@@ -1,52 +1,58 @@
-/** Group commit: what saves that waited for one sync add up to. Pure. */
+/** Group commit: merges the saves that were queued for one sync. The functions are pure. */
 import { assert } from "../../../lib/assert.ts";
 import type { Entry, HardState, Ready } from "../../../raft/types.ts";
 
 export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
 
-/** Several saves as one: nobody was told of any of them yet, so that only their sum must be durable. */
+/**
+ * The combined effect of several saves. None of them has been acknowledged yet, so only the result
+ * must be durable.
+ */
 export interface Group {
   readonly hardState: HardState;
-  /** Without those that a later save of the group replaced. */
+  /** The entries, without those that a later save in the group replaced. */
   readonly entries: readonly Entry[];
-  /** Index of the last entry of the log afterwards. */
+  /** The index of the log's last entry after the saves. */
   readonly lastIndex: number;
-  /** A term or a vote changed: others may be told of it, so that it must be written. */
-  readonly promises: boolean;
+  /** True if the term or vote changed. Peers may be informed of that, so it must be written. */
+  readonly termOrVoteChanged: boolean;
 }
 
-/** The sum of `changes` (without snapshots) over a log that ends at `lastIndex` with `hardState`. Asserts that they follow it. */
-export function groupOf(
+/**
+ * Merges `changes`, ignoring snapshots, on top of a log that has `hardState` and ends at
+ * `lastIndex`. Asserts that they continue that log.
+ */
+export function mergeSaves(
   changes: readonly SaveChange[],
   hardState: HardState,
   lastIndex: number,
 ): Group {
-  let now = hardState;
+  let current = hardState;
   let last = lastIndex;
-  let promises = false;
+  let termOrVoteChanged = false;
   let entries: readonly Entry[] = [];
   for (const change of changes) {
-    const next = change.hardState ?? now;
-    assert(next.term >= now.term, "a saved term never falls");
-    promises ||= next.term !== now.term || next.vote !== now.vote;
-    now = next;
+    const next = change.hardState ?? current;
+    assert(next.term >= current.term, "a saved term never decreases");
+    termOrVoteChanged ||= next.term !== current.term || next.vote !== current.vote;
+    current = next;
     const first = change.entries[0];
     if (first === undefined) continue;
-    assert(first.index <= last + 1, "saved entries join on to the log");
-    entries = joined(entries, change.entries, first.index);
+    assert(first.index <= last + 1, "saved entries are contiguous with the log");
+    entries = mergeEntries(entries, change.entries, first.index);
     last = first.index + change.entries.length - 1;
   }
-  return { hardState: now, entries, lastIndex: last, promises };
+  return { hardState: current, entries, lastIndex: last, termOrVoteChanged };
 }
 
-/** About how many bytes a save takes in a record; what limits a group. */
-export function bytesOf(change: SaveChange): number {
+/** Estimates the size of a save in a record, for limiting the size of a group. */
+export function estimateSaveBytes(change: SaveChange): number {
   let bytes = 64;
   for (const { data } of change.entries) bytes += data.length + 16;
   return bytes;
 }
 
-function joined(
+function mergeEntries(
   before: readonly Entry[],
   entries: readonly Entry[],
   firstIndex: number,

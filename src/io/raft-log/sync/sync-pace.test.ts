@@ -1,17 +1,20 @@
-/** Goal: the event loop syncs only where syncs are quick, and what slow ones cost it is bounded. Method: a device made of numbers. */
+/**
+ * Tests that syncs run on the event loop only while they are fast, and that slow ones block it for
+ * a bounded share of the time. The device is simulated.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { backOffTimes, createSyncPace, quickRunMin, quickSyncMs } from "./sync-pace.ts";
+import { backoffFactor, createSyncPace, quickRunMin, quickSyncMs } from "./sync-pace.ts";
 
-/** A clock, and syncs of given length done where the pace says. */
+/** Simulates a clock, and syncs of a given duration that run where the pacer decides. */
 function device() {
   const pace = createSyncPace();
   let nowMs = 1_000;
   const sync = (tookMs: number): "loop" | "thread" => {
-    const onLoop = pace.trusts(nowMs);
+    const onLoop = pace.allowsSyncOnLoop(nowMs);
     const beganMs = nowMs;
     nowMs += tookMs;
-    pace.took(beganMs, nowMs, onLoop);
+    pace.recordSync(beganMs, nowMs, onLoop);
     return onLoop ? "loop" : "thread";
   };
   return {
@@ -25,7 +28,7 @@ function device() {
   };
 }
 
-test("a device is trusted after a run of quick syncs, and one that was not quick begins the run anew", () => {
+test("a device is trusted after a run of fast syncs, and one slow sync resets the run", () => {
   const { sync } = device();
   for (let n = 1; n < quickRunMin; n += 1) expect(sync(0.1)).toBe("thread");
   expect(sync(quickSyncMs)).toBe("thread");
@@ -33,25 +36,25 @@ test("a device is trusted after a run of quick syncs, and one that was not quick
   expect(sync(0.1)).toBe("loop");
 });
 
-test("a device that is steadily slow is never trusted, however long it goes on", () => {
+test("a consistently slow device is never trusted", () => {
   const { sync } = device();
   for (let n = 0; n < 10_000; n += 1) expect(sync(quickSyncMs * 1.5)).toBe("thread");
 });
 
-test("a stall is met on the event loop once, then the thread meets it for ten times as long", () => {
+test("a stall blocks the event loop once, and then the thread takes over for ten times as long", () => {
   const { sync, wait, warm } = device();
   warm();
   const stallMs = 4_000;
   expect(sync(stallMs)).toBe("loop");
   for (let n = 0; n < 5; n += 1) expect(sync(stallMs)).toBe("thread");
-  // Quick again, but not for long enough yet.
-  wait((backOffTimes - 5) * stallMs - 100);
+  // The device is fast again, but the backoff has not expired yet.
+  wait((backoffFactor - 5) * stallMs - 100);
   for (let n = 0; n < 2 * quickRunMin; n += 1) expect(sync(0.1)).toBe("thread");
   wait(100);
   expect(sync(0.1)).toBe("loop");
 });
 
-test("what is slow holds up the event loop for at most an eleventh of the time, whatever comes", () => {
+test("slow syncs never block the event loop for more than an eleventh of the time", () => {
   const syncs = fc.array(
     fc.tuple(
       fc.oneof(
@@ -66,24 +69,25 @@ test("what is slow holds up the event loop for at most an eleventh of the time, 
     fc.property(syncs, (steps) => {
       const pace = createSyncPace();
       let nowMs = 0;
-      let heldMs = 0;
+      let blockedMs = 0;
       let lastMs = 0;
       for (const [tookMs, quickOnes] of steps) {
         for (const took of [...Array<number>(quickOnes).fill(0.05), tookMs]) {
-          const onLoop = pace.trusts(nowMs);
+          const onLoop = pace.allowsSyncOnLoop(nowMs);
           const beganMs = nowMs;
           nowMs += took;
-          pace.took(beganMs, nowMs, onLoop);
-          // As the clock tells it: the sum is rounded, and 1 ms may be a little less.
-          const heardMs = nowMs - beganMs;
-          if (onLoop && heardMs >= quickSyncMs) {
-            heldMs += heardMs;
-            lastMs = heardMs;
+          pace.recordSync(beganMs, nowMs, onLoop);
+          // Use the duration that the clock measured, because rounding can make 1 ms slightly
+          // shorter.
+          const measuredMs = nowMs - beganMs;
+          if (onLoop && measuredMs >= quickSyncMs) {
+            blockedMs += measuredMs;
+            lastMs = measuredMs;
           }
         }
       }
-      // The last one is not paid for yet.
-      expect(heldMs - lastMs).toBeLessThanOrEqual(nowMs / (backOffTimes + 1) + 1e-6);
+      // Exclude the last stall, whose backoff has not elapsed yet.
+      expect(blockedMs - lastMs).toBeLessThanOrEqual(nowMs / (backoffFactor + 1) + 1e-6);
     }),
   );
 });

@@ -1,30 +1,39 @@
 /**
- * When the event loop may do a sync itself. Told of how long each sync took, it trusts a device that is steadily quick
- * and lets go of one that is not, for as long as its worst costs at most a known share of the loop's time. Pure.
+ * Decides when a sync may run directly on the event loop, based on the durations of recent syncs.
+ * It allows that for a consistently fast device, and backs off after a slow sync so that slow syncs
+ * block the loop for a bounded share of the time. It does no I/O.
  */
 import { assert } from "../../../lib/assert.ts";
 
-/** A sync that ends before this is quick, in ms: some ten times what an SSD takes that nobody else keeps busy. */
+/**
+ * A sync that takes less than this counts as fast. It is about ten times what an idle SSD takes.
+ */
 export const quickSyncMs = 1;
-/** Quick syncs in a row, on either thread, before the event loop does one. */
+/**
+ * The number of consecutive fast syncs, on either thread, that are required before one runs on the
+ * event loop.
+ */
 export const quickRunMin = 8;
-/** A sync on the event loop that was not quick sends the next ones to the thread for so many times as long as it took. */
-export const backOffTimes = 10;
+/** After a slow sync on the event loop, syncs use the thread for this multiple of its duration. */
+export const backoffFactor = 10;
 
 export interface SyncPace {
-  /** Whether the event loop may do the sync that is asked for at `nowMs`. */
-  trusts(nowMs: number): boolean;
-  /** A sync that began at `beganMs` is over at `nowMs`, on the event loop or not. Times are of one clock that never goes back. */
-  took(beganMs: number, nowMs: number, onLoop: boolean): void;
+  /** Returns true if a sync that is requested at `nowMs` may run on the event loop. */
+  allowsSyncOnLoop(nowMs: number): boolean;
+  /**
+   * Records a sync that ran from `beganMs` to `nowMs`, on the event loop or on the thread. The
+   * times must come from one monotonic clock.
+   */
+  recordSync(beganMs: number, nowMs: number, onLoop: boolean): void;
 }
 
-/** The pace of a device that nothing is known of yet. */
+/** Creates a pacer that has no measurements yet. */
 export function createSyncPace(): SyncPace {
   let quickRun = 0;
-  let backUntilMs = Number.NEGATIVE_INFINITY;
+  let backoffUntilMs = Number.NEGATIVE_INFINITY;
   return {
-    trusts: (nowMs) => quickRun >= quickRunMin && nowMs >= backUntilMs,
-    took(beganMs, nowMs, onLoop) {
+    allowsSyncOnLoop: (nowMs) => quickRun >= quickRunMin && nowMs >= backoffUntilMs,
+    recordSync(beganMs, nowMs, onLoop) {
       const tookMs = nowMs - beganMs;
       assert(tookMs >= 0, "a sync ends after it began");
       if (tookMs < quickSyncMs) {
@@ -32,7 +41,7 @@ export function createSyncPace(): SyncPace {
         return;
       }
       quickRun = 0;
-      if (onLoop) backUntilMs = nowMs + backOffTimes * tookMs;
+      if (onLoop) backoffUntilMs = nowMs + backoffFactor * tookMs;
     },
   };
 }

@@ -1,12 +1,12 @@
-/** Goal: a sync is answered in order, with the system's error when it fails, and never left waiting. */
+/** Tests that syncs complete in order, report the system error on failure, and never hang. */
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { newSyncCells, patienceMs, startSyncThread, syncCells } from "./sync-thread.ts";
+import { blockMsMax, newSyncCells, startSyncThread, syncCells } from "./sync-thread.ts";
 
-test("syncs are answered in the order they were asked for, a failed one with its code", async () => {
+test("syncs complete in the order of their requests, and a failed one reports its error code", async () => {
   const directory = await mkdtemp(join(tmpdir(), "shoal-sync-"));
   const fd = openSync(join(directory, "file"), "w");
   const thread = startSyncThread();
@@ -26,7 +26,7 @@ test("syncs are answered in the order they were asked for, a failed one with its
   expect(order).toEqual(["first", "second EBADF", "third"]);
 });
 
-test("who waits when the thread ends is told", async () => {
+test("pending syncs are rejected when the thread exits", async () => {
   const directory = await mkdtemp(join(tmpdir(), "shoal-sync-"));
   const path = join(directory, "file");
   const fd = openSync(path, "w");
@@ -45,11 +45,11 @@ test("who waits when the thread ends is told", async () => {
   await expect(thread.sync(fd)).rejects.toThrow("has ended");
 });
 
-test("who is patient hears the same, in the same order, and of errors too", async () => {
+test("blocking syncs return the same results and errors, in the same order", async () => {
   const { thread, fd } = await threadAndFile();
   const order: string[] = [];
-  const note = (name: string, fdOf: number, patient: boolean): Promise<void> =>
-    thread.sync(fdOf, patient).then(
+  const note = (name: string, fdOf: number, mayBlock: boolean): Promise<void> =>
+    thread.sync(fdOf, mayBlock).then(
       () => void order.push(name),
       (error: NodeJS.ErrnoException) => void order.push(`${name} ${error.code}`),
     );
@@ -68,26 +68,32 @@ test("who is patient hears the same, in the same order, and of errors too", asyn
   expect(order).toEqual(expected.flat());
 });
 
-test.each([false, true])("a late wake-up answers nothing, patient: %s", async (patient) => {
-  const shared = newSyncCells();
-  const { thread, fd } = await threadAndFile(shared);
-  const chunk = new Uint8Array(32 * 1024 * 1024).fill(1);
-  for (let n = 0; n < 3; n += 1) {
-    for (let quick = 0; quick < 10; quick += 1) await thread.sync(fd, patient);
-    writeSync(fd, chunk, 0, chunk.length, 0);
-    const done = thread.sync(fd, patient);
-    // As the thread does for the sync before, when it was held up between its answer and the waking.
-    Atomics.notify(shared, syncCells.answered);
-    await done;
-    const [asked, answered] = [syncCells.asked, syncCells.answered].map((at) => shared[at]);
-    expect(answered).toBe(asked);
-  }
-});
+test.each([false, true])(
+  "a late wake-up does not complete a sync, mayBlock: %s",
+  async (mayBlock) => {
+    const shared = newSyncCells();
+    const { thread, fd } = await threadAndFile(shared);
+    const chunk = new Uint8Array(32 * 1024 * 1024).fill(1);
+    for (let n = 0; n < 3; n += 1) {
+      for (let quick = 0; quick < 10; quick += 1) await thread.sync(fd, mayBlock);
+      writeSync(fd, chunk, 0, chunk.length, 0);
+      const done = thread.sync(fd, mayBlock);
+      // Simulate the notification for the previous sync, which is late if the thread was preempted
+      // after storing its result.
+      Atomics.notify(shared, syncCells.completed);
+      await done;
+      const [requested, completed] = [syncCells.requested, syncCells.completed].map(
+        (at) => shared[at],
+      );
+      expect(completed).toBe(requested);
+    }
+  },
+);
 
-test("a device that is steadily quick is synced in place, and not while another sync is under way", async () => {
+test("a consistently fast device is synced on the event loop, unless another sync is in flight", async () => {
   const { thread, fd } = await threadAndFile();
   expect(thread.isQuick(), "of a device that nothing is known of").toBe(false);
-  // As long as the machine is too busy for a run of quick ones, there is none.
+  // While the host is busy, there may be no run of fast syncs yet.
   await vi.waitFor(
     async () => {
       await thread.sync(fd, true);
@@ -104,20 +110,20 @@ test("a device that is steadily quick is synced in place, and not while another 
   expect(thread.isQuick()).toBe(false);
 });
 
-test("patience ends soon when the device is slow, and is not had again while it is", async () => {
+test("blocking times out quickly on a slow device, and is not tried again while it stays slow", async () => {
   const { thread, fd } = await threadAndFile();
   const chunk = new Uint8Array(16 * 1024 * 1024).fill(1);
-  /** Most of them end in time on a device that is quick, one after the other: the next one is waited for. */
+  /** On a fast device most of these consecutive syncs finish in time, so the next one blocks. */
   for (let n = 0; n < 20; n += 1) await thread.sync(fd, true);
   for (let n = 0; n < 2; n += 1) {
     for (let at = 0; at < 8; at += 1) writeSync(fd, chunk, 0, chunk.length, at * chunk.length);
     const begin = performance.now();
     const done = thread.sync(fd, true);
-    const heldMs = performance.now() - begin;
+    const blockedMs = performance.now() - begin;
     await done;
     const wholeMs = performance.now() - begin;
-    // The margin is for a busy machine: a thread that sleeps does not run the moment it wakes.
-    if (wholeMs > 20 * patienceMs) expect(heldMs).toBeLessThan(wholeMs / 2);
+    // The margin allows for a busy host, on which a thread does not run as soon as it wakes.
+    if (wholeMs > 20 * blockMsMax) expect(blockedMs).toBeLessThan(wholeMs / 2);
   }
 });
 

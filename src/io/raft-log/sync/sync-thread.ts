@@ -1,7 +1,8 @@
 /**
- * fdatasync on a thread of its own. Node's pool of four threads also serves name look-ups, compression and every other
- * file: a sync that waits there for its turn waits ten times as long (docs/decisions/0007). The two threads wake each
- * other through shared memory: messages both ways cost up to half as much CPU again as the sync itself.
+ * Runs fdatasync on a dedicated thread. The four threads of the Node.js pool also serve DNS
+ * lookups, compression and all other files, so a sync that is queued there takes ten times as long
+ * (docs/decisions/0007). The two threads signal each other through shared memory, because messages
+ * would add up to 50% to the CPU cost of a sync.
  */
 /// <reference lib="es2024.sharedmemory" />
 import { fdatasyncSync } from "node:fs";
@@ -13,32 +14,42 @@ import { createSyncPace } from "./sync-pace.ts";
 
 export interface SyncThread {
   /**
-   * Resolves when everything written to `fd` so far is on the device. Rejects with the system's error. With `patient`,
-   * for who has nothing else to do meanwhile, the caller's thread sleeps until it is over, but at most patienceMs and
-   * only when the sync before took less: one that is quick is cheaper waited for than told of.
+   * Resolves when everything written to `fd` so far is on the device, or rejects with the system
+   * error.
+   *
+   * A caller with nothing else to do can set `mayBlock`. Its thread then sleeps until the sync
+   * finishes, for at most `blockMsMax` and only if the previous sync was faster than that. Waiting
+   * for a fast sync is cheaper than being notified.
    */
-  sync(fd: number, patient?: boolean): Promise<void>;
-  /** Whether syncNow() may be called: no sync is under way, and the device is steadily quick (sync-pace.ts). */
+  sync(fd: number, mayBlock?: boolean): Promise<void>;
+  /**
+   * Returns true if `syncNow` may be called: no sync is in flight, and the device has been
+   * consistently fast (see sync-pace.ts).
+   */
   isQuick(): boolean;
   /** Syncs on the caller's thread. Throws the system's error. */
   syncNow(fd: number): void;
-  /** Ends the thread; nothing is asked of it afterwards. */
+  /** Stops the thread. No method may be called afterwards. */
   close(): Promise<void>;
 }
 
-/** Layout of the shared numbers: counts of syncs requested and answered (they wrap), then the request, then the answer. */
-export const syncCells = { asked: 0, answered: 1, fd: 2, errno: 3 } as const;
 /**
- * The thread's program. It is text so that it runs alike from the sources and from their compiled form. It sleeps until
- * more is asked than it has answered. An error that is not the system's is thrown, which ends the thread.
+ * The indexes of the shared cells: the wrapping counters of requested and completed syncs, the
+ * request's file descriptor, and the resulting errno.
+ */
+export const syncCells = { requested: 0, completed: 1, fd: 2, errno: 3 } as const;
+/**
+ * The thread's source code. It is a string so that it works the same from the sources and from the
+ * compiled bundle. The thread sleeps until a new sync is requested. Any error other than a system
+ * error is thrown and terminates it.
  */
 const program = `
 const { workerData: shared } = require("node:worker_threads");
 const { fdatasyncSync } = require("node:fs");
-const { asked, answered, fd, errno } = ${JSON.stringify(syncCells)};
+const { requested, completed, fd, errno } = ${JSON.stringify(syncCells)};
 for (let count = 0; ; ) {
-  Atomics.wait(shared, asked, count);
-  const next = Atomics.load(shared, asked);
+  Atomics.wait(shared, requested, count);
+  const next = Atomics.load(shared, requested);
   if (next === count) continue;
   count = next;
   let failed = 0;
@@ -47,27 +58,27 @@ for (let count = 0; ; ) {
     failed = error.errno;
   }
   Atomics.store(shared, errno, failed);
-  Atomics.store(shared, answered, count);
-  Atomics.notify(shared, answered);
+  Atomics.store(shared, completed, count);
+  Atomics.notify(shared, completed);
 }`;
-/** Longest time in ms that a sync may block the event loop. */
-export const patienceMs = 0.5;
-/** Megabytes of heap that the thread may have: it holds nothing, but Node itself takes 4 there. */
+/** The longest that waiting for a sync may block the event loop. */
+export const blockMsMax = 0.5;
+/** The thread's heap limit. It stores no data, but Node.js itself needs 4 MB. */
 const heapMb = 16;
 
-interface Asked {
+interface SyncRequest {
   readonly fd: number;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
 }
 
-/** The numbers that the two threads share. */
+/** Allocates the memory that the two threads share. */
 export function newSyncCells(): Int32Array {
-  const numbers = Object.keys(syncCells).length;
-  return new Int32Array(new SharedArrayBuffer(numbers * Int32Array.BYTES_PER_ELEMENT));
+  const cellCount = Object.keys(syncCells).length;
+  return new Int32Array(new SharedArrayBuffer(cellCount * Int32Array.BYTES_PER_ELEMENT));
 }
 
-/** Starts the thread. It keeps the process alive only while a sync is under way. */
+/** Starts the thread. It keeps the process alive only while a sync is in flight. */
 export function startSyncThread(shared: Int32Array = newSyncCells()): SyncThread {
   return new FdatasyncThread(shared);
 }
@@ -75,13 +86,13 @@ export function startSyncThread(shared: Int32Array = newSyncCells()): SyncThread
 class FdatasyncThread implements SyncThread {
   readonly #shared: Int32Array;
   readonly #worker: Worker;
-  /** In the order they were asked for; the thread has the first one. */
-  readonly #waiting: Asked[] = [];
+  /** The pending syncs in request order. The thread is working on the first one. */
+  readonly #pending: SyncRequest[] = [];
   readonly #pace = createSyncPace();
   #count = 0;
-  #ended: Error | null = null;
-  #askedAt = 0;
-  /** How long the last sync took, in ms. */
+  #exitError: Error | null = null;
+  #requestedAt = 0;
+  /** The duration of the last sync. */
   #lastMs = Number.POSITIVE_INFINITY;
 
   constructor(shared: Int32Array) {
@@ -96,44 +107,46 @@ class FdatasyncThread implements SyncThread {
         stackSizeMb: 1,
       },
     });
-    this.#worker.on("error", (error) => this.#end(error));
+    this.#worker.on("error", (error) => this.#failAll(error));
     this.#worker.on("exit", () =>
-      this.#end(failure("internal", "syncing the raft log: its thread has ended")),
+      this.#failAll(failure("internal", "syncing the raft log: its thread has exited")),
     );
     this.#worker.unref();
   }
 
-  sync(fd: number, patient = false): Promise<void> {
-    if (this.#ended !== null) return Promise.reject(this.#ended);
-    const wait = patient && this.#waiting.length === 0 && this.#lastMs < patienceMs;
-    if (wait && this.#askAndWait(fd)) {
-      const error = this.#takeAnswer();
+  sync(fd: number, mayBlock = false): Promise<void> {
+    if (this.#exitError !== null) return Promise.reject(this.#exitError);
+    const shouldBlock = mayBlock && this.#pending.length === 0 && this.#lastMs < blockMsMax;
+    if (shouldBlock && this.#requestAndBlock(fd)) {
+      const error = this.#takeResult();
       return error === null ? Promise.resolve() : Promise.reject(error);
     }
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ fd, resolve, reject });
-      if (this.#waiting.length > 1) return;
+      this.#pending.push({ fd, resolve, reject });
+      if (this.#pending.length > 1) return;
       this.#worker.ref();
-      if (!wait) this.#ask(fd);
+      if (!shouldBlock) this.#request(fd);
     });
   }
 
   isQuick(): boolean {
     return (
-      this.#ended === null && this.#waiting.length === 0 && this.#pace.trusts(performance.now())
+      this.#exitError === null &&
+      this.#pending.length === 0 &&
+      this.#pace.allowsSyncOnLoop(performance.now())
     );
   }
 
   syncNow(fd: number): void {
     assert(
-      this.#ended === null && this.#waiting.length === 0,
-      "a sync is done at once when none is under way",
+      this.#exitError === null && this.#pending.length === 0,
+      "a synchronous sync runs only when no other is in flight",
     );
     const beganMs = performance.now();
     try {
       fdatasyncSync(fd);
     } finally {
-      this.#took(beganMs, true);
+      this.#recordDuration(beganMs, true);
     }
   }
 
@@ -142,82 +155,98 @@ class FdatasyncThread implements SyncThread {
   }
 
   #wakeThread(fd: number): void {
-    this.#askedAt = performance.now();
+    this.#requestedAt = performance.now();
     this.#count = (this.#count + 1) | 0;
     Atomics.store(this.#shared, syncCells.fd, fd);
-    Atomics.store(this.#shared, syncCells.asked, this.#count);
-    Atomics.notify(this.#shared, syncCells.asked);
+    Atomics.store(this.#shared, syncCells.requested, this.#count);
+    Atomics.notify(this.#shared, syncCells.requested);
   }
 
-  #isAnswered(): boolean {
-    return Atomics.load(this.#shared, syncCells.answered) === this.#count;
+  #isCompleted(): boolean {
+    return Atomics.load(this.#shared, syncCells.completed) === this.#count;
   }
 
-  /** Hears of the answer to the sync under way; false when it is there already. */
-  #listen(): boolean {
-    const answer = Atomics.waitAsync(this.#shared, syncCells.answered, (this.#count - 1) | 0);
-    if (answer.async) void answer.value.then(() => this.#heard());
-    return answer.async;
+  /**
+   * Waits asynchronously for the current sync to complete. Returns false if it has already
+   * completed.
+   */
+  #waitAsync(): boolean {
+    const result = Atomics.waitAsync(this.#shared, syncCells.completed, (this.#count - 1) | 0);
+    if (result.async) void result.value.then(() => this.#onWakeUp());
+    return result.async;
   }
 
-  /** Somebody was woken; by the answer, or late, by the one before: the thread may be held up between answer and waking. */
-  #heard(): void {
-    if (this.#ended === null && (this.#isAnswered() || !this.#listen())) this.#answered();
+  /**
+   * Handles a wake-up. It may be a late notification for the previous sync, because the thread can
+   * be preempted between storing a result and notifying.
+   */
+  #onWakeUp(): void {
+    if (this.#exitError === null && (this.#isCompleted() || !this.#waitAsync()))
+      this.#completeRequest();
   }
 
-  #ask(fd: number): void {
+  #request(fd: number): void {
     this.#wakeThread(fd);
-    // It may be that quick: who asks is told later all the same.
-    if (!this.#listen()) queueMicrotask(() => this.#heard());
+    // The sync may have completed already. The caller is still notified asynchronously.
+    if (!this.#waitAsync()) queueMicrotask(() => this.#onWakeUp());
   }
 
-  /** True when it was answered in time; else its answer is listened for. */
-  #askAndWait(fd: number): boolean {
+  /**
+   * Requests a sync and blocks briefly. Returns true if it completed in time, and otherwise
+   * continues to wait asynchronously.
+   */
+  #requestAndBlock(fd: number): boolean {
     this.#wakeThread(fd);
     const before = (this.#count - 1) | 0;
-    let leftMs = patienceMs;
-    while (leftMs > 0) {
-      Atomics.wait(this.#shared, syncCells.answered, before, leftMs);
-      if (this.#isAnswered()) return true;
-      leftMs = patienceMs - (performance.now() - this.#askedAt);
+    let remainingMs = blockMsMax;
+    while (remainingMs > 0) {
+      Atomics.wait(this.#shared, syncCells.completed, before, remainingMs);
+      if (this.#isCompleted()) return true;
+      remainingMs = blockMsMax - (performance.now() - this.#requestedAt);
     }
-    return !this.#listen();
+    return !this.#waitAsync();
   }
 
-  /** The error of the sync that was just answered; null when there was none. */
-  #takeAnswer(): Error | null {
-    this.#took(this.#askedAt, false);
+  /** Returns the error of the sync that has just completed, or null if it succeeded. */
+  #takeResult(): Error | null {
+    this.#recordDuration(this.#requestedAt, false);
     const errno = Atomics.load(this.#shared, syncCells.errno);
     return errno === 0 ? null : systemError(errno);
   }
 
-  #took(beganMs: number, onLoop: boolean): void {
+  #recordDuration(beganMs: number, onLoop: boolean): void {
     const now = performance.now();
     this.#lastMs = now - beganMs;
-    this.#pace.took(beganMs, now, onLoop);
+    this.#pace.recordSync(beganMs, now, onLoop);
   }
 
-  #answered(): void {
-    assert(this.#isAnswered(), "a sync is over when the thread says so");
-    const error = this.#takeAnswer();
-    const { resolve, reject } = present(this.#waiting.shift(), "someone who waits for this sync");
-    const [next] = this.#waiting;
+  #completeRequest(): void {
+    assert(this.#isCompleted(), "the thread has completed the sync");
+    const error = this.#takeResult();
+    const { resolve, reject } = present(
+      this.#pending.shift(),
+      "the request for the completed sync",
+    );
+    const [next] = this.#pending;
     if (next === undefined) this.#worker.unref();
-    else this.#ask(next.fd);
+    else this.#request(next.fd);
     if (error === null) resolve();
     else reject(error);
   }
 
-  #end(error: Error): void {
-    this.#ended ??= error;
-    for (const { reject } of this.#waiting.splice(0)) reject(this.#ended);
+  #failAll(error: Error): void {
+    this.#exitError ??= error;
+    for (const { reject } of this.#pending.splice(0)) reject(this.#exitError);
   }
 }
 
-/** As Node makes it of a failed call. */
+/** Builds an error in the format that Node.js uses for a failed system call. */
 function systemError(errno: number): Error {
-  const [code, words] = getSystemErrorMap().get(errno) ?? [`errno ${-errno}`, "unknown error"];
-  return Object.assign(new Error(`${code}: ${words}, fdatasync`), {
+  const [code, description] = getSystemErrorMap().get(errno) ?? [
+    `errno ${-errno}`,
+    "unknown error",
+  ];
+  return Object.assign(new Error(`${code}: ${description}, fdatasync`), {
     code,
     errno,
     syscall: "fdatasync",
