@@ -1,4 +1,4 @@
-/** The filters of `docker images` and `docker image prune`. */
+/** Implements the filters of `docker images` and `docker image prune`. */
 
 import type { Backend } from "../backend/backend.ts";
 import type { InstantMs } from "../lib/clock.ts";
@@ -13,7 +13,10 @@ import { booleanFilter, type Filters, matchesLabels, parseFilters, pruneUntil } 
 const listFilters = ["reference", "dangling", "label", "label!", "before", "since", "until"];
 const pruneFilters = ["dangling", "label", "label!", "until"];
 
-/** The images that `docker images` shows for this `filters` parameter, newest first. Throws ShoalError for a value that no image can have. */
+/**
+ * Returns the images that match the `filters` parameter, newest first. Throws ShoalError for an
+ * invalid filter value.
+ */
 export async function matchingImages(
   { backend, clock }: ApiContext,
   text: string,
@@ -22,26 +25,27 @@ export async function matchingImages(
   const filters = parseFilters(text, listFilters);
   const dangling = booleanFilter(filters, "dangling");
   const [before, since] = await Promise.all([
-    createdAt(backend, filters, "before"),
-    createdAt(backend, filters, "since"),
+    getCreationTimes(backend, filters, "before"),
+    getCreationTimes(backend, filters, "since"),
   ]);
-  const olderAndLabelled = ageAndLabels(filters, filters.get("until") ?? [], clock.now());
+  const matchesAgeAndLabels = ageAndLabelFilter(filters, filters.get("until") ?? [], clock.now());
   const globs = filters.get("reference") ?? [];
   const [images, usage] = await Promise.all([backend.images.list(), backend.images.usage()]);
   const references = globs.length === 0 ? null : await matchingReferences(globs, images);
   const matching = images.flatMap((image) => {
     const created = image.createdAt ?? 0;
-    const unnamed = image.tags.length === 0;
-    // A step of another image, which is no image of its own to a user.
-    const step = unnamed && ((usage.get(image.id)?.children ?? 0) > 0 || isBuildCache(image));
-    const fits =
-      (dangling === null ? all || !step : (unnamed && !step) === dangling) &&
+    const isUntagged = image.tags.length === 0;
+    // Intermediate build images are hidden unless `all` is set.
+    const isIntermediate =
+      isUntagged && ((usage.get(image.id)?.children ?? 0) > 0 || isBuildCache(image));
+    const matches =
+      (dangling === null ? all || !isIntermediate : (isUntagged && !isIntermediate) === dangling) &&
       before.every((time) => created < time) &&
       since.every((time) => created > time) &&
-      olderAndLabelled(image);
-    if (!fits) return [];
+      matchesAgeAndLabels(image);
+    if (!matches) return [];
     if (references === null) return [image];
-    // Only the names that match are shown, as in docker.
+    // As in Docker, only the matching tags and digests are listed.
     const tags = image.tags.filter((tag) => references.has(tag));
     const digests = image.digests.filter((digest) => references.has(digest));
     return tags.length + digests.length === 0 ? [] : [{ ...image, tags, digests }];
@@ -49,20 +53,23 @@ export async function matchingImages(
   return matching.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0));
 }
 
-/** The options of `docker image prune` in its `filters` parameter: which images it may remove. */
+/**
+ * Parses the `filters` parameter of `docker image prune`, which selects the images that may be
+ * removed.
+ */
 export function pruneOptions(
   { clock }: ApiContext,
   text: string,
 ): { readonly danglingOnly: boolean; readonly fits: (image: Image) => boolean } {
   const filters = parseFilters(text, pruneFilters);
-  const fits = ageAndLabels(filters, [pruneUntil(filters)], clock.now());
+  const fits = ageAndLabelFilter(filters, [pruneUntil(filters)], clock.now());
   return {
     danglingOnly: booleanFilter(filters, "dangling") ?? true,
     fits: (image) => !isBuildCache(image) && fits(image),
   };
 }
 
-function ageAndLabels(
+function ageAndLabelFilter(
   filters: Filters,
   untils: readonly string[],
   now: InstantMs,
@@ -71,43 +78,53 @@ function ageAndLabels(
   const until = Math.min(...limits.map((ns) => Number(ns / 1_000_000n)));
   return (image) => {
     const { labels } = image.config;
-    const unwanted = filters.get("label!") ?? [];
+    const excludedLabels = filters.get("label!") ?? [];
     return (
       (image.createdAt ?? 0) < until &&
       matchesLabels(filters, "label", labels) &&
-      !(unwanted.length > 0 && matchesLabels(filters, "label!", labels))
+      !(excludedLabels.length > 0 && matchesLabels(filters, "label!", labels))
     );
   };
 }
 
-async function createdAt(
+async function getCreationTimes(
   backend: Backend,
   filters: Filters,
   name: string,
 ): Promise<readonly number[]> {
-  const images = await Promise.all((filters.get(name) ?? []).map((one) => backend.images.get(one)));
+  const images = await Promise.all(
+    (filters.get(name) ?? []).map((reference) => backend.images.get(reference)),
+  );
   return images.map((image) => image.createdAt ?? 0);
 }
 
-/** Returns the references that one of the globs matches, with or without their tag or digest. */
+/**
+ * Returns the image references that match one of the globs, with or without their tag or digest.
+ */
 async function matchingReferences(
   globs: readonly string[],
   images: readonly Image[],
 ): Promise<ReadonlySet<string>> {
   const references = images.flatMap(({ tags, digests }) => [...tags, ...digests]);
-  const repositoryOf = (reference: string) => reference.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");
+  const toRepository = (reference: string) => reference.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");
   const patterns: string[] = [];
   const slices = new TimeSlices();
   for (const glob of globs) {
     if (slices.isOver()) await slices.next();
     patterns.push(await globPattern(glob));
   }
-  const names = [...references, ...references.map(repositoryOf)];
+  const names = [...references, ...references.map(toRepository)];
   const matched = await matchingValues("reference filter", patterns, names);
-  return new Set(references.filter((one) => matched.has(one) || matched.has(repositoryOf(one))));
+  return new Set(
+    references.filter(
+      (reference) => matched.has(reference) || matched.has(toRepository(reference)),
+    ),
+  );
 }
 
-/** Translates Go's path.Match syntax, in which `*` and `?` do not match a slash. */
+/**
+ * Converts a glob to a regular expression. As in Go's path.Match, `*` and `?` do not match a slash.
+ */
 async function globPattern(glob: string): Promise<string> {
   const source = glob
     .replace(/[.+${}()|\\]|(?<!\[)\^/g, "\\$&")

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { sendJsonList } from "./json-list.ts";
 
 test.each([0, 1, 50_000])(
-  "a list of %i items has the bytes of one JSON document",
+  "a list of %i items is byte-identical to a single JSON document",
   async (length) => {
     const items = Array.from({ length }, (_, at) => ({ name: `é${at}` }));
     const app = fastify().get("/", (_request, reply) => sendJsonList(reply, items, (item) => item));
@@ -13,7 +13,7 @@ test.each([0, 1, 50_000])(
   },
 );
 
-test("the event loop turns while slow items are converted", async () => {
+test("yields to the event loop while slow items are converted", async () => {
   let hasTurned = false;
   const app = fastify().get("/", (_request, reply) => {
     setImmediate(() => {

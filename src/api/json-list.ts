@@ -1,4 +1,4 @@
-/** Sends lists as JSON without holding the event loop, however long they are. */
+/** Sends lists of any length as JSON without blocking the event loop. */
 import { Readable } from "node:stream";
 import type { FastifyReply } from "fastify";
 import { TimeSlices } from "../lib/time-slices.ts";

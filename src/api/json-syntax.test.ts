@@ -14,7 +14,7 @@ test.each([
   ['"\\q"', "invalid character 'q' in string escape code"],
   ["-x", "invalid character 'x' in numeric literal"],
   ['{"a":', "unexpected EOF"],
-])("%j is described as Go describes it", (text, message) => {
+])("reports Go's error message for %j", (text, message) => {
   expect(jsonSyntaxError(text)).toBe(`invalid JSON: ${message}`);
 });
 

@@ -1,4 +1,7 @@
-/** Describes a JSON syntax error in the words of Go's decoder, which clients of dockerd match. */
+/**
+ * Reports JSON syntax errors with the messages of Go's decoder, because Docker clients match on
+ * them.
+ */
 
 /** The scanner's states, as Go's messages describe them. */
 const contexts = {
@@ -19,7 +22,7 @@ const whitespace = /[ \t\r\n]*/y;
 const number = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const escapeSequence = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
 
-/** Returns the API's error message for a text that `JSON.parse` rejected. */
+/** Returns the API error message for input that `JSON.parse` rejected. */
 export function jsonSyntaxError(text: string): string {
   const problem = scan(text);
   if (problem === null) return "unexpected content after JSON";
@@ -29,7 +32,7 @@ export function jsonSyntaxError(text: string): string {
   return `invalid JSON: invalid character '${quoted.replace("'", "\\'")}' ${problem.context}`;
 }
 
-/** Returns the first problem of the first value in the text, or null if that value is valid. */
+/** Returns the first syntax error in the first JSON value, or null if that value is valid. */
 function scan(text: string): Problem | null {
   const closers: string[] = [];
   let expected: Expected = "value";
@@ -77,9 +80,14 @@ function scanScalar(text: string, start: number): number | Problem {
   if (text[start] === '"') return scanString(text, start);
   const literal = literals.find((word) => word[0] === text[start]);
   if (literal !== undefined) {
-    const wrong = [...literal].findIndex((letter, offset) => text[start + offset] !== letter);
-    if (wrong < 0) return start + literal.length;
-    return { at: start + wrong, context: `in literal ${literal} (expecting '${literal[wrong]}')` };
+    const mismatchIndex = [...literal].findIndex(
+      (letter, offset) => text[start + offset] !== letter,
+    );
+    if (mismatchIndex < 0) return start + literal.length;
+    return {
+      at: start + mismatchIndex,
+      context: `in literal ${literal} (expecting '${literal[mismatchIndex]}')`,
+    };
   }
   const end = matchEnd(number, text, start);
   if (end !== null) return end;

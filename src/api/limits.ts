@@ -1,26 +1,38 @@
-/** The limits of the Engine API, each with its unit. */
+/** The size limits and timeouts of the Engine API. */
 
-/** Longest JSON body of a request, in bytes: a little over the longest entry of the log (1.5 MiB). */
+/**
+ * The maximum size of a JSON request body. It is slightly larger than the largest Raft log entry
+ * (1.5 MiB).
+ */
 export const jsonBodyBytesMax: number = 2 * 1024 * 1024;
-/** Longest reference in a path, in characters. */
+/** The maximum length of a path parameter, in characters. */
 export const pathParameterLengthMax = 4096;
-/** Longest URL and headers together, in bytes; filters travel in the URL. */
+/** The maximum combined size of the URL and headers. Filters are sent in the URL. */
 export const headerBytesMax: number = 64 * 1024;
-/** How long a client may take to send its request's headers, in milliseconds. */
+/** How long a client may take to send the request headers. */
 export const headersTimeoutMs = 60_000;
-/** How long an unused connection is kept, in milliseconds. */
+/** How long an idle connection is kept open. */
 export const idleConnectionMs = 120_000;
-/** How long closing waits for running requests before their connections are cut, in milliseconds. */
+/** How long shutdown waits for in-flight requests before it closes their connections. */
 export const closeGraceMs = 2_000;
-/** How long a probe of an old socket file may take before the file counts as dead, in milliseconds. */
+/**
+ * The timeout for probing an existing socket file. If the probe times out, the socket is assumed to
+ * be in use.
+ */
 export const socketProbeMs = 1_000;
-/** How long the first output waits behind its answer for clients that would lose it, in milliseconds. */
+/**
+ * The delay between the response headers and the first output, for clients that would otherwise
+ * lose that output.
+ */
 export const firstOutputMs = 20;
-/** Most entries of a map of strings, such as labels. The encoding of the cluster's state takes at most 65,535. */
+/**
+ * The maximum number of entries in a string map, such as labels. The cluster state encoding
+ * supports at most 65,535.
+ */
 export const mapEntriesMax = 20_000;
-/** Most objects in one list of a request. */
+/** The maximum number of objects in a list in a request. */
 export const listObjectsMax = 65_535;
-/** Most ports that a container exposes: every port with TCP and UDP. */
+/** The maximum number of ports that a container can expose: every port for both TCP and UDP. */
 export const containerPortsMax: number = 2 * 65_535;
-/** Most values of one filter. Each is compared with every row of a list. */
+/** The maximum number of values in one filter. Each value is compared with every listed object. */
 export const filterValuesMax = 2_000;

@@ -1,4 +1,4 @@
-/** Sockets of the Engine API: a unix socket with its mode, or TCP, with mutual TLS or in the clear. */
+/** Opens the Engine API's listeners: Unix sockets, and TCP sockets with or without mutual TLS. */
 import { chmod, lstat, unlink } from "node:fs/promises";
 import { createServer, IncomingMessage, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
@@ -9,39 +9,45 @@ import { headerBytesMax, headersTimeoutMs, idleConnectionMs, socketProbeMs } fro
 
 export interface UnixSocket {
   readonly path: string;
-  /** Permission bits of the file, 0o660. */
+  /** The permission bits of the socket file, such as 0o660. */
   readonly mode: number;
 }
 export interface TcpSocket {
   readonly host: string;
   readonly port: number;
-  /** PEM texts. Clients must show a certificate that `ca` signed. Null: no TLS. */
+  /**
+   * The PEM-encoded TLS material, or null for plain HTTP. Clients must present a certificate signed
+   * by `ca`.
+   */
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | null;
 }
 
-/** A socket that is open already and listens: systemd keeps it while the daemon is away, also where containers have it mounted. */
+/**
+ * A listening socket inherited from systemd. It stays open while the daemon restarts, so containers
+ * that mount it keep working.
+ */
 export interface OpenSocket {
   readonly fd: number;
 }
 
-/** First byte of every TLS connection. */
+/** The first byte of every TLS connection. */
 const tlsHandshake = 0x16;
-const plainRefusal =
+const plainHttpResponse =
   "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
 /** Node.js upgrades a connection only if the request also has `Connection: Upgrade`; dockerd's BuildKit routes do not require it. */
 class ApiRequest extends IncomingMessage {
-  declare asksForUpgrade?: boolean;
+  declare requestsUpgrade?: boolean;
 
   get upgrade(): boolean {
-    if (this.asksForUpgrade === true) return true;
+    if (this.requestsUpgrade === true) return true;
     const isBuildkit =
       this.method === "POST" && /^(\/v[\d.]+)?\/(session|grpc)$/.test(this.url ?? "");
     return isBuildkit && this.headers.upgrade === "h2c";
   }
 
   set upgrade(value: boolean) {
-    this.asksForUpgrade = value;
+    this.requestsUpgrade = value;
   }
 }
 
@@ -50,43 +56,52 @@ const options = {
   maxHeaderSize: headerBytesMax,
   headersTimeout: headersTimeoutMs,
   keepAliveTimeout: idleConnectionMs,
-  // Archives take as long as they take.
+  // Disable the timeout, because archive uploads can take arbitrarily long.
   requestTimeout: 0,
 };
 
-/** Listens with a server that `prepare` has given its handlers. Throws ShoalError("unavailable") when the address cannot be had. */
+/**
+ * Creates a server, lets `prepare` attach its handlers, and starts listening. Throws
+ * ShoalError("unavailable") if the address cannot be bound.
+ */
 export async function openListener(
-  where: UnixSocket | TcpSocket | OpenSocket,
+  endpoint: UnixSocket | TcpSocket | OpenSocket,
   prepare: (server: Server) => void,
   log: Log,
 ): Promise<Server> {
-  if ("path" in where) return openUnix(where, prepare, log);
-  if ("fd" in where) {
+  if ("path" in endpoint) return openUnix(endpoint, prepare, log);
+  if ("fd" in endpoint) {
     const server = createServer(options);
     prepare(server);
-    await listening(server, `socket ${where.fd}`, log, () => server.listen({ fd: where.fd }));
+    await startListening(server, `socket ${endpoint.fd}`, log, () =>
+      server.listen({ fd: endpoint.fd }),
+    );
     return server;
   }
-  const mutual = {
+  const mutualTls = {
     requestCert: true,
     rejectUnauthorized: true,
     minVersion: "TLSv1.2",
-    // As node:http has it: `docker run` without -i ends its side at once and waits for the output.
+    // Match node:http. `docker run` without -i half-closes the connection immediately and then
+    // waits for output.
     allowHalfOpen: true,
   } as const;
   const server =
-    where.tls === null
+    endpoint.tls === null
       ? createServer(options)
-      : answeringPlainClients(createTlsServer({ ...options, ...where.tls, ...mutual }));
+      : withPlainHttpError(createTlsServer({ ...options, ...endpoint.tls, ...mutualTls }));
   prepare(server);
-  await listening(server, `${where.host}:${where.port}`, log, () =>
-    server.listen({ host: where.host, port: where.port }),
+  await startListening(server, `${endpoint.host}:${endpoint.port}`, log, () =>
+    server.listen({ host: endpoint.host, port: endpoint.port }),
   );
   return server;
 }
 
-/** The server tells clients that forgot TLS so, in Go's words, where it would end their connection without any. */
-function answeringPlainClients<T extends Server | TlsServer>(server: T): T {
+/**
+ * Makes a TLS server respond to plain HTTP clients with Go's error message instead of silently
+ * closing the connection.
+ */
+function withPlainHttpError<T extends Server | TlsServer>(server: T): T {
   const startTls = server.listeners("connection");
   server.removeAllListeners("connection");
   server.on("connection", (socket: Socket) => {
@@ -94,16 +109,16 @@ function answeringPlainClients<T extends Server | TlsServer>(server: T): T {
     socket.setTimeout(headersTimeoutMs, drop);
     socket.once("error", drop);
     socket.once("readable", () => {
-      const begin: Buffer | null = socket.read();
-      if (begin === null) {
+      const firstBytes: Buffer | null = socket.read();
+      if (firstBytes === null) {
         drop();
-      } else if (begin[0] === tlsHandshake) {
+      } else if (firstBytes[0] === tlsHandshake) {
         socket.setTimeout(0, drop);
         socket.off("error", drop);
-        socket.unshift(begin);
+        socket.unshift(firstBytes);
         for (const start of startTls) start.call(server, socket);
       } else {
-        socket.end(plainRefusal);
+        socket.end(plainHttpResponse);
       }
     });
   });
@@ -111,31 +126,38 @@ function answeringPlainClients<T extends Server | TlsServer>(server: T): T {
 }
 
 async function openUnix(
-  where: UnixSocket,
+  endpoint: UnixSocket,
   prepare: (server: Server) => void,
   log: Log,
 ): Promise<Server> {
-  await removeDeadSocket(where.path);
+  await removeStaleSocket(endpoint.path);
   const server = createServer(options);
   prepare(server);
-  await listening(server, where.path, log, () => {
-    // The file must never be there with wider permissions; binding a path is synchronous.
-    const before = process.umask(0o777 & ~where.mode);
+  await startListening(server, endpoint.path, log, () => {
+    // Set the umask so that the file never exists with wider permissions. This is safe because
+    // binding a path is synchronous.
+    const previousUmask = process.umask(0o777 & ~endpoint.mode);
     try {
-      server.listen({ path: where.path });
+      server.listen({ path: endpoint.path });
     } finally {
-      process.umask(before);
+      process.umask(previousUmask);
     }
   });
-  await chmod(where.path, where.mode);
+  await chmod(endpoint.path, endpoint.mode);
   return server;
 }
 
-function listening(server: Server, address: string, log: Log, start: () => void): Promise<void> {
+function startListening(
+  server: Server,
+  address: string,
+  log: Log,
+  start: () => void,
+): Promise<void> {
   return new Promise((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {
-      // Later ones are of single connections (no file descriptor left): the listener goes on.
+      // Errors after startup, such as running out of file descriptors, affect single connections.
+      // The listener keeps running.
       if (server.listening)
         log.error({ error, address }, "the Engine API could not accept a connection");
       reject(
@@ -150,8 +172,11 @@ function listening(server: Server, address: string, log: Log, start: () => void)
   });
 }
 
-/** A file that a killed daemon left is removed; one that somebody answers on is not. */
-async function removeDeadSocket(path: string): Promise<void> {
+/**
+ * Removes a socket file left behind by a killed daemon. Throws if another process is listening on
+ * it.
+ */
+async function removeStaleSocket(path: string): Promise<void> {
   const found = await lstat(path).catch(() => null);
   if (found !== null && !found.isSocket() && !found.isSymbolicLink()) {
     throw failure(
@@ -159,10 +184,10 @@ async function removeDeadSocket(path: string): Promise<void> {
       `cannot listen on ${path} for the Engine API: the path exists and is not a socket; move it away or choose another -H`,
     );
   }
-  if (await answers(path)) {
+  if (await isSocketInUse(path)) {
     throw failure(
       "unavailable",
-      `cannot listen on ${path} for the Engine API: another daemon answers there; stop it or choose another -H`,
+      `cannot listen on ${path} for the Engine API: another daemon is listening there; stop it or choose another -H`,
     );
   }
   await unlink(path).catch((error: NodeJS.ErrnoException) => {
@@ -172,12 +197,12 @@ async function removeDeadSocket(path: string): Promise<void> {
   });
 }
 
-function answers(path: string): Promise<boolean> {
+function isSocketInUse(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect({ path });
-    const done = (answered: boolean) => {
+    const done = (inUse: boolean) => {
       probe.destroy();
-      resolve(answered);
+      resolve(inUse);
     };
     probe.setTimeout(socketProbeMs, () => done(true));
     probe.once("connect", () => done(true));

@@ -1,4 +1,7 @@
-/** Goal: logs come in the form that docker's command expects, and join tokens go both ways. How: requests over a real unix socket. */
+/**
+ * Tests the log stream format that the Docker CLI expects, and the join token routes. Sends
+ * requests over a real Unix socket.
+ */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ids } from "./testing/fake-world.ts";
 import { type Served, serve } from "./testing/serve.ts";
@@ -9,7 +12,7 @@ beforeEach(async () => {
 });
 afterEach(() => served.close());
 
-test("service logs are frames with time and details in front", async () => {
+test("service logs are framed and prefixed with the timestamp and details", async () => {
   served.world.logLines = [
     {
       taskId: ids.task,
@@ -40,7 +43,7 @@ test("service logs are frames with time and details in front", async () => {
   expect(none.json()).toEqual({ message: "Bad parameters: you must choose at least one stream" });
 });
 
-test("logs of a terminal have no frames", async () => {
+test("logs of a TTY container are not framed", async () => {
   const [service, task] = [served.world.services[0], served.world.tasks[0]];
   if (service === undefined || task === undefined) throw new Error("no service or task");
   const container = { ...service.spec.task.container, tty: true };
@@ -64,7 +67,7 @@ test("logs of a terminal have no frames", async () => {
   }
 });
 
-test("a join token is made with what its nodes become, and told once", async () => {
+test("creates a join token with the settings for its nodes, and reveals it only once", async () => {
   const path = "/shoal/v1/swarm/join-tokens";
   const body = { Role: "worker", ExpiresIn: 60e9, Uses: 2, Labels: { a: "b" }, Availability: "" };
   const made = await served.call("POST", `${path}/create`, body);

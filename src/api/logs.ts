@@ -1,4 +1,7 @@
-/** Logs as docker streams them: frames of stdout and stderr, each line with its time and details in front (moby httputils/write_log_stream.go, stdcopy). */
+/**
+ * Streams logs in Docker's format: stdout and stderr frames, with an optional timestamp and details
+ * before each line. See httputils/write_log_stream.go and stdcopy in moby.
+ */
 
 import type { LogsQuery, TaskLogLine } from "../backend/logs.ts";
 import { failure } from "../lib/errors.ts";
@@ -8,16 +11,16 @@ import type { OpenStream } from "./reply.ts";
 import type { Query } from "./request.ts";
 import { WriteBatch } from "./write-batch.ts";
 
-/** Stream numbers of a frame's header. */
+/** The stream numbers used in frame headers. */
 export const streamNumbers = { stdout: 1, stderr: 2, systemError: 3 } as const;
 
-/** How lines are written. */
+/** The prefixes to add to each line. */
 export interface LineFormat {
   readonly timestamps: boolean;
   readonly details: boolean;
 }
 
-/** Reads the query of a logs request. Throws ShoalError("invalid") in docker's words. */
+/** Reads the query of a logs request. Throws ShoalError("invalid") with Docker's message. */
 export function readLogsQuery(
   query: Query,
   signal: AbortSignal,
@@ -42,12 +45,15 @@ export function readLogsQuery(
   };
 }
 
-/** Writes every line, as a frame unless it comes from a terminal: docker's command expects none there. A failure after the headers becomes a frame of the third stream, which docker's command prints. */
+/**
+ * Writes each line as a frame, or unframed for a terminal, as the Docker CLI expects. An error
+ * after the headers is sent on the system error stream, which the CLI prints.
+ */
 export async function writeLogs(
   stream: OpenStream,
   lines: AsyncIterable<TaskLogLine>,
   format: LineFormat,
-  detailsOf: (line: TaskLogLine) => string,
+  getDetails: (line: TaskLogLine) => string,
   terminal: boolean,
 ): Promise<void> {
   const framed = (number: 1 | 2 | 3, bytes: Uint8Array) =>
@@ -55,7 +61,7 @@ export async function writeLogs(
   const batch = new WriteBatch(stream);
   try {
     for await (const line of lines) {
-      batch.add(framed(streamNumbers[line.stream], formatLine(line, format, detailsOf)));
+      batch.add(framed(streamNumbers[line.stream], formatLine(line, format, getDetails)));
       if (batch.isBlocked) await batch.flush();
       if (stream.signal.aborted) break;
     }
@@ -71,7 +77,10 @@ export async function writeLogs(
   }
 }
 
-/** The details of a line of a service: docker's command finds node, service and task by them. */
+/**
+ * Returns the details of a service log line, from which the Docker CLI resolves the node, service
+ * and task.
+ */
 export function swarmDetails(line: TaskLogLine): string {
   return [
     `com.docker.swarm.node.id=${encodeURIComponent(line.nodeId)}`,
@@ -81,7 +90,9 @@ export function swarmDetails(line: TaskLogLine): string {
   ].join(",");
 }
 
-/** A frame: stream number, three zeros, length in four octets, payload. */
+/**
+ * Builds a frame: the stream number, three zero bytes, a 4-byte big-endian length, and the payload.
+ */
 export function frame(stream: 1 | 2 | 3, payload: Uint8Array): Uint8Array {
   const bytes = Buffer.allocUnsafe(8 + payload.length);
   bytes.writeUInt32BE(stream * 2 ** 24, 0);
@@ -90,19 +101,19 @@ export function frame(stream: 1 | 2 | 3, payload: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** A line with what goes before it. */
+/** Returns the line with the requested timestamp and details prefixes. */
 export function formatLine(
   line: TaskLogLine,
   format: LineFormat,
-  detailsOf: (line: TaskLogLine) => string,
+  getDetails: (line: TaskLogLine) => string,
 ): Uint8Array {
-  let before = "";
-  if (format.timestamps) before += `${withNineDigits(line.time)} `;
-  if (format.details) before += `${detailsOf(line)} `;
-  return before === "" ? line.line : Buffer.concat([Buffer.from(before), line.line]);
+  let prefix = "";
+  if (format.timestamps) prefix += `${withNineDigits(line.time)} `;
+  if (format.details) prefix += `${getDetails(line)} `;
+  return prefix === "" ? line.line : Buffer.concat([Buffer.from(prefix), line.line]);
 }
 
-/** How many lines of a service or task are wanted; -1: all. */
+/** Parses `tail` for service or task logs. Returns -1 for all lines. */
 export function readServiceTail(text: string): number {
   if (text === "" || text === "all") return -1;
   if (!/^-?\d{1,15}$/.test(text)) {
@@ -112,12 +123,15 @@ export function readServiceTail(text: string): number {
   return Number(text);
 }
 
-/** Of a container docker shows everything when it is told no number (moby daemon/logs.go). */
+/**
+ * Parses `tail` for container logs. As in Docker, anything other than a number selects all lines
+ * (daemon/logs.go in moby).
+ */
 export function readContainerTail(text: string): number {
   return /^\d{1,15}$/.test(text) ? Number(text) : -1;
 }
 
-/** "0" asks for everything, as in docker. */
+/** As in Docker, "0" means no time limit. */
 function zeroAsUnset(text: string): string {
   return text === "0" ? "" : text;
 }

@@ -1,4 +1,5 @@
-// Goal: networks are made with all that docker's command asks for, and pruned by its filters. Method: requests over the server.
+// Tests that networks are created with every option that the Docker CLI sends and are pruned
+// according to its filters. Sends requests to a running server.
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { aNetwork } from "../model/testing/rows.ts";
 import { type Served, serve } from "./testing/serve.ts";
@@ -9,7 +10,7 @@ beforeEach(async () => {
 });
 afterEach(() => served.close());
 
-test("a network is made as it is asked for", async () => {
+test("creates a network with the requested options", async () => {
   const pool = {
     Subnet: "10.9.0.0/16",
     IPRange: "10.9.5.0/24",
@@ -63,7 +64,7 @@ test("a network is made as it is asked for", async () => {
   expect((shown as { IPAM: { Config: object[] } }).IPAM.Config).toEqual([pool]);
 });
 
-test("without a driver a network is of this node alone", async () => {
+test("a network without a driver has local scope", async () => {
   const answer = await served.call("POST", "/networks/create", {
     Name: "back",
     Internal: true,
@@ -109,38 +110,35 @@ test("without a driver a network is of this node alone", async () => {
   });
 });
 
-test.each(["bridge", "overlay"])(
-  "a network of driver %s has one subnet of each family",
-  async (driver) => {
-    const create = async (...subnets: string[]) => {
-      const IPAM = { Config: subnets.map((Subnet) => ({ Subnet })) };
-      const body = { Name: "six", Driver: driver, EnableIPv6: true, IPAM };
-      return await served.call("POST", "/networks/create", body);
-    };
-    expect((await create("fd00::/64")).status).toBe(201);
-    expect((await create("10.1.0.0/24", "fd00::/64")).status).toBe(201);
-    expect((await create("fd00::/64", "fd01::/64")).status).toBe(501);
-    const ipv6 = { subnet: "fd00::/64", gateway: null };
-    expect(served.world.calls).toMatchObject([
-      { name: "networks.create", value: { subnet: null, ipv6 } },
-      { name: "networks.create", value: { subnet: "10.1.0.0/24", ipv6 } },
-    ]);
-  },
-);
+test.each(["bridge", "overlay"])("a %s network has one subnet per IP family", async (driver) => {
+  const create = async (...subnets: string[]) => {
+    const IPAM = { Config: subnets.map((Subnet) => ({ Subnet })) };
+    const body = { Name: "six", Driver: driver, EnableIPv6: true, IPAM };
+    return await served.call("POST", "/networks/create", body);
+  };
+  expect((await create("fd00::/64")).status).toBe(201);
+  expect((await create("10.1.0.0/24", "fd00::/64")).status).toBe(201);
+  expect((await create("fd00::/64", "fd01::/64")).status).toBe(501);
+  const ipv6 = { subnet: "fd00::/64", gateway: null };
+  expect(served.world.calls).toMatchObject([
+    { name: "networks.create", value: { subnet: null, ipv6 } },
+    { name: "networks.create", value: { subnet: "10.1.0.0/24", ipv6 } },
+  ]);
+});
 
 test.each([
   [{ Driver: "ipvlan" }, 501, /ipvlan driver is not supported/],
   [{ Driver: "host" }, 403, /^only one instance of "host" network is allowed$/],
   [{ Driver: "weave" }, 404, /^plugin "weave" not found$/],
-  [{ EnableIPv6: true, Driver: "overlay", Ingress: true }, 501, /IPv6 of the ingress network/],
+  [{ EnableIPv6: true, Driver: "overlay", Ingress: true }, 501, /IPv6 on the ingress network/],
   [{ Scope: "swarm" }, 501, /scope swarm is not supported for bridge networks/],
-])("%j is refused", async (over, status, message) => {
+])("rejects %j", async (over, status, message) => {
   const answer = await served.call("POST", "/networks/create", { Name: "x", ...over });
   expect(answer.status).toBe(status);
   expect((answer.json() as { message: string }).message).toMatch(message);
 });
 
-test("a container is connected to a network by any name of it, and disconnected", async () => {
+test("connects a container to a network by name or ID, and disconnects it", async () => {
   const bridge = { id: "b0", name: "bridge", driver: "bridge", createdAtMs: 1, subnet: null };
   served.world.local = [bridge];
   const connect = (path: string, body: object) =>
@@ -164,14 +162,15 @@ test("a container is connected to a network by any name of it, and disconnected"
   expect(host.json()).toMatchObject({
     message: expect.stringContaining("must be created in host network mode"),
   });
-  // The engine decides about an unknown network: a stopped container may name one that is created later.
+  // An unknown network is passed on to the engine, because a stopped container may refer to a
+  // network that is created later.
   await served.call("POST", "/networks/later/connect", { Container: "web" });
   expect(served.world.calls.at(-1)).toMatchObject({
     value: { value: { networkId: "", networkName: "later" } },
   });
 });
 
-test("networks are pruned by docker's filters, but never the ingress network", async () => {
+test("prunes networks according to Docker's filters, but never the ingress network", async () => {
   const named = (name: string, over: object) =>
     aNetwork(name, { spec: { ...aNetwork(name).spec, name, ...over } });
   served.world.networks = [

@@ -1,4 +1,5 @@
-// Goal: trying a service and planning moves change nothing, and the order to move is passed on. Method: requests over the server.
+// Tests that dry runs of service creation and rebalancing change nothing, and that a real rebalance
+// reaches the backend. Sends requests to a running server.
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Served, serve } from "./testing/serve.ts";
 
@@ -8,7 +9,7 @@ beforeEach(async () => {
 });
 afterEach(() => served.close());
 
-test("a service that is tried is not created", async () => {
+test("a dry run does not create the service", async () => {
   const spec = { Name: "big", TaskTemplate: { ContainerSpec: { Image: "busybox" } } };
   const answer = await served.call("POST", "/shoal/v1/placement/trial", spec);
   expect(answer.json()).toEqual({
@@ -18,7 +19,7 @@ test("a service that is tried is not created", async () => {
   expect(served.world.calls).toEqual([]);
 });
 
-test("a plan to rebalance changes nothing, the order to do it names the services", async () => {
+test("a rebalance plan changes nothing, and applying it lists the affected services", async () => {
   const path = "/shoal/v1/placement/rebalance?service=web&service=db";
   const plan = { Moves: [{ TaskName: "web.3", From: "m1", To: "m2" }], Moving: 0 };
   expect((await served.call("GET", path)).json()).toMatchObject({ ...plan, Asked: false });

@@ -1,6 +1,6 @@
 /**
- * Goal: Prometheus finds nodes, services and tasks with every label of its documentation.
- * How: Debian's promtool asks the API over a socket; skipped loudly where it is missing.
+ * Tests that Prometheus service discovery finds nodes, services and tasks with all documented
+ * labels. Runs Debian's promtool against the API socket, and reports a skip if promtool is missing.
  */
 import { execFile, spawnSync } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -18,7 +18,9 @@ import { aWorld, ids } from "./testing/fake-world.ts";
 const hasPromtool = spawnSync("promtool", ["--version"]).status === 0;
 if (!hasPromtool) process.stdout.write("SKIPPED: Prometheus' discovery, as there is no promtool\n");
 
-/** As its configuration's manual lists them, without `__meta_dockerswarm_`. */
+/**
+ * The labels from the Prometheus configuration reference, without the `__meta_dockerswarm_` prefix.
+ */
 const network = [
   ...["network_id", "network_name", "network_label_net", "network_scope"],
   ...["network_ingress", "network_internal"],
@@ -101,7 +103,10 @@ afterAll(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-/** Labels of the documentation that promtool, which always takes its time, does not find. */
+/**
+ * Returns the documented labels that promtool does not discover. promtool always waits for its full
+ * timeout.
+ */
 async function missing(role: string, labels: readonly string[]): Promise<readonly string[]> {
   const { stdout } = await promisify(execFile)("promtool", [
     ...["check", "service-discovery", "--timeout=10s", join(folder, "prometheus.yml"), role],
@@ -111,11 +116,14 @@ async function missing(role: string, labels: readonly string[]): Promise<readonl
   return labels.filter((label) => !all.has(`__meta_dockerswarm_${label}`));
 }
 
-test.skipIf(!hasPromtool)("nodes, services and tasks have every label", async () => {
-  const roles = Object.entries(documented);
-  expect(await Promise.all(roles.map(([role, labels]) => missing(role, labels)))).toEqual([
-    [],
-    [],
-    [],
-  ]);
-});
+test.skipIf(!hasPromtool)(
+  "discovers nodes, services and tasks with all documented labels",
+  async () => {
+    const roles = Object.entries(documented);
+    expect(await Promise.all(roles.map(([role, labels]) => missing(role, labels)))).toEqual([
+      [],
+      [],
+      [],
+    ]);
+  },
+);

@@ -1,4 +1,7 @@
-/** How answers leave: JSON with docker's exact content type, and streams that flush at once and end with their client. */
+/**
+ * Sends responses: JSON with Docker's exact content type, and streams that flush immediately and
+ * end when the client disconnects.
+ */
 
 import { once } from "node:events";
 import type { FastifyReply, FastifyRequest } from "fastify";
@@ -7,58 +10,70 @@ import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 
-/** Exactly this: with a charset behind it, docker's command prints the raw JSON of an error. */
+/**
+ * The content type must have no charset parameter. Otherwise the Docker CLI prints errors as raw
+ * JSON.
+ */
 export const jsonType = "application/json";
 
-/** Answers `body` as JSON. */
+/** Sends `body` as JSON. */
 export function sendJson(reply: FastifyReply, body: unknown, status = 200): FastifyReply {
   return sendJsonText(reply, JSON.stringify(body), status);
 }
 
-/** Answers JSON that is written already. */
+/** Sends JSON that is already serialized. */
 export function sendJsonText(reply: FastifyReply, text: string, status = 200): FastifyReply {
-  // As bytes, because fastify adds a charset to every JSON text.
+  // Send a Buffer, because Fastify adds a charset to JSON strings.
   return reply
     .code(status)
     .header("content-type", jsonType)
     .send(Buffer.from(`${text}\n`));
 }
 
-/** Answers with a status and nothing else. */
-export function sendNothing(reply: FastifyReply, status: number): FastifyReply {
+/** Sends a response without a body. */
+export function sendEmpty(reply: FastifyReply, status: number): FastifyReply {
   return reply.code(status).send();
 }
 
-/** Answers the failure in docker's form. What is no ShoalError is a bug here and is logged. */
+/**
+ * Sends an error in Docker's format. An error that is not a ShoalError indicates a bug and is
+ * logged.
+ */
 export function sendFailure(reply: FastifyReply, error: unknown, log: Log): FastifyReply {
   if (error instanceof ShoalError) {
     return sendJson(reply, { message: clientMessage(error) }, httpStatusForCode(error.code));
   }
-  const status = error instanceof AssertionError ? 500 : clientStatusOf(error);
-  // A client that disconnects ends the body of its request, or cancels the work that it waits for.
+  const status = error instanceof AssertionError ? 500 : getErrorStatus(error);
+  // A client disconnect aborts the request body or cancels the pending work. Neither is a bug.
   const isCanceled = error instanceof Error && error.name === "AbortError";
-  const hasGone = isCanceled || (error !== null && error === reply.request.raw.errored);
-  if (status >= 500 && !hasGone)
-    log.error({ error, url: reply.request.url }, "a request met a bug");
+  const isDisconnect = isCanceled || (error !== null && error === reply.request.raw.errored);
+  if (status >= 500 && !isDisconnect)
+    log.error({ error, url: reply.request.url }, "an API request failed unexpectedly");
   return sendJson(reply, { message: clientMessage(error) }, status);
 }
 
-/** fastify's own refusals (a malformed URL) carry their status. */
-function clientStatusOf(error: unknown): number {
+/**
+ * Returns the 4xx status of an error raised by Fastify, such as for a malformed URL, or 500
+ * otherwise.
+ */
+function getErrorStatus(error: unknown): number {
   const status = (error as { readonly statusCode?: unknown } | null)?.statusCode;
   return typeof status === "number" && status >= 400 && status < 500 ? status : 500;
 }
 
-/** A body that is written piece by piece. */
+/** A streaming response body. */
 export interface OpenStream {
-  /** Aborted when the client goes or the server closes. */
+  /** Aborted when the client disconnects or the server closes. */
   readonly signal: AbortSignal;
-  /** Waits while the client reads slower than we write. Writes to a client that has gone are dropped. */
-  write(piece: Uint8Array | string): Promise<void>;
+  /**
+   * Writes a chunk, and waits if the client applies backpressure. Writes after a disconnect are
+   * dropped.
+   */
+  write(chunk: Uint8Array | string): Promise<void>;
   end(): void;
 }
 
-/** Aborted when the client of `request` goes, or `closing` is. */
+/** Returns a signal that is aborted when the client disconnects or `closing` is aborted. */
 export function clientSignal(
   request: FastifyRequest,
   reply: FastifyReply,
@@ -70,7 +85,8 @@ export function clientSignal(
     end();
     return ended.signal;
   }
-  // Not AbortSignal.any: `closing` lives as long as the server and would hold every signal made from it.
+  // Avoid AbortSignal.any: `closing` lives as long as the server and would retain every derived
+  // signal.
   closing.addEventListener("abort", end, { once: true });
   reply.raw.once("close", () => {
     closing.removeEventListener("abort", end);
@@ -79,7 +95,7 @@ export function clientSignal(
   return ended.signal;
 }
 
-/** Sends the headers now; the body follows through what it answers. */
+/** Sends the headers immediately and returns a stream for the body. */
 export function openStream(
   reply: FastifyReply,
   contentType: string,
@@ -92,13 +108,13 @@ export function openStream(
   raw.flushHeaders();
   return {
     signal,
-    async write(piece) {
+    async write(chunk) {
       if (raw.destroyed || signal.aborted) return;
-      if (raw.write(piece)) return;
+      if (raw.write(chunk)) return;
       try {
         await once(raw, "drain", { signal });
       } catch (error) {
-        // The client has gone or the server closes: the caller sees it at `signal`.
+        // The caller detects a disconnect or a server shutdown through `signal`.
         if (!signal.aborted && !raw.destroyed) throw error;
       }
     },

@@ -1,4 +1,4 @@
-/** Reading of requests: query parameters as Go reads them, and JSON bodies. */
+/** Parses query parameters with Go's semantics, and JSON request bodies. */
 
 import type { IncomingHttpHeaders } from "node:http";
 import type { FastifyRequest } from "fastify";
@@ -7,24 +7,24 @@ import { checkJsonLimits } from "../lib/json-limits.ts";
 import { jsonSyntaxError } from "./json-syntax.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 
-/** Query parameters; of a repeated one the first counts, as in Go. */
+/** Query parameters. As in Go, `get` returns the first value of a repeated parameter. */
 export interface Query {
   get(name: string): string;
   all(name: string): readonly string[];
   has(name: string): boolean;
-  /** False for nothing, 0, no, false and none (moby httputils.BoolValue). */
+  /** Returns false for "", "0", "no", "false" and "none", like httputils.BoolValue in moby. */
   flag(name: string): boolean;
 }
 
-/** The query of a request. */
-export function queryOf(request: FastifyRequest): Query {
+/** Returns the query parameters of a request. */
+export function getQuery(request: FastifyRequest): Query {
   return parseQuery(request.url);
 }
 
-/** The query behind the path of `url`. */
+/** Parses the query string of `url`. */
 export function parseQuery(url: string): Query {
-  const at = url.indexOf("?");
-  const parameters = new URLSearchParams(at < 0 ? "" : url.slice(at + 1));
+  const queryIndex = url.indexOf("?");
+  const parameters = new URLSearchParams(queryIndex < 0 ? "" : url.slice(queryIndex + 1));
   const get = (name: string) => parameters.get(name) ?? "";
   return {
     get,
@@ -34,13 +34,16 @@ export function parseQuery(url: string): Query {
   };
 }
 
-/** A named part of the path; routes that name it always have it. */
-export function pathPart(request: FastifyRequest, name: string): string {
+/** Returns a path parameter. It is always present if the route declares it. */
+export function pathParameter(request: FastifyRequest, name: string): string {
   const value = (request.params as Readonly<Record<string, string | undefined>>)[name];
   return value ?? "";
 }
 
-/** The object version that an update names. Throws ShoalError("invalid") in docker's words. */
+/**
+ * Returns the object version that an update request specifies. Throws ShoalError("invalid") with
+ * Docker's message.
+ */
 export function versionParameter(
   query: Query,
   noun: "swarm" | "node" | "service" | "secret" | "config",
@@ -48,31 +51,35 @@ export function versionParameter(
   const raw = query.get("version");
   const version = Number(raw);
   if (/^\d+$/.test(raw) && Number.isSafeInteger(version)) return version;
-  const why = /^\d+$/.test(raw) ? "value out of range" : "invalid syntax";
+  const reason = /^\d+$/.test(raw) ? "value out of range" : "invalid syntax";
   throw failure(
     "invalid",
-    `invalid ${noun} version '${raw}': strconv.ParseUint: parsing "${raw}": ${why}`,
+    `invalid ${noun} version '${raw}': strconv.ParseUint: parsing "${raw}": ${reason}`,
   );
 }
 
-/** The header X-Registry-Auth as it came; null where there is none. */
-export function registryAuthOf(request: FastifyRequest): string | null {
+/** Returns the raw X-Registry-Auth header, or null if it is absent. */
+export function getRegistryAuth(request: FastifyRequest): string | null {
   const value = request.headers["x-registry-auth"];
   return typeof value === "string" && value !== "" ? value : null;
 }
 
-/** The body as bytes that arrive. */
+/** Returns the request body as a stream of chunks. */
 export function bodyStream(request: FastifyRequest): AsyncIterable<Uint8Array> {
-  // A handler that stops reading early must not cut the connection: the answer still has to reach the client.
+  // Keep the connection open if a handler stops reading early, because the response must still
+  // reach the client.
   return request.raw.iterator({ destroyOnReturn: false });
 }
 
-/** The parsed JSON body; null where there is none (moby httputils.ReadJSON). Throws ShoalError("invalid"). */
+/**
+ * Returns the parsed JSON body, or null if there is none, like httputils.ReadJSON in moby. Throws
+ * ShoalError("invalid").
+ */
 export function readJson(request: FastifyRequest): Promise<unknown> {
   return readJsonBody(request.raw.headers, bodyStream(request));
 }
 
-/** The same of any body with its headers. */
+/** Like `readJson`, but takes the headers and body directly. */
 export async function readJsonBody(
   headers: IncomingHttpHeaders,
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,

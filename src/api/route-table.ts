@@ -1,4 +1,7 @@
-/** The routes of the API. Each declares its operation, so that a request is understood before it is handled. */
+/**
+ * The API's route table. Each route declares its operation, so that a request can be authorized and
+ * forwarded before its handler runs.
+ */
 import type { FastifyInstance, RouteHandlerMethod } from "fastify";
 import createRouter from "find-my-way";
 import type { Operation } from "../backend/requests.ts";
@@ -9,7 +12,9 @@ import { withoutVersion } from "./version.ts";
 export type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE" | "OPTIONS";
 
 export interface RouteDeclaration extends Operation {
-  /** A manager forwards the request to the node that runs the container, if that belongs to a task. */
+  /**
+   * If the container belongs to a task, a manager forwards the request to the node that runs it.
+   */
   readonly forwarded?: true;
 }
 
@@ -27,7 +32,7 @@ export interface RouteMatch {
   readonly params: Readonly<Record<string, string | undefined>>;
 }
 
-/** The table and fastify use the same router with these options, so both choose the same route. */
+/** The table and Fastify use the same router with these options, so both choose the same route. */
 export const routerOptions: { maxParamLength: number; ignoreTrailingSlash: boolean } = {
   maxParamLength: pathParameterLengthMax,
   ignoreTrailingSlash: true,

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { detachFilter, parseDetachKeys } from "./detach-keys.ts";
 import { frame } from "./logs.ts";
-import { withoutFrames } from "./program-stream.ts";
+import { withoutFrames } from "./process-stream.ts";
 import { type Served, serve } from "./testing/serve.ts";
 
 let served: Served;

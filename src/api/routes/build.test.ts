@@ -1,4 +1,7 @@
-/** Goal: docker build's options arrive as they are meant, and its output is what the command reads. How: requests over a real socket. */
+/**
+ * Tests that `docker build` options reach the backend and that the output has the format that the
+ * Docker CLI expects. Sends requests over a real socket.
+ */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -19,7 +22,7 @@ const build = (query: string, body = "tar") =>
   );
 const text = (value: unknown) => encodeURIComponent(JSON.stringify(value));
 
-test("the options of a build", async () => {
+test("passes the build options to the backend", async () => {
   const query = `t=a&t=b:1&nocache=1&pull=1&target=x&networkmode=none&memory=10000000&shmsize=7&buildargs=${text({ A: "1", B: null })}&labels=${text({ l: "2" })}&extrahosts=h:10.0.0.1&platform=linux/arm64`;
   const answer = await build(query);
   expect(answer).toContain('{"stream":"Step 1/1 : FROM a\\n"}');
@@ -47,7 +50,7 @@ test("the options of a build", async () => {
   ]);
 });
 
-test("--cache-from an image that is not here is a build without a cache", async () => {
+test("--cache-from with a missing image disables the cache", async () => {
   for (const [names, usesCache] of [
     [[], true],
     [["nowhere"], false],
@@ -58,7 +61,7 @@ test("--cache-from an image that is not here is a build without a cache", async 
   }
 });
 
-test("a quiet build says the image alone", async () => {
+test("a quiet build prints only the image ID", async () => {
   const answer = await build("q=1");
   expect(answer).toContain(`{"stream":"sha256:${"b".repeat(64)}\\n"}`);
   expect(answer).not.toContain("Step");
@@ -66,7 +69,7 @@ test("a quiet build says the image alone", async () => {
   expect(failed).toContain('{"stream":"Step 1/1 : FROM a\\n"}');
 });
 
-test("a refusal before the first line has its status, a failed command its code", async () => {
+test("an error before any output sets the HTTP status, and a failed command reports its exit code", async () => {
   const refused = await build("dockerfile=none");
   expect(refused).toContain("400 Bad Request");
   expect(refused).toContain("Cannot locate specified Dockerfile: none");
@@ -80,14 +83,14 @@ test.each([
   ["squash=1", 400, "experimental mode"],
   ["buildargs=[", 400, "is not valid JSON"],
   ["memory=x", 400, "is not a number"],
-])("%s is refused", async (query, status, message) => {
+])("rejects %s", async (query, status, message) => {
   const answer = await build(query);
   expect(answer).toContain(` ${status} `);
   expect(answer).toContain(message);
   expect(served.world.calls).toEqual([]);
 });
 
-test("the cache is listed and pruned", async () => {
+test("lists and prunes the build cache", async () => {
   const usage = (await served.call("GET", "/system/df")).json() as { BuildCache: unknown };
   expect(usage.BuildCache).toMatchObject([{ Size: 7, UsageCount: 2, Shared: true, InUse: true }]);
   const pruned = await served.call("POST", "/build/prune?all=true");
@@ -99,7 +102,7 @@ test.each([
   ["rm=1", "failed"],
   ["", "failed"],
   ["rm=0&forcerm=1", undefined],
-])("with %j the containers that remain are: %s", async (query, kept) => {
+])("with %j, the containers that are kept are: %s", async (query, kept) => {
   await served.call("POST", `/build?${query}`, "");
   const { keptContainers } = Object(served.world.calls.at(-1)?.value);
   expect(keptContainers).toBe(kept);
@@ -112,7 +115,7 @@ test.each([
   ["/build?version=2&remote=client-session", 400, "requires a session"],
   ["/build/prune?keep-storage=much", 400, "keep-storage is in bytes"],
   ["/build/prune?min-free-space=1", 501, "min-free-space is not supported"],
-])("POST %s is refused", async (url, status, message) => {
+])("rejects POST %s", async (url, status, message) => {
   const answer = await served.call("POST", url, "");
   expect([answer.status, answer.text]).toEqual([status, expect.stringContaining(message)]);
 });
@@ -129,7 +132,7 @@ test.each([
   expect(Object((await served.call("POST", url)).json()).CachesDeleted).toHaveLength(count);
 });
 
-test("a session needs only the Upgrade header, and names a protocol that it does not speak", async () => {
+test("a session needs only the Upgrade header, and an unsupported protocol is named in the error", async () => {
   const head = (protocol: string) => `POST /session HTTP/1.0\r\nUpgrade: ${protocol}\r\n\r\n`;
   expect(await served.raw(head("foo"))).toContain("protocol foo not supported");
   const socket = connect(served.socketPath);

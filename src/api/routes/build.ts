@@ -1,4 +1,4 @@
-/** `docker build` with the classic builder, and the cache that builds leave. */
+/** Routes for `docker build` and the build cache. */
 
 import type { BuildLine, CachedStep } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
@@ -11,12 +11,12 @@ import { writeProgress } from "../convert/progress.ts";
 import { parseTimestamp } from "../convert/time.ts";
 import { type Filters, parseFilters, pruneUntil } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
-import { bodyStream, type Query, queryOf } from "../request.ts";
+import { bodyStream, getQuery, type Query } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { http2Route } from "../stream-routes.ts";
 
-/** Output of a quiet build that is kept, in characters. */
-const heldCharactersMax = 256 * 1024;
+/** The maximum number of output characters that are buffered during a quiet build. */
+const quietOutputLengthMax = 256 * 1024;
 
 const cacheFields = ["description", "id", "inuse", "parent", "private", "shared", "type"];
 
@@ -25,82 +25,93 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post("/build", { action: "create", resource: "build" }, async (request, reply) => {
     const signal = clientSignal(request, reply, closing);
-    const query = queryOf(request);
-    const isLent = query.get("version") === "2";
-    if (isLent && (await opened().builds.upload(query, bodyStream(request)))) return reply.send();
+    const query = getQuery(request);
+    const usesBuildkit = query.get("version") === "2";
+    if (usesBuildkit && (await getBuildkit().builds.upload(query, bodyStream(request))))
+      return reply.send();
     const isQuiet = query.flag("q");
     const { cpus, cgroupVersion } = await backend.system.info();
     const registryConfig = String(request.headers["x-registry-config"] ?? "");
-    const read = readBuildQuery(query, registryConfig, { cpus, cgroupVersion });
-    const asked = { ...read, usesCache: read.usesCache && (isLent || (await hasSource(query))) };
+    const parsed = readBuildQuery(query, registryConfig, { cpus, cgroupVersion });
+    const buildOptions = {
+      ...parsed,
+      usesCache: parsed.usesCache && (usesBuildkit || (await hasCacheSource(query))),
+    };
     let stream: OpenStream | null = null;
-    // Until the first line is there, a failure still has its own status.
+    // Open the stream lazily, so that an error before the first line can still set the HTTP status.
     const write = async (text: string) => {
       stream ??= openStream(reply, "application/json", signal);
       await stream.write(text);
     };
-    // The output of a quiet build is for those who want to know why it failed.
-    let held = "";
-    const tell = async (line: BuildLine) => {
-      const written = writeLine(line);
-      if (written === null) return;
-      if (!isQuiet) await write(written);
-      else if ("text" in line) held = `${held}${line.text}`.slice(-heldCharactersMax);
+    // A quiet build buffers its output and sends it only if the build fails.
+    let quietOutput = "";
+    const report = async (line: BuildLine) => {
+      const serialized = writeLine(line);
+      if (serialized === null) return;
+      if (!isQuiet) await write(serialized);
+      else if ("text" in line)
+        quietOutput = `${quietOutput}${line.text}`.slice(-quietOutputLengthMax);
     };
     const fail = async (message: string, code?: number) => {
-      if (held !== "") await write(streamLine(held));
+      if (quietOutput !== "") await write(streamLine(quietOutput));
       await write(`${JSON.stringify({ errorDetail: { code, message }, error: message })}\n`);
     };
     try {
-      if (isLent) {
-        await opened().builds.build(
+      if (usesBuildkit) {
+        await getBuildkit().builds.build(
           query,
-          { ...asked, context: bodyStream(request) },
+          { ...buildOptions, context: bodyStream(request) },
           signal,
           (line) => write(`${JSON.stringify(line)}\n`),
         );
         (stream as OpenStream | null)?.end();
         return reply;
       }
-      const build = { ...asked, context: bodyStream(request), signal };
-      const outcome = await backend.builds.build(build, tell);
+      const build = { ...buildOptions, context: bodyStream(request), signal };
+      const outcome = await backend.builds.build(build, report);
       if ("message" in outcome) await fail(outcome.message, outcome.exitCode);
       else if (isQuiet) await write(streamLine(`${outcome.imageId}\n`));
     } catch (error) {
-      if (stream === null && held === "") throw error;
+      if (stream === null && quietOutput === "") throw error;
       if (!signal.aborted) await fail(clientMessage(error));
     }
     (stream as OpenStream | null)?.end();
     return reply;
   });
 
-  /** Images that are named as the cache (`--cache-from`) are the only cache. */
-  async function hasSource(query: Query): Promise<boolean> {
+  /**
+   * Returns false if none of the `--cache-from` images exists. When such images are specified, they
+   * are the only cache source.
+   */
+  async function hasCacheSource(query: Query): Promise<boolean> {
     const names = readCacheSources(query);
-    const there = new Set((await backend.images.list()).flatMap(({ id, tags }) => [id, ...tags]));
+    const localImages = new Set(
+      (await backend.images.list()).flatMap(({ id, tags }) => [id, ...tags]),
+    );
     return (
-      names.length === 0 || names.some((name) => there.has(name) || there.has(`${name}:latest`))
+      names.length === 0 ||
+      names.some((name) => localImages.has(name) || localImages.has(`${name}:latest`))
     );
   }
 
   let buildkit: BuildkitConnections | null = null;
-  const opened = () => {
+  const getBuildkit = () => {
     buildkit ??= openBuildkit(context);
     return buildkit;
   };
   const operation = { action: "create", resource: "build" } as const;
-  http2Route(routes, "/grpc", operation, (connection) => opened().serve(connection));
+  http2Route(routes, "/grpc", operation, (connection) => getBuildkit().serve(connection));
   http2Route(routes, "/session", operation, (connection, headers) =>
-    opened().addSession(connection, headers),
+    getBuildkit().addSession(connection, headers),
   );
 
   routes.post("/build/cancel", { action: "control", resource: "build" }, async (request, reply) => {
-    opened().builds.cancel(queryOf(request).get("id"));
+    getBuildkit().builds.cancel(getQuery(request).get("id"));
     return reply.send();
   });
 
   routes.post("/build/prune", { action: "prune", resource: "build" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), [
       ...cacheFields,
       "label",
@@ -113,11 +124,12 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
     const isPrunable = prunableSteps(await backend.builds.cache(), {
       filters: [fieldConditions(filters)],
       unusedSinceMs: untilNs === null ? null : Number(untilNs / 1_000_000n),
-      reservedBytes: bytesOf(query, "reserved-space") || bytesOf(query, "keep-storage"),
-      maxUsedBytes: bytesOf(query, "max-used-space"),
-      minFreeBytes: bytesOf(query, "min-free-space"),
+      reservedBytes: readByteCount(query, "reserved-space") || readByteCount(query, "keep-storage"),
+      maxUsedBytes: readByteCount(query, "max-used-space"),
+      minFreeBytes: readByteCount(query, "min-free-space"),
     });
-    // `docker system prune` passes its label filters on. No record has labels, so `label` matches none.
+    // `docker system prune` forwards its label filters. Cache records have no labels, so `label`
+    // matches nothing.
     const fits = (step: CachedStep) => !filters.has("label") && isPrunable(step);
     const { removed, reclaimedBytes } = await backend.builds.prune({
       all: query.flag("all"),
@@ -127,7 +139,7 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
   });
 }
 
-/** Writes the filters on fields of a record in BuildKit's syntax. */
+/** Converts the filters on cache record fields to BuildKit's filter syntax. */
 function fieldConditions(filters: Filters): string {
   const conditions = cacheFields.flatMap((field) => {
     const [value, other] = filters.get(field) ?? [];
@@ -138,16 +150,16 @@ function fieldConditions(filters: Filters): string {
   return conditions.join(",");
 }
 
-function bytesOf(query: Query, name: string): number {
+function readByteCount(query: Query, name: string): number {
   const text = query.get(name) || "0";
   if (/^\d+$/.test(text)) return Number(text);
   throw failure("invalid", `${name} is in bytes and expects an integer, got ${text}`);
 }
 
-/** Null for what the classic builder does not tell. */
+/** Serializes a progress line. Returns null for lines that the classic builder does not report. */
 function writeLine(line: BuildLine): string | null {
   if ("status" in line) return writeProgress(line);
-  // The classic builder writes errors in red, wherever they are shown.
+  // The classic builder always colors stderr red, even if the client has no terminal.
   if ("stream" in line && line.stream === "stderr")
     return streamLine(`\x1b[91m${line.text}\x1b[0m`);
   if ("text" in line) return streamLine(line.text);
@@ -158,7 +170,10 @@ function streamLine(text: string): string {
   return `${JSON.stringify({ stream: text })}\n`;
 }
 
-/** A step as `docker system df -v` shows it. Its bytes are those of images: it counts as shared. */
+/**
+ * Converts a cached step for `docker system df -v`. It is reported as shared because its layers
+ * belong to images.
+ */
 export function writeCachedStep(step: CachedStep): object {
   return {
     ID: step.id,

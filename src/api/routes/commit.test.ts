@@ -1,4 +1,7 @@
-/** Goal: `docker commit` reaches the backend as it was asked for. How: requests as docker's command and its libraries send them. */
+/**
+ * Tests that `docker commit` options reach the backend, using requests as the Docker CLI and client
+ * libraries send them.
+ */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Served, serve } from "../testing/serve.ts";
 
@@ -19,7 +22,7 @@ test.each([
     { Cmd: ["x"], ExposedPorts: { "80/tcp": {} }, Volumes: { "/v": {} }, Tty: true },
     { config: { command: ["x"], exposedPorts: ["80/tcp"], volumes: ["/v"] } },
   ],
-])("commit with %j and %j", async (query, body, request) => {
+])("commits with %j and %j", async (query, body, request) => {
   const answer = await served.call("POST", `/commit?container=c${query}`, body ?? undefined);
   expect([answer.status, answer.json()]).toEqual([201, { Id: `sha256:${"d".repeat(64)}` }]);
   expect(served.world.calls.at(-1)).toMatchObject({

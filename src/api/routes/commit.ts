@@ -1,4 +1,4 @@
-/** `docker commit`: an image of a container. */
+/** The route for `docker commit`, which creates an image from a container. */
 
 import type { ImageConfig } from "../../model/image.ts";
 import type { ApiContext } from "../context.ts";
@@ -6,18 +6,18 @@ import { readHealth } from "../convert/container-spec.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readExposedPorts } from "../convert/port-bindings.ts";
 import { sendJson } from "../reply.ts";
-import { queryOf, readJson } from "../request.ts";
+import { getQuery, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function commitRoutes(routes: RouteTable, { backend }: ApiContext): void {
   routes.post("/commit", { action: "export", resource: "container" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const [repository, tag] = [query.get("repo"), query.get("tag")];
     const id = await backend.containers.commit(query.get("container"), {
       reference: repository === "" ? null : tag === "" ? repository : `${repository}:${tag}`,
       comment: query.get("comment"),
       author: query.get("author"),
-      // Only who says otherwise gets a container that goes on writing.
+      // Pause the container during the commit unless `pause=false`.
       pause: query.get("pause") === "" || query.flag("pause"),
       changes: query.all("changes"),
       config: readConfig(await readJson(request)),
@@ -26,7 +26,10 @@ export function commitRoutes(routes: RouteTable, { backend }: ApiContext): void 
   });
 }
 
-/** A container's configuration, as far as an image has it; null: none was sent. */
+/**
+ * Reads the container configuration fields that apply to an image. Returns null if the request has
+ * no body.
+ */
 function readConfig(body: unknown): ImageConfig | null {
   if (body === null || body === undefined) return null;
   const config = GoJsonReader.root(body, "commit", "Config");

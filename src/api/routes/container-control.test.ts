@@ -1,4 +1,4 @@
-/** Goal: what is done to a container reaches the backend, and answers as docker's does. How: a row for each request. */
+/** Table-driven tests that container operations reach the backend and respond as Docker does. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Served, serve } from "../testing/serve.ts";
 
@@ -42,14 +42,14 @@ const refused = [
   ["/containers/69bb/resize?h=1&w=", 'invalid resize width "": invalid syntax'],
   ["/containers/69bb/wait?condition=x", 'invalid condition: "x"'],
 ] as const;
-test.each(refused)("POST %s is refused", async (path, message) => {
+test.each(refused)("rejects POST %s", async (path, message) => {
   expect(await served.call("POST", path)).toMatchObject({
     status: 400,
     text: `${JSON.stringify({ message })}\n`,
   });
 });
 
-test("wait answers with the exit code, update with no warnings", async () => {
+test("wait returns the exit code, and update returns no warnings", async () => {
   expect((await served.call("POST", "/containers/69bb/wait")).json()).toEqual({ StatusCode: 5 });
   const body = { Memory: 2 ** 26, PidsLimit: 2, RestartPolicy: { Name: "" } };
   const answer = await served.call("POST", "/containers/69bb/update", body);
@@ -70,7 +70,7 @@ test.each([
   [{ Memory: 1 << 20 }, "Minimum memory limit allowed is 6MB"],
   [{ NanoCpus: 3e9 }, "range of CPUs is from 0.01 to 2.00, as there are only 2 CPUs available"],
   [{ CpusetCpus: "7" }, "Requested CPUs are not available - requested 7, available: 0-1"],
-])("an update with %j is refused as at the start", async (body, message) => {
+])("an update with %j is rejected with the same error as a create", async (body, message) => {
   const answer = await served.call("POST", "/containers/69bb/update", body);
   expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message })}\n` });
 });

@@ -1,4 +1,4 @@
-/** Routes that control a container: stop, kill, pause, attach and the like. */
+/** Routes that create and control containers, such as stop, kill, pause and attach. */
 
 import type { StopRequest } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
@@ -13,9 +13,14 @@ import { readResourceChange } from "../convert/resource-change.ts";
 import { writeHostConfig } from "../convert/write-host-config.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } from "../logs.ts";
-import { joinProgram, streamContentType, untilDrained, withoutFrames } from "../program-stream.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, type Query, queryOf, readJson } from "../request.ts";
+import {
+  connectStreams,
+  streamContentType,
+  untilDrained,
+  withoutFrames,
+} from "../process-stream.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, type Query, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute, webSocketRoute } from "../stream-routes.ts";
 import { readTerminalSize } from "../terminal-size.ts";
@@ -30,8 +35,8 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       `/containers/:id/${path}`,
       { action: "control", resource: "container" },
       async (request, reply) => {
-        const changed = await work(pathPart(request, "id"), queryOf(request));
-        return sendNothing(reply, changed === false ? 304 : 204);
+        const changed = await work(pathParameter(request, "id"), getQuery(request));
+        return sendEmpty(reply, changed === false ? 304 : 204);
       },
     );
 
@@ -39,31 +44,31 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     "/containers/create",
     { action: "create", resource: "container" },
     async (request, reply) => {
-      const query = queryOf(request);
+      const query = getQuery(request);
       const platform = query.get("platform") || null;
       const body = await readJson(request);
       const version = clientVersion(request.originalUrl);
       if (!version.keeps("1.52")) refuseContainerMacAddress(body);
-      const machine = await backend.system.info();
-      const read = readCreateRequest(body, machine);
-      await checkLogPatterns(read.request.logDriver);
-      if (!version.has("1.44")) refuseMultipleEndpoints(read.request.host);
-      const asked = withCreateDefaults(read.request, version, machine.cgroupVersion);
-      // Docker's command pulls an image that is answered with 404 here.
-      const { config } = await backend.images.get(read.request.spec.image, platform);
-      const { host } = asked;
+      const hostInfo = await backend.system.info();
+      const parsed = readCreateRequest(body, hostInfo);
+      await checkLogPatterns(parsed.request.logDriver);
+      if (!version.has("1.44")) refuseMultipleEndpoints(parsed.request.host);
+      const createRequest = withCreateDefaults(parsed.request, version, hostInfo.cgroupVersion);
+      // If this responds with 404, the Docker CLI pulls the image and retries.
+      const { config } = await backend.images.get(parsed.request.spec.image, platform);
+      const { host } = createRequest;
       const exposedPorts = [...new Set([...host.exposedPorts, ...config.exposedPorts])];
       const { id, warnings } = await control.create({
-        ...asked,
+        ...createRequest,
         name: query.get("name").replace(/^\//, ""),
         platform,
         host: { ...host, exposedPorts },
       });
       const ports = version.has("1.52") ? emptyBindingWarnings(body) : [];
-      const labels = labelWarnings("container", asked.spec.labels);
+      const labels = labelWarnings("container", createRequest.spec.labels);
       return sendJson(
         reply,
-        { Id: id, Warnings: [...read.warnings, ...ports, ...labels, ...warnings] },
+        { Id: id, Warnings: [...parsed.warnings, ...ports, ...labels, ...warnings] },
         201,
       );
     },
@@ -80,8 +85,8 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     "/containers/:id/resize",
     { action: "attach", resource: "container", forwarded: true },
     async (request, reply) => {
-      await control.resize(pathPart(request, "id"), readTerminalSize(queryOf(request)));
-      return sendNothing(reply, 200);
+      await control.resize(pathParameter(request, "id"), readTerminalSize(getQuery(request)));
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -89,26 +94,26 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     "/containers/:id",
     { action: "delete", resource: "container" },
     async (request, reply) => {
-      const query = queryOf(request);
+      const query = getQuery(request);
       if (query.flag("link")) {
-        await control.unlink(pathPart(request, "id"));
-        return sendNothing(reply, 204);
+        await control.unlink(pathParameter(request, "id"));
+        return sendEmpty(reply, 204);
       }
       const options = { force: query.flag("force"), volumes: query.flag("v") };
-      await control.remove(pathPart(request, "id"), options);
-      return sendNothing(reply, 204);
+      await control.remove(pathParameter(request, "id"), options);
+      return sendEmpty(reply, 204);
     },
   );
 
-  // docker-py leaves the slash of CONTAINER/ALIAS as it is.
+  // docker-py does not escape the slash in CONTAINER/ALIAS.
   routes.delete(
     "/containers/:id/:alias",
     { action: "update", resource: "container" },
     async (request, reply) => {
-      const path = `${pathPart(request, "id")}/${pathPart(request, "alias")}`;
-      if (!queryOf(request).flag("link")) throw failure("not-found", `No such container: ${path}`);
+      const path = `${pathParameter(request, "id")}/${pathParameter(request, "alias")}`;
+      if (!getQuery(request).flag("link")) throw failure("not-found", `No such container: ${path}`);
       await control.unlink(path);
-      return sendNothing(reply, 204);
+      return sendEmpty(reply, 204);
     },
   );
 
@@ -116,14 +121,17 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     "/containers/:id/update",
     { action: "update", resource: "container" },
     async (request, reply) => {
-      const machine = await backend.system.info();
+      const hostInfo = await backend.system.info();
       const body = await readJson(request);
-      const current = writeHostConfig(await backend.containers.get(pathPart(request, "id")));
-      const { change, warnings } = readResourceChange(body, machine, current);
+      const current = writeHostConfig(await backend.containers.get(pathParameter(request, "id")));
+      const { change, warnings } = readResourceChange(body, hostInfo, current);
       // Clients before API 1.40 send a PidsLimit of 0 with every update.
       const pids = clientVersion(request.originalUrl).has("1.40") ? change.pids : null;
-      const more = await control.update(pathPart(request, "id"), { ...change, pids });
-      return sendJson(reply, { Warnings: [...warnings, ...more] });
+      const updateWarnings = await control.update(pathParameter(request, "id"), {
+        ...change,
+        pids,
+      });
+      return sendJson(reply, { Warnings: [...warnings, ...updateWarnings] });
     },
   );
 
@@ -142,31 +150,31 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     (request) => attach(request, true),
   );
 
-  /** `mixed`: the client wants the output without docker's frames. */
-  async function attach(request: StreamRequest, mixed: boolean): Promise<void> {
+  /** If `unframed` is true, stdout and stderr are merged without Docker's frame headers. */
+  async function attach(request: StreamRequest, unframed: boolean): Promise<void> {
     const { query } = request;
     const keys = parseDetachKeys(query.get("detachKeys"));
     const container = await backend.containers.get(request.part("id"));
-    const wanted = {
+    const streams = {
       stdin: query.flag("stdin"),
       stdout: query.flag("stdout"),
       stderr: query.flag("stderr"),
     };
-    const program = query.flag("stream") ? await control.attach(container.id, wanted) : null;
+    const processStream = query.flag("stream") ? await control.attach(container.id, streams) : null;
     const { tty } = container.spec;
     const opened = request.open(streamContentType(tty, request.version));
-    const client = mixed && !tty ? { ...opened, output: withoutFrames(opened.output) } : opened;
-    if (query.flag("logs") && (wanted.stdout || wanted.stderr)) {
+    const client = unframed && !tty ? { ...opened, output: withoutFrames(opened.output) } : opened;
+    if (query.flag("logs") && (streams.stdout || streams.stderr)) {
       const { logs, format } = readLogsQuery(query, closing, readContainerTail);
       for await (const line of backend.containers.logs(container.id, { ...logs, follow: false })) {
         const bytes = formatLine(line, format, () => "");
-        const piece = tty ? bytes : frame(streamNumbers[line.stream], bytes);
-        if (!client.output.write(piece)) await untilDrained(client.output);
+        const chunk = tty ? bytes : frame(streamNumbers[line.stream], bytes);
+        if (!client.output.write(chunk)) await untilDrained(client.output);
         if (client.output.destroyed) break;
       }
     }
-    if (program === null) return void client.output.end();
-    if (await joinProgram(program, client, keys)) control.detached(container.id);
+    if (processStream === null) return void client.output.end();
+    if (await connectStreams(processStream, client, keys)) control.detached(container.id);
   }
 }
 

@@ -1,12 +1,12 @@
-/** Files of containers: `docker cp`, `diff` and `export`. */
+/** Routes for container filesystems: `docker cp`, `diff` and `export`. */
 
 import type { PathStatus } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";
-import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
-import { bodyStream, pathPart, queryOf } from "../request.ts";
+import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
+import { bodyStream, getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const statusHeader = "x-docker-container-path-stat";
@@ -23,10 +23,10 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
     { action: "export", resource: "container", forwarded: true },
     async (request, reply) => {
       const status = await files.status(
-        pathPart(request, "id"),
-        pathOf(queryOf(request).get("path")),
+        pathParameter(request, "id"),
+        requirePath(getQuery(request).get("path")),
       );
-      return sendNothing(reply.header(statusHeader, writeStatus(status)), 200);
+      return sendEmpty(reply.header(statusHeader, writeStatus(status)), 200);
     },
   );
 
@@ -34,8 +34,8 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
     archive,
     { action: "export", resource: "container", forwarded: true },
     async (request, reply) => {
-      const path = pathOf(queryOf(request).get("path"));
-      const copy = await files.read(pathPart(request, "id"), path);
+      const path = requirePath(getQuery(request).get("path"));
+      const copy = await files.read(pathParameter(request, "id"), path);
       const signal = clientSignal(request, reply, context.closing);
       const stream = openStream(
         reply.header(statusHeader, writeStatus(copy.status)),
@@ -49,7 +49,7 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
         }
         stream.end();
       } catch {
-        // Half an archive must not look like a whole one.
+        // Abort the connection, so that a truncated archive does not look complete.
         reply.raw.destroy();
       } finally {
         await copy.close();
@@ -62,13 +62,13 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
     archive,
     { action: "import", resource: "container", forwarded: true },
     async (request, reply) => {
-      const query = queryOf(request);
-      const path = pathOf(query.get("path"));
-      await files.write(pathPart(request, "id"), path, orEmptyArchive(bodyStream(request)), {
+      const query = getQuery(request);
+      const path = requirePath(query.get("path"));
+      await files.write(pathParameter(request, "id"), path, orEmptyArchive(bodyStream(request)), {
         ownedByUser: query.flag("copyUIDGID"),
         replacesOtherTypes: !query.flag("noOverwriteDirNonDir"),
       });
-      return sendNothing(reply, 200);
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -76,17 +76,17 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
     "/containers/:id/export",
     { action: "export", resource: "container", forwarded: true },
     async (request, reply) => {
-      const whole = await files.export(pathPart(request, "id"));
+      const rootArchive = await files.export(pathParameter(request, "id"));
       const signal = clientSignal(request, reply, context.closing);
       const stream = openStream(reply, "application/octet-stream", signal);
       try {
-        for await (const chunk of whole) {
+        for await (const chunk of rootArchive) {
           await stream.write(chunk);
           if (signal.aborted) break;
         }
         stream.end();
       } catch {
-        // Half an archive must not look like a whole one.
+        // Abort the connection, so that a truncated archive does not look complete.
         reply.raw.destroy();
       }
       return reply;
@@ -97,7 +97,7 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
     "/containers/:id/changes",
     { action: "inspect", resource: "container", forwarded: true },
     async (request, reply) => {
-      const changes = await files.changes(pathPart(request, "id"));
+      const changes = await files.changes(pathParameter(request, "id"));
       return sendJson(
         reply,
         changes.map(({ path, kind }) => ({ Path: path, Kind: kinds[kind] })),
@@ -106,12 +106,12 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
   );
 }
 
-function pathOf(text: string): string {
+function requirePath(text: string): string {
   if (text === "") throw failure("invalid", "missing path: a path in the container must be given");
   return text;
 }
 
-/** The type of a file: stat's bits, and those of Go's FileMode. */
+/** Maps the file type bits of stat(2) to those of Go's FileMode. */
 const goTypes: ReadonlyMap<number, number> = new Map([
   [0o040000, 2 ** 31],
   [0o120000, 2 ** 27],
@@ -120,7 +120,7 @@ const goTypes: ReadonlyMap<number, number> = new Map([
   [0o010000, 2 ** 25],
 ]);
 
-/** Docker's header: JSON in base64, with the mode as Go's bits have it. */
+/** Encodes Docker's path stat header, which is base64-encoded JSON with a Go file mode. */
 function writeStatus({ name, size, mode, modifiedMs, linkTarget }: PathStatus): string {
   const special =
     ((mode & 0o4000) === 0 ? 0 : 2 ** 23) +

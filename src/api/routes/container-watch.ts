@@ -1,4 +1,4 @@
-/** Routes that follow a container: wait for its end, and its use of the machine. */
+/** Routes that wait for a container to exit and that stream its resource usage. */
 
 import type { ContainerUsage } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
@@ -6,12 +6,12 @@ import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { ApiContext } from "../context.ts";
 import { writeUsage } from "../convert/usage.ts";
 import { clientSignal, openStream } from "../reply.ts";
-import { pathPart, queryOf } from "../request.ts";
+import { getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
-/** How long lies between two samples of a container's use, in milliseconds. */
-const sampleMs = 1_000;
+/** The interval between resource usage samples. */
+const sampleIntervalMs = 1_000;
 const conditions = ["not-running", "next-exit", "removed"] as const;
 
 export function containerWatchRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
@@ -21,13 +21,13 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
     "/containers/:id/wait",
     { action: "watch", resource: "container", forwarded: true },
     async (request, reply) => {
-      const text = queryOf(request).get("condition") || "not-running";
-      const condition = conditions.find((one) => one === text);
+      const text = getQuery(request).get("condition") || "not-running";
+      const condition = conditions.find((candidate) => candidate === text);
       if (condition === undefined) throw failure("invalid", `invalid condition: "${text}"`);
-      const { id } = await backend.containers.get(pathPart(request, "id"));
+      const { id } = await backend.containers.get(pathParameter(request, "id"));
       const signal = clientSignal(request, reply, closing);
       const ended = control.wait(id, condition, signal);
-      // Docker's command starts the container only once it has these headers.
+      // The Docker CLI waits for these headers before it starts the container.
       const stream = openStream(reply, "application/json", signal);
       try {
         const { exitCode, error } = await ended;
@@ -49,30 +49,31 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
     "/containers/:id/stats",
     { action: "stats", resource: "container", forwarded: true },
     async (request, reply) => {
-      const query = queryOf(request);
-      const container = await backend.containers.get(pathPart(request, "id"));
-      const follows = !query.has("stream") || query.flag("stream");
+      const query = getQuery(request);
+      const container = await backend.containers.get(pathParameter(request, "id"));
+      const isStreaming = !query.has("stream") || query.flag("stream");
       const { cgroupVersion } = await backend.system.info();
       const signal = clientSignal(request, reply, closing);
       const stream = openStream(reply, "application/json", signal);
       const osType = clientVersion(request.originalUrl).has("1.52") && { os_type: "linux" };
-      let before: ContainerUsage | null = null;
+      let previous: ContainerUsage | null = null;
       try {
         for (;;) {
           const usage: ContainerUsage | null = await control.usage(container.id);
-          const isFirst = before === null && usage !== null && !query.flag("one-shot");
-          // One answer alone has to hold both samples.
-          if (follows || !isFirst) {
-            const stats = { ...writeUsage(container, usage, before, cgroupVersion), ...osType };
+          const isFirst = previous === null && usage !== null && !query.flag("one-shot");
+          // A non-streaming response must contain two samples, so the first one is not sent
+          // separately.
+          if (isStreaming || !isFirst) {
+            const stats = { ...writeUsage(container, usage, previous, cgroupVersion), ...osType };
             await stream.write(`${JSON.stringify(stats)}\n`);
-            if (!follows) break;
+            if (!isStreaming) break;
           }
-          before = usage;
-          await pause(sampleMs, signal);
+          previous = usage;
+          await sleep(sampleIntervalMs, signal);
           if (signal.aborted) break;
         }
       } catch {
-        // It was removed: there is nothing more to tell.
+        // The container was removed, so end the stream.
       } finally {
         stream.end();
       }
@@ -81,7 +82,7 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
   );
 }
 
-function pause(durationMs: number, signal: AbortSignal): Promise<void> {
+function sleep(durationMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = () => {
       clearTimeout(timer);

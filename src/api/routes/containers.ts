@@ -1,4 +1,7 @@
-/** Containers of this node as they are looked at; routes/container-control.ts changes them. */
+/**
+ * Routes that list, inspect and prune this node's containers. Routes that control them are in
+ * container-control.ts.
+ */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
@@ -17,14 +20,14 @@ import { isActive } from "../convert/container-state.ts";
 import { containerForVersion, containerSummaryForVersion } from "../convert/versioned.ts";
 import { sendJsonList } from "../json-list.ts";
 import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
-import { streamContentType } from "../program-stream.ts";
+import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
-import { pathPart, queryOf } from "../request.ts";
+import { getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion, versionOf } from "../version.ts";
 
-/** Containers of a listing that are summarized concurrently. */
-const summariesAtOnce = 128;
+/** The number of containers that are summarized concurrently for a list. */
+const summaryBatchSize = 128;
 
 export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend, clock, closing, log } = context;
@@ -33,11 +36,11 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
     "/containers/json",
     { action: "list", resource: "container" },
     async (request, reply) => {
-      const query = queryOf(request);
+      const query = getQuery(request);
       const filters = listFilters(query.get("filters"));
       const limit = readLimit(query.get("limit"));
       const containers = await matchingContainers(backend, filters);
-      // A limit and a filter for states look at all, as in docker.
+      // As in Docker, a limit or a state filter implies `all`.
       const all = query.flag("all") || limit > 0 || filters.has("status") || filters.has("exited");
       const shown = containers
         .filter((container) => all || isActive(container))
@@ -45,24 +48,24 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const now = clock.now();
       const withSize = query.flag("size");
       const ids = await nodeNetworkIds(backend);
-      const imageOf = currentImages(backend);
+      const resolveImageId = createImageResolver(backend);
       const version = clientVersion(request.originalUrl);
       const links = linkNames(await backend.containers.list());
       const summarize = async (container: (typeof shown)[number]) => {
-        const one = await withCurrentImage(imageOf, container);
+        const entry = await withCurrentImage(resolveImageId, container);
         const summary = withSize
-          ? await summaryWithSizes(backend, one, now, ids)
-          : writeContainerSummary(one, now, ids);
-        const Names = [`/${one.name}`, ...(links.get(one.name) ?? [])];
-        return containerSummaryForVersion({ ...summary, Names }, one, version);
+          ? await summaryWithSizes(backend, entry, now, ids)
+          : writeContainerSummary(entry, now, ids);
+        const Names = [`/${entry.name}`, ...(links.get(entry.name) ?? [])];
+        return containerSummaryForVersion({ ...summary, Names }, entry, version);
       };
       const listed = limit > 0 ? shown.slice(0, limit) : shown;
       const summaries: unknown[] = [];
       const slices = new TimeSlices();
-      for (let at = 0; at < listed.length; at += summariesAtOnce) {
+      for (let at = 0; at < listed.length; at += summaryBatchSize) {
         if (slices.isOver()) await slices.next();
         summaries.push(
-          ...(await Promise.all(listed.slice(at, at + summariesAtOnce).map(summarize))),
+          ...(await Promise.all(listed.slice(at, at + summaryBatchSize).map(summarize))),
         );
       }
       return sendJsonList(reply, summaries, (summary) => summary);
@@ -73,17 +76,18 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
     "/containers/prune",
     { action: "prune", resource: "container" },
     async (request, reply) => {
-      const unwanted = await prunableContainers(context, queryOf(request).get("filters"));
+      const prunable = await prunableContainers(context, getQuery(request).get("filters"));
       const removed: string[] = [];
       let bytes = 0;
-      for (const { id } of unwanted) {
+      for (const { id } of prunable) {
         try {
           const { written } = await backend.containers.files.sizes(id);
           await backend.containers.control.remove(id, { force: false, volumes: false });
           removed.push(id);
           bytes += written;
         } catch (error) {
-          // It started or went meanwhile, or cannot go: the others still can.
+          // The container was started or removed in the meantime, or cannot be removed. Continue
+          // with the others.
           log.warn({ id, error: errorMessage(error) }, "a container was not pruned");
         }
       }
@@ -102,19 +106,19 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       await nodeNetworkIds(backend),
     );
     const written = containerForVersion(inspected, clientVersion(request.originalUrl));
-    const withSize = queryOf(request).flag("size");
+    const withSize = getQuery(request).flag("size");
     return sendJson(reply, withSize ? await withSizes(backend, container, written) : written);
   };
   routes.get(
     "/containers/:id/json",
     { action: "inspect", resource: "container", forwarded: true },
-    (request, reply) => inspect(request, reply, pathPart(request, "id")),
+    (request, reply) => inspect(request, reply, pathParameter(request, "id")),
   );
   routes.get(
     "/containers/:id/:alias/json",
     { action: "inspect", resource: "container" },
     (request, reply) =>
-      inspect(request, reply, `${pathPart(request, "id")}/${pathPart(request, "alias")}`),
+      inspect(request, reply, `${pathParameter(request, "id")}/${pathParameter(request, "alias")}`),
   );
 
   routes.get(
@@ -122,10 +126,11 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
     { action: "logs", resource: "container", forwarded: true },
     async (request, reply) => {
       const signal = clientSignal(request, reply, closing);
-      const { logs, format } = readLogsQuery(queryOf(request), signal, readContainerTail);
-      const container = await backend.containers.get(pathPart(request, "id"));
+      const { logs, format } = readLogsQuery(getQuery(request), signal, readContainerTail);
+      const container = await backend.containers.get(pathParameter(request, "id"));
       if (parseLogOptions(container.logDriver) === null) {
-        // Before the answer begins, so that it is an error and no output.
+        // Check before the stream opens, so that the client receives an HTTP error instead of log
+        // output.
         throw failure("not-implemented", "configured logging driver does not support reading");
       }
       const details = format.details
@@ -146,9 +151,9 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
     "/containers/:id/top",
     { action: "inspect", resource: "container", forwarded: true },
     async (request, reply) => {
-      const psArguments = queryOf(request).get("ps_args") || "-ef";
+      const psArguments = getQuery(request).get("ps_args") || "-ef";
       const { titles, processes } = await backend.containers.top(
-        pathPart(request, "id"),
+        pathParameter(request, "id"),
         psArguments,
       );
       return sendJson(reply, { Titles: titles, Processes: processes });
@@ -156,16 +161,22 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   );
 }
 
-/** Returns the container that the link name `PARENT/ALIAS` leads to, and any other reference unchanged. */
+/**
+ * Resolves a link name, `PARENT/ALIAS`, to its target container. Returns any other reference
+ * unchanged.
+ */
 async function followLink(backend: Backend, reference: string): Promise<string> {
   const [, name, alias] = /^\/?([^/]+)\/([^/]+)$/.exec(reference) ?? [];
   if (name === undefined) return reference;
-  const parent = (await backend.containers.list()).find((one) => one.name === name);
+  const parent = (await backend.containers.list()).find((entry) => entry.name === name);
   return legacyLinks(parent ?? {}).find((link) => link.alias === alias)?.target ?? reference;
 }
 
-/** Ids of the images that names mean now, each looked for once; null: none. */
-function currentImages(backend: Backend): (name: string) => Promise<string | null> {
+/**
+ * Returns a memoized function that resolves an image name to its current ID, or to null if it does
+ * not exist.
+ */
+function createImageResolver(backend: Backend): (name: string) => Promise<string | null> {
   const found = new Map<string, Promise<string | null>>();
   const find = async (name: string) => {
     try {
@@ -182,17 +193,20 @@ function currentImages(backend: Backend): (name: string) => Promise<string | nul
   };
 }
 
-/** A user's container with its image's id instead of a name that means another image by now, so that one sees that it is old. */
+/**
+ * If the image name of a standalone container now refers to another image, replaces it with the
+ * image ID. This shows users that the container is outdated.
+ */
 async function withCurrentImage(
-  imageOf: (name: string) => Promise<string | null>,
+  resolveImageId: (name: string) => Promise<string | null>,
   container: Container,
 ): Promise<Container> {
   const { host, imageId, imageRef } = container;
-  if (host === undefined || (await imageOf(imageRef)) === imageId) return container;
+  if (host === undefined || (await resolveImageId(imageRef)) === imageId) return container;
   return { ...container, imageRef: imageId };
 }
 
-/** A container of a list and what it keeps on disk. */
+/** Returns a container's list entry, including its disk usage. */
 export function summaryWithSizes(
   backend: Backend,
   container: Container,
@@ -202,18 +216,20 @@ export function summaryWithSizes(
   return withSizes(backend, container, writeContainerSummary(container, now, ids));
 }
 
-/** Ids of `host`, `none` and the others that this node has for itself. */
+/** Returns the IDs of the node-local networks, such as `host` and `none`. */
 export async function nodeNetworkIds(backend: Backend): Promise<NodeNetworkIds> {
   return new Map((await backend.networks.local()).map(({ name, id }) => [name, id]));
 }
 
-/** Adds what the container keeps on disk; one that is removed meanwhile has no sizes any more. */
-async function withSizes(backend: Backend, { id }: Container, written: object): Promise<object> {
+/**
+ * Adds the container's disk usage to `json`, unless the container has been removed in the meantime.
+ */
+async function withSizes(backend: Backend, { id }: Container, json: object): Promise<object> {
   try {
     const { written: bytes, root } = await backend.containers.files.sizes(id);
-    return { ...written, SizeRw: bytes, SizeRootFs: root };
+    return { ...json, SizeRw: bytes, SizeRootFs: root };
   } catch (error) {
-    if (error instanceof ShoalError && error.code === "not-found") return written;
+    if (error instanceof ShoalError && error.code === "not-found") return json;
     throw error;
   }
 }

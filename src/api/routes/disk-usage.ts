@@ -8,7 +8,7 @@ import { writeImageSummary } from "../convert/image.ts";
 import { omitEmpty } from "../convert/omit-empty.ts";
 import { writeVolume } from "../convert/volume.ts";
 import { sendJson } from "../reply.ts";
-import { queryOf } from "../request.ts";
+import { getQuery } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { writeCachedStep } from "./build.ts";
@@ -26,7 +26,7 @@ interface Item {
 
 export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
   routes.get("/system/df", { action: "stats", resource: "system" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const version = clientVersion(request.originalUrl);
     const types = query.all("type");
     for (const type of types) {
@@ -46,10 +46,10 @@ export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
       // A client that sends `verbose` knows API 1.52 and does not read the older fields.
       ...(!isVerbose && {
         LayersSize: layersBytes,
-        Images: jsonOf(images),
-        Containers: jsonOf(containers),
-        Volumes: jsonOf(volumes),
-        BuildCache: jsonOf(cache),
+        Images: toJsonList(images),
+        Containers: toJsonList(containers),
+        Volumes: toJsonList(volumes),
+        BuildCache: toJsonList(cache),
       }),
       ...(version.has("1.52") && {
         ...(images && { ImageUsage: writeTotals(images, isVerbose, layersBytes) }),
@@ -61,11 +61,14 @@ export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
   });
 }
 
-function jsonOf(items: readonly Item[] | null): readonly object[] | null {
+function toJsonList(items: readonly Item[] | null): readonly object[] | null {
   return items?.map(({ json }) => json) ?? null;
 }
 
-/** `totalBytes` is given for objects that share data, whose sizes do not add up. */
+/**
+ * Pass `totalBytes` for objects that share data, because their total is less than the sum of their
+ * sizes.
+ */
 function writeTotals(items: readonly Item[], isVerbose: boolean, totalBytes?: number): object {
   const unused = items.filter((item) => !item.isActive);
   return omitEmpty({
@@ -73,7 +76,7 @@ function writeTotals(items: readonly Item[], isVerbose: boolean, totalBytes?: nu
     TotalCount: items.length,
     Reclaimable: unused.reduce((sum, { ownBytes }) => sum + ownBytes, 0),
     TotalSize: totalBytes ?? items.reduce((sum, { bytes }) => sum + bytes, 0),
-    Items: isVerbose ? jsonOf(items) : null,
+    Items: isVerbose ? toJsonList(items) : null,
   });
 }
 
@@ -121,7 +124,9 @@ async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
   return await Promise.all(items);
 }
 
-/** The layers of cached steps belong to images, so their bytes are reclaimable as those of images. */
+/**
+ * The layers of cached steps belong to images, so their reclaimable bytes are counted under images.
+ */
 async function cacheItems({ backend }: ApiContext): Promise<readonly Item[]> {
   return (await backend.builds.cache()).map((step) => ({
     json: writeCachedStep(step),

@@ -6,9 +6,9 @@ import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { parseDetachKeys } from "../detach-keys.ts";
 import { frame } from "../logs.ts";
-import { joinProgram, streamContentType } from "../program-stream.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson } from "../request.ts";
+import { connectStreams, streamContentType } from "../process-stream.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
@@ -23,7 +23,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     async (request, reply) => {
       const exec = readExec(await readJson(request));
       parseDetachKeys(exec.detachKeys);
-      return sendJson(reply, { Id: await execs.create(pathPart(request, "id"), exec) }, 201);
+      return sendJson(reply, { Id: await execs.create(pathParameter(request, "id"), exec) }, 201);
     },
   );
 
@@ -45,7 +45,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
       try {
         const program = await execs.start(id, { size });
         if (program === null) return void client.output.end();
-        const left = await joinProgram(
+        const left = await connectStreams(
           program,
           client,
           parseDetachKeys(asked.detachKeys),
@@ -64,8 +64,8 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     "/exec/:id/resize",
     { action: "attach", resource: "exec", forwarded: true },
     async (request, reply) => {
-      await execs.resize(pathPart(request, "id"), readTerminalSize(queryOf(request)));
-      return sendNothing(reply, 200);
+      await execs.resize(pathParameter(request, "id"), readTerminalSize(getQuery(request)));
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -75,7 +75,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     async (request, reply) =>
       sendJson(
         reply,
-        writeExec(await execs.get(pathPart(request, "id")), versionOf(request.originalUrl)),
+        writeExec(await execs.get(pathParameter(request, "id")), versionOf(request.originalUrl)),
       ),
   );
 }

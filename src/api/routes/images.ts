@@ -10,8 +10,8 @@ import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
 import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts";
 import { matchingImages, pruneOptions } from "../image-filters.ts";
-import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
-import { bodyStream, pathPart, type Query, queryOf } from "../request.ts";
+import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
+import { bodyStream, getQuery, pathParameter, type Query } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { pushRoute } from "./push.ts";
@@ -21,7 +21,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend } = context;
 
   routes.get("/images/json", { action: "list", resource: "image" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const images = await matchingImages(context, query.get("filters"), query.flag("all"));
     const version = clientVersion(request.originalUrl);
     const usages = await backend.images.usage();
@@ -59,7 +59,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   });
 
   routes.post("/images/create", { action: "create", resource: "image" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
     const signal = clientSignal(request, reply, context.closing);
     const from = query.get("fromSrc");
@@ -75,11 +75,11 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   });
 
   routes.get("/images/get", { action: "export", resource: "image" }, async (request, reply) => {
-    return sendSaved(queryOf(request).all("names"), request, reply, context);
+    return sendSaved(getQuery(request).all("names"), request, reply, context);
   });
 
   routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
-    const options = pruneOptions(context, queryOf(request).get("filters"));
+    const options = pruneOptions(context, getQuery(request).get("filters"));
     const { removed, reclaimedBytes } = await backend.images.prune(options);
     return sendJson(reply, {
       ImagesDeleted: removed.length === 0 ? null : removed.map(writeRemoved),
@@ -90,7 +90,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   // An image's name may hold slashes, so what is asked of it stands at the end of a wildcard.
   routes.get("/images/*", { action: "export", resource: "image" }, async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
-    const platform = platformOf(queryOf(request));
+    const platform = platformOf(getQuery(request));
     if (verb === "json") {
       const image = await backend.images.get(name, platform);
       const inspected = writeImage(image, (await backend.system.info()).storageDriver);
@@ -106,20 +106,20 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   routes.post("/images/*", { action: "update", resource: "image" }, async (request, reply) => {
     const { name, verb } = nameAndVerb(request);
     if (verb === "push") {
-      await requirePlatform(name, queryOf(request), context);
+      await requirePlatform(name, getQuery(request), context);
       return await pushRoute(name, request, reply, context);
     }
     if (verb !== "tag") return reply.callNotFound();
-    const query = queryOf(request);
+    const query = getQuery(request);
     const tag = query.get("tag");
     const repository = query.get("repo");
     await backend.images.tag(name, tag === "" ? repository : `${repository}:${tag}`);
-    return sendNothing(reply, 201);
+    return sendEmpty(reply, 201);
   });
 
   routes.delete("/images/*", { action: "delete", resource: "image" }, async (request, reply) => {
-    const query = queryOf(request);
-    const removed = await backend.images.remove(pathPart(request, "*"), {
+    const query = getQuery(request);
+    const removed = await backend.images.remove(pathParameter(request, "*"), {
       force: query.flag("force"),
       prune: !query.flag("noprune"),
       platform: platformOf(query),
@@ -180,7 +180,7 @@ function platformOf(query: Query): string | null {
 
 /** Returns the platforms of a save or a load, separated by commas. API 1.52 allows more than one. */
 function platformsOf(request: FastifyRequest): string | null {
-  const query = queryOf(request);
+  const query = getQuery(request);
   if (!clientVersion(request.originalUrl).has("1.52")) return platformOf(query);
   return query.all("platform").map(readPlatform).join(",") || null;
 }
@@ -201,7 +201,7 @@ function readPlatform(text: string): string {
 }
 
 function nameAndVerb(request: FastifyRequest): { readonly name: string; readonly verb: string } {
-  const path = pathPart(request, "*");
+  const path = pathParameter(request, "*");
   const at = path.lastIndexOf("/");
   return { name: path.slice(0, Math.max(at, 0)), verb: path.slice(at + 1) };
 }

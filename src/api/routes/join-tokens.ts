@@ -7,8 +7,8 @@ import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readAvailability } from "../convert/node.ts";
 import { timeText } from "../convert/time.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, readJson } from "../request.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiContext): void {
@@ -52,8 +52,8 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
     "/shoal/v1/swarm/join-tokens/:id",
     { action: "delete", resource: "join-token" },
     async (request, reply) => {
-      await backend.swarm.removeJoinToken(pathPart(request, "id"));
-      return sendNothing(reply, 200);
+      await backend.swarm.removeJoinToken(pathParameter(request, "id"));
+      return sendEmpty(reply, 200);
     },
   );
 }

@@ -30,8 +30,8 @@ import {
   pruneUntil,
   requireValues,
 } from "../filters.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson } from "../request.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -43,7 +43,7 @@ const nodeNetworks = ["host", "bridge"];
 
 export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiContext): void {
   routes.get("/networks", { action: "list", resource: "network" }, async (request, reply) => {
-    const filters = parseFilters(queryOf(request).get("filters"), networkFilters);
+    const filters = parseFilters(getQuery(request).get("filters"), networkFilters);
     requireValues(filters, "type", ["builtin", "custom"]);
     const [swarm, local] = await Promise.all([backend.networks.list(), backend.networks.local()]);
     const dangling = booleanFilter(filters, "dangling");
@@ -71,8 +71,8 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/:id",
     { action: "inspect", resource: "network" },
     async (request, reply) => {
-      const query = queryOf(request);
-      const reference = pathPart(request, "id");
+      const query = getQuery(request);
+      const reference = pathParameter(request, "id");
       const network = await backend.networks.get(reference);
       const swarm = isSwarmNetwork(network);
       const scope = query.get("scope");
@@ -107,7 +107,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/shoal/v1/networks/doctor",
     { action: "diagnose", resource: "network" },
     async (request, reply) => {
-      const findings = await backend.networks.examine(queryOf(request).get("network") || null);
+      const findings = await backend.networks.examine(getQuery(request).get("network") || null);
       return sendJson(reply, {
         Checks: findings.map(({ check, node, peer, problem }) => ({
           Node: node,
@@ -136,7 +136,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/prune",
     { action: "prune", resource: "network" },
     async (request, reply) => {
-      const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
+      const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
       const deleted = await prune(backend, filters, clock.now());
       return sendJson(reply, { NetworksDeleted: deleted });
     },
@@ -152,12 +152,12 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
         "ConnectRequest",
       );
       const container = fields.text("Container");
-      const { id, name } = await namesToConnect(backend, pathPart(request, "id"), container);
+      const { id, name } = await namesToConnect(backend, pathParameter(request, "id"), container);
       const settings = fields.object("EndpointConfig") ?? new GoJsonReader(null, noPlace);
       const endpoint = { ...readEndpoint(name, settings), networkId: id };
       fields.done();
       await backend.containers.control.connect(container, endpoint);
-      return sendNothing(reply, 200);
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -173,9 +173,9 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       const container = fields.text("Container");
       const force = fields.flag("Force");
       fields.done();
-      const network = await networkToLeave(backend, pathPart(request, "id"), container);
+      const network = await networkToLeave(backend, pathParameter(request, "id"), container);
       await backend.containers.control.disconnect(container, network, force);
-      return sendNothing(reply, 200);
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -183,8 +183,8 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/:id",
     { action: "delete", resource: "network" },
     async (request, reply) => {
-      await backend.networks.remove(pathPart(request, "id"));
-      return sendNothing(reply, 204);
+      await backend.networks.remove(pathParameter(request, "id"));
+      return sendEmpty(reply, 204);
     },
   );
 }

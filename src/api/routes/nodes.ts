@@ -16,8 +16,8 @@ import {
   requireValues,
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
-import { clientSignal, sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
+import { clientSignal, sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
@@ -34,7 +34,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   };
 
   routes.get("/nodes", { action: "list", resource: "node" }, async (request, reply) => {
-    const given = parseFilters(queryOf(request).get("filters"), nodeFilters);
+    const given = parseFilters(getQuery(request).get("filters"), nodeFilters);
     const filters = lowercaseFilter(lowercaseFilter(given, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
@@ -55,7 +55,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     "/shoal/v1/nodes/forecast",
     { action: "simulate", resource: "node" },
     async (request, reply) => {
-      const lost = queryOf(request).all("without");
+      const lost = getQuery(request).all("without");
       if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
       const { keepsMajority, tasks } = await backend.nodes.forecast(
         lost,
@@ -77,7 +77,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   );
 
   routes.get("/nodes/:id", { action: "inspect", resource: "node" }, async (request, reply) => {
-    const node = await backend.nodes.get(pathPart(request, "id"));
+    const node = await backend.nodes.get(pathParameter(request, "id"));
     return sendJson(reply, writer(await backend.nodes.managers())(node));
   });
 
@@ -86,15 +86,15 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     { action: "update", resource: "node" },
     async (request, reply) => {
       const spec = readNodeSpec(await readJson(request));
-      const version = versionParameter(queryOf(request), "node");
-      await backend.nodes.update(pathPart(request, "id"), version, spec);
-      return sendNothing(reply, 200);
+      const version = versionParameter(getQuery(request), "node");
+      await backend.nodes.update(pathParameter(request, "id"), version, spec);
+      return sendEmpty(reply, 200);
     },
   );
 
   routes.delete("/nodes/:id", { action: "delete", resource: "node" }, async (request, reply) => {
-    await backend.nodes.remove(pathPart(request, "id"), queryOf(request).flag("force"));
-    return sendNothing(reply, 200);
+    await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
+    return sendEmpty(reply, 200);
   });
 }
 

@@ -5,7 +5,7 @@ import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
 import { sendJson } from "../reply.ts";
-import { queryOf, readJson } from "../request.ts";
+import { getQuery, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function placementRoutes(routes: RouteTable, { backend }: ApiContext): void {
@@ -24,10 +24,10 @@ export function placementRoutes(routes: RouteTable, { backend }: ApiContext): vo
   );
   const path = "/shoal/v1/placement/rebalance";
   routes.get(path, { action: "simulate", resource: "service" }, async (request, reply) =>
-    sendJson(reply, write(await backend.placement.rebalancePlan(queryOf(request).all("service")))),
+    sendJson(reply, write(await backend.placement.rebalancePlan(getQuery(request).all("service")))),
   );
   routes.post(path, { action: "rebalance", resource: "service" }, async (request, reply) =>
-    sendJson(reply, write(await backend.placement.rebalance(queryOf(request).all("service")))),
+    sendJson(reply, write(await backend.placement.rebalance(getQuery(request).all("service")))),
   );
 }
 

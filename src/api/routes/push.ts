@@ -4,7 +4,7 @@ import type { PullProgress, PushedTag } from "../../model/registry.ts";
 import type { ApiContext } from "../context.ts";
 import { writeProgress } from "../convert/progress.ts";
 import { clientSignal } from "../reply.ts";
-import { queryOf } from "../request.ts";
+import { getQuery } from "../request.ts";
 import { sendLines } from "../stream-lines.ts";
 import { credentialsOf } from "./registry.ts";
 
@@ -17,7 +17,7 @@ export async function pushRoute(
   const signal = clientSignal(request, reply, closing);
   const lines = backend.registry.push({
     name,
-    tag: queryOf(request).get("tag") || null,
+    tag: getQuery(request).get("tag") || null,
     credentials: credentialsOf(request),
     signal,
   });

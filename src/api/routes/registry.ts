@@ -8,7 +8,7 @@ import type { ApiContext } from "../context.ts";
 import { writeProgress } from "../convert/progress.ts";
 import { booleanFilter, parseFilters } from "../filters.ts";
 import { clientSignal, sendJson } from "../reply.ts";
-import { pathPart, queryOf, readJson, registryAuthOf } from "../request.ts";
+import { getQuery, getRegistryAuth, pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { sendLines } from "../stream-lines.ts";
 
@@ -31,7 +31,7 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
     "/distribution/*",
     { action: "resolve", resource: "registry" },
     async (request, reply) => {
-      const path = pathPart(request, "*");
+      const path = pathParameter(request, "*");
       if (!path.endsWith("/json")) return reply.callNotFound();
       const name = path.slice(0, -"/json".length);
       const signal = clientSignal(request, reply, context.closing);
@@ -44,7 +44,7 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
   );
 
   routes.get("/images/search", { action: "list", resource: "registry" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const limit = Number(query.get("limit") || defaultSearchLimit);
     if (!Number.isInteger(limit) || limit < 1 || limit > searchLimitMax) {
       throw failure(
@@ -85,7 +85,7 @@ export async function pullRoute(
   reply: FastifyReply,
   context: ApiContext,
 ): Promise<FastifyReply> {
-  const query = queryOf(request);
+  const query = getQuery(request);
   const signal = clientSignal(request, reply, context.closing);
   const lines = context.backend.registry.pull({
     name: query.get("fromImage"),
@@ -99,7 +99,7 @@ export async function pullRoute(
 
 /** The credentials of X-Registry-Auth; null where nobody is named. */
 export function credentialsOf(request: FastifyRequest): RegistryCredentials | null {
-  return readRegistryAuth(registryAuthOf(request));
+  return readRegistryAuth(getRegistryAuth(request));
 }
 
 function writePlatform({ os, architecture, variant }: Platform): object {

@@ -11,8 +11,8 @@ import {
   parseFilters,
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson, versionParameter } from "../request.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void {
@@ -20,7 +20,7 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
     const files = backend[`${noun}s`];
 
     routes.get(`/${noun}s`, { action: "list", resource: noun }, async (request, reply) => {
-      const filters = parseFilters(queryOf(request).get("filters"), [
+      const filters = parseFilters(getQuery(request).get("filters"), [
         "id",
         "label",
         "name",
@@ -33,7 +33,10 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
 
     routes.get(`/${noun}s/:id`, { action: "inspect", resource: noun }, async (request, reply) => {
       requireManager(backend);
-      return sendJson(reply, writeSecretOrConfig(await files.get(pathPart(request, "id")), noun));
+      return sendJson(
+        reply,
+        writeSecretOrConfig(await files.get(pathParameter(request, "id")), noun),
+      );
     });
 
     routes.post(
@@ -51,17 +54,17 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
       { action: "update", resource: noun },
       async (request, reply) => {
         requireManager(backend);
-        const version = versionParameter(queryOf(request), noun);
+        const version = versionParameter(getQuery(request), noun);
         const spec = readFileSpec(await readJson(request), noun);
-        await files.update(pathPart(request, "id"), version, spec);
-        return sendNothing(reply, 200);
+        await files.update(pathParameter(request, "id"), version, spec);
+        return sendEmpty(reply, 200);
       },
     );
 
     routes.delete(`/${noun}s/:id`, { action: "delete", resource: noun }, async (request, reply) => {
       requireManager(backend);
-      await files.remove(pathPart(request, "id"));
-      return sendNothing(reply, 204);
+      await files.remove(pathParameter(request, "id"));
+      return sendEmpty(reply, 204);
     });
   }
 }

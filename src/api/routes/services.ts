@@ -21,9 +21,15 @@ import {
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
 import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
-import { streamContentType } from "../program-stream.ts";
-import { clientSignal, openStream, sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson, registryAuthOf, versionParameter } from "../request.ts";
+import { streamContentType } from "../process-stream.ts";
+import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
+import {
+  getQuery,
+  getRegistryAuth,
+  pathParameter,
+  readJson,
+  versionParameter,
+} from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { versionOf } from "../version.ts";
 
@@ -31,7 +37,7 @@ const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
 export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
   routes.get("/services", { action: "list", resource: "service" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), serviceFilters);
     const all = await backend.services.list();
     const services = await runInSlices(filterInSteps(all, (one) => serviceMatches(one, filters)));
@@ -63,8 +69,8 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id",
     { action: "inspect", resource: "service" },
     async (request, reply) => {
-      const service = await backend.services.get(pathPart(request, "id"));
-      const defaults = queryOf(request).flag("insertDefaults");
+      const service = await backend.services.get(pathParameter(request, "id"));
+      const defaults = getQuery(request).flag("insertDefaults");
       return sendJson(reply, writeService(service, { defaults }));
     },
   );
@@ -73,18 +79,18 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id/update",
     { action: "update", resource: "service" },
     async (request, reply) => {
-      const query = queryOf(request);
+      const query = getQuery(request);
       const body = await readJson(request);
       const version = versionParameter(query, "service");
       const rollback = readRollback(query.get("rollback"));
       // With a rollback docker's command sends the present spec along; it counts for nothing.
       const spec = rollback ? null : readServiceSpec(body, "service update");
       if (spec !== null && getLogPatterns(spec.task.logDriver).length > 0) {
-        const stored = await backend.services.get(pathPart(request, "id"));
+        const stored = await backend.services.get(pathParameter(request, "id"));
         await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
       }
       const wanted = spec === null ? null : withRegistryAuth(spec, request);
-      const answer = await backend.services.update(pathPart(request, "id"), version, wanted, {
+      const answer = await backend.services.update(pathParameter(request, "id"), version, wanted, {
         rollback,
         registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
       });
@@ -96,8 +102,8 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id",
     { action: "delete", resource: "service" },
     async (request, reply) => {
-      await backend.services.remove(pathPart(request, "id"));
-      return sendNothing(reply, 200);
+      await backend.services.remove(pathParameter(request, "id"));
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -106,8 +112,8 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     { action: "logs", resource: "service" },
     async (request, reply) => {
       const signal = clientSignal(request, reply, closing);
-      const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
-      const service = await backend.services.get(pathPart(request, "id"));
+      const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
+      const service = await backend.services.get(pathParameter(request, "id"));
       const lines = backend.services.logs(service.id, logs);
       const terminal = service.spec.task.container.tty;
       const type = streamContentType(terminal, versionOf(request.originalUrl));
@@ -121,7 +127,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/shoal/v1/services/:id/explain",
     { action: "inspect", resource: "service" },
     async (request, reply) => {
-      const tasks = await backend.services.explain(pathPart(request, "id"));
+      const tasks = await backend.services.explain(pathParameter(request, "id"));
       return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
     },
   );
@@ -139,7 +145,7 @@ function serviceMatches(service: Service, filters: Filters): boolean {
 
 /** The nodes that pull the image ask its registry with what the client sent along. */
 function withRegistryAuth(spec: ServiceSpec, request: FastifyRequest): ServiceSpec {
-  const registryAuth = registryAuthOf(request);
+  const registryAuth = getRegistryAuth(request);
   const { task } = spec;
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } };
 }

@@ -5,7 +5,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { ApiContext } from "../context.ts";
 import { timeText } from "../convert/time.ts";
 import { sendJson } from "../reply.ts";
-import { bodyStream, queryOf } from "../request.ts";
+import { bodyStream, getQuery } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext): void {
@@ -28,7 +28,7 @@ export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext)
     "/shoal/v1/swarm/restore",
     { action: "administer", resource: "swarm" },
     async (request, reply) => {
-      const query = queryOf(request);
+      const query = getQuery(request);
       const addresses = {
         listenAddress: query.get("listen-addr"),
         advertiseAddress: query.get("advertise-addr"),

@@ -10,8 +10,8 @@ import {
   writeSwarm,
 } from "../convert/cluster.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { type Query, queryOf, readJson, versionParameter } from "../request.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, type Query, readJson, versionParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
@@ -33,7 +33,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
     { action: "administer", resource: "swarm" },
     async (request, reply) => {
       await backend.swarm.join(readJoinRequest(await readJson(request)));
-      return sendNothing(reply, 200);
+      return sendEmpty(reply, 200);
     },
   );
 
@@ -41,13 +41,13 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
     "/swarm/leave",
     { action: "administer", resource: "swarm" },
     async (request, reply) => {
-      await backend.swarm.leave(queryOf(request).flag("force"));
-      return sendNothing(reply, 200);
+      await backend.swarm.leave(getQuery(request).flag("force"));
+      return sendEmpty(reply, 200);
     },
   );
 
   routes.post("/swarm/update", { action: "update", resource: "swarm" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const body = await readJson(request);
     const version = versionParameter(query, "swarm");
     const rotate = {
@@ -57,7 +57,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
     };
     const { spec } = await backend.swarm.inspect();
     await backend.swarm.update(version, readClusterSpec(body, spec), rotate, readSigningCa(body));
-    return sendNothing(reply, 200);
+    return sendEmpty(reply, 200);
   });
 
   routes.get(
@@ -74,7 +74,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
       const key = fields.text("UnlockKey");
       fields.done();
       await backend.swarm.unlock(key);
-      return sendNothing(reply, 200);
+      return sendEmpty(reply, 200);
     },
   );
 }

@@ -17,7 +17,7 @@ import {
   parseFilters,
 } from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
-import { queryOf } from "../request.ts";
+import { getQuery } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -103,7 +103,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   });
 
   routes.get("/events", { action: "watch", resource: "event" }, async (request, reply) => {
-    const query = queryOf(request);
+    const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), eventFilters);
     const signal = clientSignal(request, reply, context.closing);
     const sinceNs = parseTimestamp("since", query.get("since"));

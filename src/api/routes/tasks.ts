@@ -20,9 +20,9 @@ import {
 } from "../filters.ts";
 import { sendJsonTexts } from "../json-list.ts";
 import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs.ts";
-import { streamContentType } from "../program-stream.ts";
+import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
-import { pathPart, queryOf } from "../request.ts";
+import { getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { versionOf } from "../version.ts";
 
@@ -39,7 +39,7 @@ const taskFilters = [
 
 export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
   routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
-    const given = parseFilters(queryOf(request).get("filters"), taskFilters);
+    const given = parseFilters(getQuery(request).get("filters"), taskFilters);
     const filters = lowercaseFilter(given, "desired-state");
     requireValues(filters, "desired-state", taskStates);
     const [serviceIds, nodeIds] = await Promise.all([
@@ -62,14 +62,14 @@ export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   });
 
   routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
-    const task = await backend.tasks.get(pathPart(request, "id"));
+    const task = await backend.tasks.get(pathParameter(request, "id"));
     return sendJsonText(reply, serializeTask(task, await networksOf(backend, [task])));
   });
 
   routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
     const signal = clientSignal(request, reply, closing);
-    const { logs, format } = readLogsQuery(queryOf(request), signal, readServiceTail);
-    const task = await backend.tasks.get(pathPart(request, "id"));
+    const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
+    const task = await backend.tasks.get(pathParameter(request, "id"));
     const lines = backend.tasks.logs(task.id, logs);
     const terminal = task.spec.container.tty;
     const type = streamContentType(terminal, versionOf(request.originalUrl));

@@ -13,8 +13,8 @@ import {
   parseFilters,
   patternFilter,
 } from "../filters.ts";
-import { sendJson, sendNothing } from "../reply.ts";
-import { pathPart, queryOf, readJson } from "../request.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -25,7 +25,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   const { volumes, containers } = backend;
 
   routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
-    const filters = parseFilters(queryOf(request).get("filters"), listFilters);
+    const filters = parseFilters(getQuery(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
     const used = dangling === null ? null : volumesOf(await containers.list());
     const all = await volumes.list();
@@ -41,7 +41,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   });
 
   routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
-    sendJson(reply, writeVolume(await volumes.get(pathPart(request, "name")))),
+    sendJson(reply, writeVolume(await volumes.get(pathParameter(request, "name")))),
   );
 
   routes.post(
@@ -57,7 +57,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   );
 
   routes.post("/volumes/prune", { action: "prune", resource: "volume" }, async (request, reply) => {
-    const filters = parseFilters(queryOf(request).get("filters"), pruneFilters);
+    const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
     // Before API 1.42 the request removed named volumes too, and the docker command of that time warns of it.
     const all =
       (booleanFilter(filters, "all") ?? false) || !clientVersion(request.originalUrl).has("1.42");
@@ -75,8 +75,8 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     "/volumes/:name",
     { action: "delete", resource: "volume" },
     async (request, reply) => {
-      await volumes.remove(pathPart(request, "name"), queryOf(request).flag("force"));
-      return sendNothing(reply, 204);
+      await volumes.remove(pathParameter(request, "name"), getQuery(request).flag("force"));
+      return sendEmpty(reply, 204);
     },
   );
 }

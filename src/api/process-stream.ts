@@ -1,4 +1,4 @@
-/** Joins a client's connection with a program's streams. */
+/** Connects a client's connection to the standard streams of a container or exec process. */
 import { pipeline, Transform, type Writable } from "node:stream";
 import { finished } from "node:stream/promises";
 import type { ProgramStream } from "../backend/containers.ts";
@@ -7,7 +7,9 @@ import { frame } from "./logs.ts";
 import type { ClientStream } from "./upgrades.ts";
 import { compareVersions } from "./version.ts";
 
-/** The content type of a program's output; older clients know only the raw one. */
+/**
+ * Returns the content type of process output. Clients before API 1.42 support only the raw type.
+ */
 export function streamContentType(terminal: boolean, version: string): string {
   return terminal || compareVersions(version, "1.42") < 0
     ? "application/vnd.docker.raw-stream"
@@ -20,26 +22,29 @@ function framer(): Transform {
   });
 }
 
-/** Takes docker's frames and gives `output` what is in them, for clients to whom both streams are one. */
+/**
+ * Returns a stream that strips Docker's frame headers and writes the payloads to `output`, for
+ * clients that want stdout and stderr merged.
+ */
 export function withoutFrames(output: Writable): Writable {
   const headerBytes = 8;
   let header = Buffer.alloc(0);
-  let left = 0;
+  let remaining = 0;
   const reader = new Transform({
     transform(chunk: Buffer, _encoding, done) {
       for (let at = 0; at < chunk.byteLength; ) {
-        if (left === 0) {
+        if (remaining === 0) {
           const piece = chunk.subarray(at, at + headerBytes - header.byteLength);
           header = Buffer.concat([header, piece]);
           at += piece.byteLength;
           if (header.byteLength < headerBytes) break;
-          left = header.readUInt32BE(4);
+          remaining = header.readUInt32BE(4);
           header = Buffer.alloc(0);
           continue;
         }
-        const piece = chunk.subarray(at, at + left);
+        const piece = chunk.subarray(at, at + remaining);
         this.push(piece);
-        left -= piece.byteLength;
+        remaining -= piece.byteLength;
         at += piece.byteLength;
       }
       done();
@@ -49,16 +54,20 @@ export function withoutFrames(output: Writable): Writable {
   return reader;
 }
 
-/** Carries bytes both ways until the program's output ends or the client goes; true when it left by its detach keys. The end of the client's input is the end of the program's, and no more than that. `framed`: output of a terminal is given docker's frames. */
-export async function joinProgram(
+/**
+ * Copies data in both directions until the process's output ends or the client disconnects. Returns
+ * true if the client typed the detach keys. EOF from the client closes only the process's stdin. If
+ * `framed` is true, terminal output is wrapped in Docker's frames.
+ */
+export async function connectStreams(
   { terminal, stream, untilRecorded }: ProgramStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,
 ): Promise<boolean> {
-  let left = false;
-  const leave = () => stream.destroy();
-  output.on("close", leave);
+  let hasDetached = false;
+  const disconnect = () => stream.destroy();
+  output.on("close", disconnect);
   if (input !== null) {
     const filter = terminal ? detachFilter(detachKeys) : null;
     input.on("data", (chunk: Buffer) => {
@@ -68,15 +77,15 @@ export async function joinProgram(
         stream.once("drain", () => input.resume());
       }
       if (detached) {
-        left = true;
-        leave();
+        hasDetached = true;
+        disconnect();
       }
     });
-    // Empty input can end while the program is still being started.
+    // Empty input can end while the process is still starting.
     if (input.readableEnded) stream.end();
     else input.on("end", () => stream.end());
   }
-  if (output.destroyed) leave();
+  if (output.destroyed) disconnect();
   const source = framed ? pipeline(stream, framer(), () => {}) : stream;
   source.pipe(output, { end: false });
   const isComplete = await finished(source, { writable: false }).then(
@@ -84,15 +93,16 @@ export async function joinProgram(
     // The client disconnected or detached.
     () => false,
   );
-  // Clients inspect the container as soon as the stream ends, and must find its exit code.
+  // Wait until the exit is recorded, because clients inspect the container for its exit code as
+  // soon as the stream ends.
   if (isComplete) await untilRecorded?.();
-  output.off("close", leave);
+  output.off("close", disconnect);
   output.end();
   input?.resume();
-  return left;
+  return hasDetached;
 }
 
-/** Resolves when `output` takes more data, or is closed. */
+/** Resolves when `output` can accept more data or is closed. */
 export function untilDrained(output: Writable): Promise<void> {
   return new Promise((resolve) => {
     if (output.destroyed) return resolve();
