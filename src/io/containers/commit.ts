@@ -14,7 +14,7 @@ import { familiarReference, parseReference, withDefaultTag } from "../../image/f
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { packArchive } from "../native/archives.ts";
-import { tarWith } from "../tar/tar-filter.ts";
+import { filterTar } from "../tar/tar-filter.ts";
 import { engineMountPoints } from "./files.ts";
 
 export interface CommitContext {
@@ -109,7 +109,7 @@ async function changedFiles(
     compression: "none",
     omitsRoot: true,
   });
-  return tarWith(archive, (path) => !engineMountPoints.has(path));
+  return filterTar(archive, (path) => !engineMountPoints.has(path));
 }
 
 /**

@@ -11,7 +11,7 @@ import { type Log, silentLog } from "../../lib/log.ts";
 import { storageSuite } from "../../raft/testing/storage-suite.ts";
 import type { Entry, SavedState, Snapshot } from "../../raft/types.ts";
 import { MemoryKeyFile } from "../testing/memory-key-file.ts";
-import { MemoryLogDisk, system } from "../testing/memory-log-disk.ts";
+import { MemoryLogDisk, systemError } from "../testing/memory-log-disk.ts";
 import type { LogCipher } from "./cipher.ts";
 import { openDataKeyCipher } from "./data-key-cipher.ts";
 import { encodeRecord, encodeSegmentHeader, recordBytes } from "./format.ts";
@@ -48,7 +48,7 @@ describe.each(modes)("%s", (mode, cipher) => {
       },
       remove: async () => {},
       failNext: () => {
-        disk.failNextSync = system("EIO", "i/o error");
+        disk.failNextSync = systemError("EIO", "i/o error");
       },
       losePower: () => {
         losses += 1;
@@ -322,7 +322,7 @@ describe("a failing disk", () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, SMALL);
     await log.save({ hardState: null, entries: [entry(1)], snapshot: null });
-    disk.failNextSync = system("EIO", "i/o error");
+    disk.failNextSync = systemError("EIO", "i/o error");
     const save = (index: number) =>
       log.save({ hardState: null, entries: [entry(index)], snapshot: null });
     await expect(save(2)).rejects.toMatchObject({ code: "internal" });
@@ -339,7 +339,7 @@ describe("a failing disk", () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
     await fill(log, 2);
-    disk.failNextSync = system("EIO", "i/o error");
+    disk.failNextSync = systemError("EIO", "i/o error");
     const failed = log.save({ hardState: null, entries: [entry(3)], snapshot: null });
     await expect(failed).rejects.toThrow("EIO");
     await log.close();
@@ -454,7 +454,7 @@ describe("group commit", () => {
   test("a failed sync rejects its saves and all later ones, in order", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog);
-    disk.failNextSync = system("EIO", "i/o error");
+    disk.failNextSync = systemError("EIO", "i/o error");
     const order: number[] = [];
     const saves = [1, 2, 3].map((index) =>
       log

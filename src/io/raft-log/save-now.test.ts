@@ -7,7 +7,7 @@ import { silentLog } from "../../lib/log.ts";
 import { storageSuite } from "../../raft/testing/storage-suite.ts";
 import type { Entry, SavedState, Snapshot, Storage } from "../../raft/types.ts";
 import { MemoryKeyFile } from "../testing/memory-key-file.ts";
-import { MemoryLogDisk, system } from "../testing/memory-log-disk.ts";
+import { MemoryLogDisk, systemError } from "../testing/memory-log-disk.ts";
 import type { LogCipher } from "./cipher.ts";
 import { openDataKeyCipher } from "./data-key-cipher.ts";
 import { openLogOn } from "./raft-log.ts";
@@ -30,7 +30,7 @@ describe.each(modes)("%s", (mode, cipher) => {
       },
       remove: async () => {},
       failNext: () => {
-        disk.failNextSync = system("EIO", "i/o error");
+        disk.failNextSync = systemError("EIO", "i/o error");
       },
       losePower: () => {
         disk = disk.afterPowerLoss();
@@ -92,7 +92,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     disk.isQuick = true;
-    disk.failNextSync = system("EIO", "i/o error");
+    disk.failNextSync = systemError("EIO", "i/o error");
     expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");
     expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");
     await expect(log.save(change(entry(1)))).rejects.toThrow("This manager stops");

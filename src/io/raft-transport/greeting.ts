@@ -23,7 +23,7 @@ export interface LocalPeer {
   readonly id: PeerId;
   readonly incarnation: string;
   readonly limits: RaftTransportLimits;
-  readonly objection: PeerValidator;
+  readonly validatePeer: PeerValidator;
 }
 
 /** The close code for a rejected handshake. The close reason has the details. */
@@ -96,7 +96,7 @@ export function greet(
       return;
     }
     const reason =
-      validateHello(hello, self, expected, first) ?? self.objection(socket, hello.from);
+      validateHello(hello, self, expected, first) ?? self.validatePeer(socket, hello.from);
     if (reason !== null) {
       refuse(reason);
       return;

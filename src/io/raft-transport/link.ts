@@ -1,6 +1,7 @@
 /**
- * One greeted connection to another manager. Votes, heartbeats and answers go at once; appends and proposals wait in a
- * bounded queue while the socket is slow. A connection that hears nothing is ended.
+ * An established connection to another manager. Votes, heartbeats and responses are sent
+ * immediately. Appends and proposals wait in a bounded queue while the socket is slow. A connection
+ * that receives nothing is closed.
  */
 import type { RawData, WebSocket } from "ws";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -16,23 +17,25 @@ import {
 import { decodeLinkFrame, encodeLinkPieces, type LinkFrame } from "../../wire/raft-link.ts";
 import type { HandshakeResult } from "./greeting.ts";
 import type { RaftTransportLimits } from "./limits.ts";
-import { innerSocket, wholeFrame, wholeFrameBytesMax } from "./ws-frame.ts";
+import { buildFrame, innerSocket, wholeFrameBytesMax } from "./ws-frame.ts";
 
 export interface LinkEvents {
   message(message: Message): void;
   frame(frame: LinkFrame): void;
-  /** Once. `replaced`: the peer lives, and keeps another connection. */
+  /**
+   * Called once. `replaced` is true if the peer is alive and has kept another connection instead.
+   */
   closed(replaced: boolean): void;
 }
 
-/** Close code of the one of two connections that is not kept. */
+/** The close code for the redundant one of two connections to the same peer. */
 const replacedCode = 4001;
 
 export class RaftLink {
   readonly peer: PeerId;
   readonly incarnation: string;
   readonly version: number;
-  /** Which of the two opened it. */
+  /** The peer that opened the connection. */
   readonly dialer: PeerId;
   readonly openedAt: number = performance.now();
   readonly #socket: WebSocket;
@@ -41,84 +44,90 @@ export class RaftLink {
   readonly #queue: { readonly pieces: readonly Uint8Array[]; readonly bytes: number }[] = [];
   #queuedBytes = 0;
   #dropped = 0;
-  #ignored = false;
-  /** Something came since the last look. */
-  #heard = false;
+  #isTerminated = false;
+  /** Whether anything has been received since the last ping interval. */
+  #hasReceived = false;
 
   constructor(
     socket: WebSocket,
-    greeted: HandshakeResult,
+    handshake: HandshakeResult,
     dialer: PeerId,
     limits: RaftTransportLimits,
     log: Log,
     events: LinkEvents,
   ) {
-    this.peer = greeted.peer;
-    this.incarnation = greeted.incarnation;
-    this.version = greeted.version;
+    this.peer = handshake.peer;
+    this.incarnation = handshake.incarnation;
+    this.version = handshake.version;
     this.dialer = dialer;
     this.#socket = socket;
     this.#limits = limits;
     this.#log = log;
-    const forgetPings = this.#watch();
-    socket.on("message", (data, isBinary) => this.#take(data, isBinary, events));
+    const stopPings = this.#startPings();
+    socket.on("message", (data, isBinary) => this.#handleData(data, isBinary, events));
     socket.once("close", (code) => {
-      forgetPings();
+      stopPings();
       this.#queue.length = 0;
       events.closed(code === replacedCode);
     });
   }
 
-  /** For looking at who is at its other end. */
+  /** The underlying socket, exposed so that the peer's certificate can be checked. */
   get socket(): WebSocket {
     return this.#socket;
   }
 
-  /** Bytes that were handed to the socket and are not passed on yet. */
+  /** The number of bytes in the socket's send buffer. */
   get buffered(): number {
     return this.#socket.bufferedAmount;
   }
 
-  /** Sends what one Ready has for this peer, as one frame while the socket keeps up. What cannot go in time is dropped: Raft sends again. */
+  /**
+   * Sends one Ready's messages for this peer, as a single frame if the socket keeps up. Messages
+   * that exceed the buffer limits are dropped, and Raft resends them.
+   */
   send(messages: readonly Message[], blocks: EntryBlocks): void {
     if (this.#socket.readyState !== this.#socket.OPEN) return;
     if (this.#queue.length === 0 && this.buffered < this.#limits.socketBytesMax) {
-      for (const frame of this.#frames(messages, blocks)) this.#write(frame);
+      for (const frame of this.#encodeFrames(messages, blocks)) this.#write(frame);
       return;
     }
     const urgent = messages.filter((message) => !isBulk(message));
     if (this.buffered < this.#limits.socketControlBytesMax) {
-      for (const frame of this.#frames(urgent, blocks)) this.#write(frame);
+      for (const frame of this.#encodeFrames(urgent, blocks)) this.#write(frame);
     } else this.#drop(urgent.length);
     const bulk = messages.filter(isBulk);
     if (this.#queuedBytes >= this.#limits.queueBytesMax) {
       this.#drop(bulk.length);
       return;
     }
-    for (const frame of this.#frames(bulk, blocks)) this.#enqueue(frame);
+    for (const frame of this.#encodeFrames(bulk, blocks)) this.#enqueue(frame);
   }
 
-  /** Sends one frame about the connection or a snapshot, at once. */
+  /** Sends a connection control or snapshot frame immediately. */
   sendFrame(frame: LinkFrame): void {
     if (this.#socket.readyState === this.#socket.OPEN) this.#write(encodeLinkPieces(frame));
   }
 
-  /** Gives way to another connection with the same life of the peer: what is under way still arrives. */
+  /**
+   * Closes gracefully in favor of another connection to the same incarnation of the peer. Data in
+   * flight is still delivered.
+   */
   replace(): void {
     this.#socket.close(replacedCode, "another connection is kept");
-    const forceful = setTimeout(() => this.#socket.terminate(), this.#limits.greetingMsMax);
-    this.#socket.once("close", () => clearTimeout(forceful));
+    const terminateTimer = setTimeout(() => this.#socket.terminate(), this.#limits.greetingMsMax);
+    this.#socket.once("close", () => clearTimeout(terminateTimer));
   }
 
-  /** Ends it; nothing that comes on it is heard any more. */
+  /** Closes the connection immediately and ignores any further data. */
   terminate(): void {
-    this.#ignored = true;
+    this.#isTerminated = true;
     this.#socket.terminate();
   }
 
-  #take(data: RawData, isBinary: boolean, events: LinkEvents): void {
-    this.#heard = true;
-    if (this.#ignored) return;
+  #handleData(data: RawData, isBinary: boolean, events: LinkEvents): void {
+    this.#hasReceived = true;
+    if (this.#isTerminated) return;
     const bytes = data as Buffer;
     let messages: readonly Message[] | null = null;
     let frame: LinkFrame | null = null;
@@ -140,30 +149,34 @@ export class RaftLink {
     for (const message of messages ?? []) events.message(message);
   }
 
-  /** The frames of `messages`: one, or more when they are too many or too long for it. */
-  #frames(messages: readonly Message[], blocks: EntryBlocks): readonly (readonly Uint8Array[])[] {
+  /** Encodes `messages` as one frame, or as several if they exceed a frame's limits. */
+  #encodeFrames(
+    messages: readonly Message[],
+    blocks: EntryBlocks,
+  ): readonly (readonly Uint8Array[])[] {
     if (messages.length === 0) return [];
     if (messages.length <= raftFrameMessagesMax) {
       const pieces = encodeFrame(messages, blocks);
-      if (bytesOf(pieces) <= raftFrameBytesMax) return [pieces];
+      if (totalBytes(pieces) <= raftFrameBytesMax) return [pieces];
       if (messages.length === 1) {
         this.#log.error(
-          { peer: this.peer, kind: messages[0]?.kind, bytes: bytesOf(pieces) },
-          "raft message dropped: it is longer than any frame may be",
+          { peer: this.peer, kind: messages[0]?.kind, bytes: totalBytes(pieces) },
+          "raft message dropped: it exceeds the maximum frame size",
         );
         return [];
       }
     }
     const half = messages.length >>> 1;
     return [
-      ...this.#frames(messages.slice(0, half), blocks),
-      ...this.#frames(messages.slice(half), blocks),
+      ...this.#encodeFrames(messages.slice(0, half), blocks),
+      ...this.#encodeFrames(messages.slice(half), blocks),
     ];
   }
 
   #enqueue(pieces: readonly Uint8Array[]): void {
-    const bytes = bytesOf(pieces);
-    // One frame always fits: a queue that is shorter than it would never let it through.
+    const bytes = totalBytes(pieces);
+    // An empty queue always accepts a frame. Otherwise a frame larger than the queue could never be
+    // sent.
     if (this.#queue.length > 0 && this.#queuedBytes + bytes > this.#limits.queueBytesMax) {
       this.#drop(1);
       return;
@@ -186,20 +199,21 @@ export class RaftLink {
     if (last === 0 && first !== undefined && first.byteLength <= wholeFrameBytesMax) {
       const inner = innerSocket(this.#socket);
       if (inner !== null) {
-        // Between whole messages of ws: it has none half written, for nothing is compressed and pieces go in one turn.
-        inner.write(wholeFrame(first, this.dialer !== this.peer), this.#written);
+        // This cannot interleave with a message from ws, because compression is off and all
+        // fragments are written in the same tick.
+        inner.write(buildFrame(first, this.dialer !== this.peer), this.#flushQueue);
         return;
       }
     }
-    for (const [at, piece] of pieces.entries()) {
-      const options = { binary: true, fin: at === last };
-      if (at === last) this.#socket.send(piece, options, this.#written);
+    for (const [index, piece] of pieces.entries()) {
+      const options = { binary: true, fin: index === last };
+      if (index === last) this.#socket.send(piece, options, this.#flushQueue);
       else this.#socket.send(piece, options);
     }
   }
 
-  /** The socket passed something on: what waits may follow. */
-  readonly #written = (): void => {
+  /** Sends queued frames after the socket has flushed data. */
+  readonly #flushQueue = (): void => {
     while (this.#queue.length > 0 && this.buffered < this.#limits.socketBytesMax) {
       if (this.#socket.readyState !== this.#socket.OPEN) return;
       const next = this.#queue.shift();
@@ -210,39 +224,47 @@ export class RaftLink {
     }
   };
 
-  /** Asks for a sign of life when nothing came for a while, and gives up after several times. Gives how to stop it. */
-  #watch(): () => void {
+  /**
+   * Pings the peer when it is silent, and closes the connection after too many silent intervals.
+   * Returns a function that stops the checks.
+   */
+  #startPings(): () => void {
     let bytesBefore = -1;
-    let silent = 0;
+    let silentIntervals = 0;
     const pinger = setInterval(() => {
-      // Part of a long frame counts, too; without the socket below, whole frames still do.
+      // Partial frames count as activity too. If the inner socket is not accessible, only complete
+      // frames count.
       const bytes = innerSocket(this.#socket)?.bytesRead ?? 0;
-      if (this.#heard || bytes !== bytesBefore) silent = 0;
-      else silent += 1;
-      this.#heard = false;
+      if (this.#hasReceived || bytes !== bytesBefore) silentIntervals = 0;
+      else silentIntervals += 1;
+      this.#hasReceived = false;
       bytesBefore = bytes;
-      // Counted in intervals, not in time: a process that was stopped itself finds one missed, not all.
-      if (silent >= this.#limits.silentPingsMax * this.#limits.timeoutFactor()) {
-        const silentMs = silent * this.#limits.pingMs;
+      // Count intervals instead of elapsed time, so that a pause of this process counts as only one
+      // missed interval.
+      if (silentIntervals >= this.#limits.silentPingsMax * this.#limits.timeoutFactor()) {
+        const silentMs = silentIntervals * this.#limits.pingMs;
         this.#log.info({ peer: this.peer, silentMs }, "raft connection closed: the peer is silent");
         this.terminate();
-      } else if (silent > 0) this.#socket.ping();
+      } else if (silentIntervals > 0) this.#socket.ping();
     }, this.#limits.pingMs);
-    const heard = (): void => {
-      this.#heard = true;
+    const markReceived = (): void => {
+      this.#hasReceived = true;
     };
-    this.#socket.on("pong", heard);
-    this.#socket.on("ping", heard);
+    this.#socket.on("pong", markReceived);
+    this.#socket.on("ping", markReceived);
     return () => clearInterval(pinger);
   }
 }
 
-/** Messages that can fill a connection; the others are small and urgent. Appends stay in order among themselves: one that overtakes is refused. */
+/**
+ * Returns true for messages that can fill a connection. All others are small and urgent. Appends
+ * must stay in order, because one that overtakes another is rejected.
+ */
 function isBulk(message: Message): boolean {
   return message.kind === "append" || message.kind === "propose";
 }
 
-function bytesOf(pieces: readonly Uint8Array[]): number {
+function totalBytes(pieces: readonly Uint8Array[]): number {
   let bytes = 0;
   for (const piece of pieces) bytes += piece.byteLength;
   return bytes;

@@ -1,4 +1,7 @@
-/** Goal: Raft's transport over real websockets keeps its promises on bad links and against bad peers. How: loopback sockets through a relay that freezes and cuts. */
+/**
+ * Tests the Raft transport over real WebSockets with bad links and hostile peers. Loopback
+ * connections pass through a relay that can freeze or cut them.
+ */
 import { once } from "node:events";
 import { afterEach, describe, expect, test } from "vitest";
 import type { WebSocket } from "ws";
@@ -23,11 +26,14 @@ import {
 import { dialLoopback, LoopbackManagers } from "../testing/loopback-managers.ts";
 import { createRaftTransport, type RaftTransport } from "./raft-transport.ts";
 
-/** A snapshot is given up in 300 ms, in production in ten seconds; the connection may be lost meanwhile. */
-const quickToGiveUp = { pingMs: 20, silentPingsMax: 5, redialMsMax: 60, snapshotStallMsMax: 300 };
+/**
+ * With these limits a stalled snapshot is abandoned after 300 ms instead of ten seconds, which
+ * still allows for a reconnect.
+ */
+const shortTimeouts = { pingMs: 20, silentPingsMax: 5, redialMsMax: 60, snapshotStallMsMax: 300 };
 
 transportSuite("createRaftTransport()", async () => {
-  return new LoopbackManagers(quickToGiveUp);
+  return new LoopbackManagers(shortTimeouts);
 });
 
 let managers = new LoopbackManagers();
@@ -48,7 +54,7 @@ function ears(transport: RaftTransport) {
   return { messages, closed, snapshots };
 }
 
-/** a dials b through b's relay, and nobody dials a. */
+/** Sets up a to dial b through b's relay. No peer dials a. */
 async function oneWay(limits: ConstructorParameters<typeof LoopbackManagers>[0] = {}) {
   managers = new LoopbackManagers(limits);
   const a = await managers.open("a", {}, false);
@@ -60,53 +66,56 @@ async function oneWay(limits: ConstructorParameters<typeof LoopbackManagers>[0] 
     a.send([heartbeat("a", "b", 0)]);
     return ofB.messages.length > 0;
   }, "the first heartbeat");
-  return { a, b, ofA, ofB, way: managers.wayTo("b") };
+  return { a, b, ofA, ofB, way: managers.relayTo("b") };
 }
 
 describe("a snapshot", () => {
   const size = 8 * 1024 * 1024;
 
-  test("goes on where it was after the connection was lost", async () => {
-    const { a, ofA, ofB, way } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
-    const before = way.passed;
+  test("resumes after the connection was lost", async () => {
+    const { a, ofA, ofB, way: relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
+    const before = relay.forwardedBytes;
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     for (const part of [0.3, 0.6]) {
-      await managers.until(() => way.passed - before > size * part, "a part of the snapshot");
-      way.cut();
+      await managers.until(
+        () => relay.forwardedBytes - before > size * part,
+        "a part of the snapshot",
+      );
+      relay.cut();
     }
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
     expect(ofA.snapshots).toEqual([true]);
     const got = ofB.messages.filter(({ kind }) => kind === "snapshot");
     expect(got.length).toBe(1);
     expectSameSnapshot(got[0], snapshotMessage("a", "b", makeSnapshot(9, size)));
-    // Cut twice and sent from its beginning each time, it would be nearly twice as much.
-    expect(way.passed - before).toBeLessThan(size * 1.2);
+    // Restarting from the beginning after both cuts would send nearly twice as much.
+    expect(relay.forwardedBytes - before).toBeLessThan(size * 1.2);
   });
 
-  test("of a later leader with the same bytes goes on with what the first one brought", async () => {
-    const { a, ofB, way } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
+  test("from a later leader with the same content resumes the earlier transfer", async () => {
+    const { a, ofB, way: relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
     const c = await managers.open("c", {}, false);
     const ofC = ears(c);
-    const before = way.passed;
+    const before = relay.forwardedBytes;
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
-    await managers.until(() => way.passed - before > size * 0.6, "most of the snapshot");
+    await managers.until(() => relay.forwardedBytes - before > size * 0.6, "most of the snapshot");
     a.close();
-    const passed = way.passed;
+    const passed = relay.forwardedBytes;
     c.setPeers(new Map([["b", managers.addresses().get("b") ?? ""]]));
     c.send([{ ...snapshotMessage("c", "b", makeSnapshot(9, size)), term: 8 }]);
     await managers.until(() => ofC.snapshots.length > 0, "the end of the snapshot");
     expect(ofC.snapshots).toEqual([true]);
     const want = { ...snapshotMessage("c", "b", makeSnapshot(9, size)), term: 8 };
     expectSameSnapshot(ofB.messages.at(-1), want);
-    expect(way.passed - passed).toBeLessThan(size * 0.6);
+    expect(relay.forwardedBytes - passed).toBeLessThan(size * 0.6);
   });
 
-  test("is replaced by a newer one, of which alone the end is told", async () => {
-    const { a, ofA, ofB, way } = await oneWay();
-    way.freeze();
+  test("is replaced by a newer one, and only the newer one's result is reported", async () => {
+    const { a, ofA, ofB, way: relay } = await oneWay();
+    relay.freeze();
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     a.send([snapshotMessage("a", "b", makeSnapshot(12, 1000))]);
-    way.thaw();
+    relay.thaw();
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
     a.send([heartbeat("a", "b", 77)]);
     await managers.until(() => ofB.messages.at(-1)?.kind === "heartbeat", "a later heartbeat");
@@ -115,15 +124,15 @@ describe("a snapshot", () => {
     expect(ofA.snapshots).toEqual([true]);
   });
 
-  test("is given up when the peer takes nothing for a while", async () => {
-    const { a, ofA, way } = await oneWay(quickToGiveUp);
-    way.freeze();
+  test("is abandoned when the peer makes no progress for a while", async () => {
+    const { a, ofA, way: relay } = await oneWay(shortTimeouts);
+    relay.freeze();
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
     expect(ofA.snapshots).toEqual([false]);
   });
 
-  test("does not keep heartbeats waiting", async () => {
+  test("does not delay heartbeats", async () => {
     const { a, ofA, ofB } = await oneWay();
     ofB.messages.length = 0;
     a.send([snapshotMessage("a", "b", makeSnapshot(9, 4 * size))]);
@@ -135,11 +144,11 @@ describe("a snapshot", () => {
     expect(at).toBeGreaterThan(2);
   });
 
-  test("whose bytes are not what was offered is refused, and a part of one is forgotten after a while", async () => {
+  test("is rejected if it does not match its offer, and a partial one expires", async () => {
     managers = new LoopbackManagers({ snapshotPartMsMax: 100 });
     const b = await managers.open("b", {}, false);
     const ofB = ears(b);
-    const peer = await stranger("x", "b");
+    const peer = await connectFakePeer("x", "b");
     const offer = offerOf(1, 10, 12345);
     peer.say(offer);
     expect(await peer.hear()).toMatchObject({ kind: "have", bytes: 0, state: "part" });
@@ -149,7 +158,7 @@ describe("a snapshot", () => {
     expect(await peer.hear()).toMatchObject({ transfer: 2, bytes: 0, state: "part" });
     peer.say({ kind: "chunk", transfer: 2, offset: 0, data: Buffer.from("0123456789") });
     expect(await peer.hear()).toMatchObject({ transfer: 2, bytes: 10, state: "part" });
-    // The same content from another sending is gone on with, until its time is over.
+    // Another transfer of the same content resumes from the partial data until that expires.
     let have: LinkFrame | null = null;
     const deadline = performance.now() + 5_000;
     for (let transfer = 3; performance.now() < deadline; transfer += 1) {
@@ -164,19 +173,23 @@ describe("a snapshot", () => {
 });
 
 describe("a slow peer", () => {
-  test("loses appends, not heartbeats, and those overtake what waits", async () => {
-    const { a, ofB, way } = await oneWay({
+  test("loses appends but not heartbeats, which overtake the queue", async () => {
+    const {
+      a,
+      ofB,
+      way: relay,
+    } = await oneWay({
       socketBytesMax: 64 * 1024,
       queueBytesMax: 4 * 1024 * 1024,
     });
-    way.freeze();
+    relay.freeze();
     ofB.messages.length = 0;
     const sent = 200;
     for (let index = 1; index <= sent; index += 1) {
       a.send([append("a", "b", [entry(index, 256 * 1024)])]);
     }
     a.send([heartbeat("a", "b", 99)]);
-    way.thaw();
+    relay.thaw();
     await managers.until(
       () => ofB.messages.some(({ kind }) => kind === "heartbeat"),
       "the heartbeat",
@@ -187,18 +200,18 @@ describe("a slow peer", () => {
       return ofB.messages.some((m) => m.kind === "append" && m.prevIndex === 999);
     }, "an append after all that waited");
     const appends = ofB.messages.flatMap((m) => (m.kind === "append" ? [m.prevIndex] : []));
-    // Some waited behind the heartbeat, and came after it; most were dropped; those that came are in order.
+    // Some appends were queued and arrived after the heartbeat, in order. Most were dropped.
     expect(ofB.messages.length).toBeGreaterThan(before + 10);
     expect(appends.length).toBeLessThan(sent);
     expect(appends).toEqual([...appends].sort((x, y) => x - y));
   });
 
-  test("that says nothing is told as closed within the time named for it", async () => {
-    const { ofA, way } = await oneWay({ pingMs: 20, silentPingsMax: 4 });
-    // An idle connection stays: its pings are answered.
+  test("that is silent is reported as closed within the configured time", async () => {
+    const { ofA, way: relay } = await oneWay({ pingMs: 20, silentPingsMax: 4 });
+    // An idle connection stays open, because its pings get responses.
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(ofA.closed).toEqual([]);
-    way.freeze();
+    relay.freeze();
     const frozenAt = performance.now();
     await managers.until(() => ofA.closed.length > 0, "the end of the connection");
     expect(ofA.closed).toEqual(["b"]);
@@ -207,7 +220,7 @@ describe("a slow peer", () => {
 });
 
 describe("connections", () => {
-  test("when both dial, both keep the same one, and nobody hears of the other's end", async () => {
+  test("when both peers dial, they keep the same connection and do not report the other as closed", async () => {
     const a = await managers.open("a", {}, false);
     const b = await managers.open("b", {}, false);
     const [ofA, ofB] = [ears(a), ears(b)];
@@ -225,13 +238,13 @@ describe("connections", () => {
     expect([...ofA.closed, ...ofB.closed]).toEqual([]);
   });
 
-  test("an older life of a peer is not heard any more once a newer one greeted", async () => {
+  test("an older incarnation of a peer is ignored after a newer one connects", async () => {
     const a = await managers.open("a", {}, false);
     const ofA = ears(a);
-    const old = await stranger("x", "a", "first life");
+    const old = await connectFakePeer("x", "a", "first life");
     old.send(heartbeat("x", "a", 1));
     await managers.until(() => ofA.messages.length === 1, "the first life");
-    const next = await stranger("x", "a", "second life");
+    const next = await connectFakePeer("x", "a", "second life");
     next.send(heartbeat("x", "a", 2));
     await managers.until(() => ofA.messages.length === 2, "the second life");
     expect(ofA.closed).toEqual(["x"]);
@@ -241,7 +254,7 @@ describe("connections", () => {
     expect(ofA.messages.map((m) => m.kind === "heartbeat" && m.commit)).toEqual([1, 2, 4]);
   });
 
-  test("a greeting that was recorded from an older connection is worth nothing", async () => {
+  test("a handshake replayed from an older connection is rejected", async () => {
     const a = await managers.open("a", {}, false);
     const ofA = ears(a);
     const socket = await raw("a");
@@ -253,7 +266,7 @@ describe("connections", () => {
     expect(ofA.messages).toEqual([]);
   });
 
-  test("versions that do not meet are refused, and others meet at the newest that both speak", async () => {
+  test("incompatible versions are rejected, and compatible peers use the newest common version", async () => {
     managers = new LoopbackManagers({ redialMsMax: 50 });
     const a = await managers.open("a", { versionMin: 2, versionMax: 3 }, false);
     const b = await managers.open("b", { versionMin: 1, versionMax: 2 }, false);
@@ -274,12 +287,12 @@ describe("connections", () => {
     ]);
   });
 
-  test("a manager that another has taken the address of is not spoken to", async () => {
+  test("nothing is sent to a manager that has taken over another manager's address", async () => {
     managers = new LoopbackManagers({ redialMsMax: 50 });
     const a = await managers.open("a", {}, false);
     const b = await managers.open("b", {}, false);
     const ofB = ears(b);
-    // b runs where c was: its disk was wiped, it has a new name.
+    // b runs at c's address, as if c's disk had been wiped and it had a new ID.
     a.setPeers(new Map([["c", managers.addresses().get("b") ?? ""]]));
     a.send([heartbeat("a", "c", 1)]);
     const direct = createRaftTransport("d", dialLoopback, silentLog);
@@ -292,7 +305,7 @@ describe("connections", () => {
     expect(ofB.messages.every(({ from }) => from === "d")).toBe(true);
   });
 
-  test("with a peer that is gone from the cluster carry its last messages, and end after a while", async () => {
+  test("to a removed peer deliver its last messages and then close", async () => {
     const { a, ofA, ofB } = await oneWay({ lingerMsMax: 200 });
     a.setPeers(new Map());
     a.send([heartbeat("a", "b", 99)]);
@@ -303,11 +316,11 @@ describe("connections", () => {
     expect(ofA.closed).toEqual([]);
     await managers.until(() => ofA.closed.length > 0, "the end of the connection");
     expect(ofA.closed).toEqual(["b"]);
-    // The other end hears of it a moment later.
+    // The other side notices the close shortly afterwards.
     await managers.until(() => managers.connections() === 0, "the end of the other end");
   });
 
-  test("with a peer that is back in the cluster stay", async () => {
+  test("to a peer that has rejoined the cluster stay open", async () => {
     const { a, ofA, ofB } = await oneWay({ lingerMsMax: 50 });
     const address = managers.addresses().get("b") ?? "";
     a.setPeers(new Map());
@@ -321,10 +334,12 @@ describe("connections", () => {
     expect(ofA.closed).toEqual([]);
   });
 
-  test("all that one send() has for a peer is one frame", async () => {
+  test("all messages of one send() for a peer form one frame", async () => {
     const a = await managers.open("a", {}, false);
     const frames: number[] = [];
-    const peer = await stranger("x", "a", "x", (data) => frames.push(decodeMessages(data).length));
+    const peer = await connectFakePeer("x", "a", "x", (data) =>
+      frames.push(decodeMessages(data).length),
+    );
     await managers.until(() => {
       a.send([heartbeat("a", "x", 1)]);
       return frames.length > 0;
@@ -342,15 +357,15 @@ describe("connections", () => {
     peer.close();
   });
 
-  test("more than the limit are refused", async () => {
+  test("beyond the limit are refused", async () => {
     await managers.open("a", { connectionsMax: 2 }, false);
-    const first = await stranger("x", "a");
-    await stranger("y", "a");
+    const first = await connectFakePeer("x", "a");
+    await connectFakePeer("y", "a");
     const third = await raw("a");
     await once(third, "close");
     first.close();
     await managers.until(() => managers.connections() === 1, "room for one");
-    const again = await stranger("z", "a");
+    const again = await connectFakePeer("z", "a");
     again.close();
   });
 });
@@ -363,7 +378,7 @@ describe("a hostile peer", () => {
     ["a long name of long letters", [encodeLinkFrame(greeting("x", "€".repeat(64), "i", "n", ""))]],
     ["noise", [Buffer.alloc(5_000, 0xff)]],
     ["nothing", [new Uint8Array(0)]],
-  ])("that begins with %s is closed", async (_name, frames) => {
+  ])("that starts with %s is disconnected", async (_name, frames) => {
     const a = await managers.open("a", {}, false);
     const ofA = ears(a);
     const socket = await raw("a");
@@ -372,17 +387,17 @@ describe("a hostile peer", () => {
     expect(ofA.messages).toEqual([]);
   });
 
-  test("that never greets is closed after a while", async () => {
+  test("that never sends a hello is disconnected after a timeout", async () => {
     await managers.open("a", { greetingMsMax: 50 }, false);
     const socket = await raw("a");
     await once(socket, "close");
     await managers.until(() => managers.connections() === 0, "the end of the other end");
   });
 
-  test("that speaks for another is not heard", async () => {
+  test("that sends messages as another peer is ignored", async () => {
     const a = await managers.open("a", {}, false);
     const ofA = ears(a);
-    const peer = await stranger("x", "a");
+    const peer = await connectFakePeer("x", "a");
     peer.send(heartbeat("y", "a", 1));
     peer.send(heartbeat("x", "b", 1));
     peer.send(heartbeat("x", "a", 2));
@@ -395,23 +410,26 @@ describe("a hostile peer", () => {
     ["a second greeting", encodeLinkFrame(greeting("x", "a", "i", "n", "e"))],
     ["half a message", encodeMessages([heartbeat("x", "a", 1)]).subarray(0, 12)],
     ["more than a frame holds", Buffer.alloc(17 * 1024 * 1024, 2)],
-  ])("that goes on with %s is closed, and others are served", async (_name, bytes) => {
-    const a = await managers.open("a", {}, false);
-    const ofA = ears(a);
-    const peer = await stranger("x", "a");
-    const good = await stranger("y", "a");
-    peer.raw(bytes);
-    await peer.closed;
-    good.send(heartbeat("y", "a", 7));
-    await managers.until(() => ofA.messages.length > 0, "the good one's word");
-    expect(ofA.messages).toEqual([heartbeat("y", "a", 7)]);
-    expect(ofA.closed).toEqual(["x"]);
-  });
+  ])(
+    "that sends %s after the handshake is disconnected, and other peers are still served",
+    async (_name, bytes) => {
+      const a = await managers.open("a", {}, false);
+      const ofA = ears(a);
+      const peer = await connectFakePeer("x", "a");
+      const good = await connectFakePeer("y", "a");
+      peer.raw(bytes);
+      await peer.closed;
+      good.send(heartbeat("y", "a", 7));
+      await managers.until(() => ofA.messages.length > 0, "the good one's word");
+      expect(ofA.messages).toEqual([heartbeat("y", "a", 7)]);
+      expect(ofA.closed).toEqual(["x"]);
+    },
+  );
 
-  test("that sends pieces nobody asked for, or of the wrong place, is refused", async () => {
+  test("that sends unsolicited chunks, or chunks at the wrong offset, is refused", async () => {
     const b = await managers.open("b", {}, false);
     const ofB = ears(b);
-    const peer = await stranger("x", "b");
+    const peer = await connectFakePeer("x", "b");
     const data = Buffer.from("0123456789");
     peer.say({ kind: "chunk", transfer: 5, offset: 0, data });
     expect(await peer.hear()).toMatchObject({ transfer: 5, state: "refused" });
@@ -461,8 +479,8 @@ function offerOf(transfer: number, bytes: number, checksum: number): LinkFrame {
   };
 }
 
-/** A peer made by hand, greeted. */
-async function stranger(
+/** Connects a hand-written peer and completes its handshake. */
+async function connectFakePeer(
   from: PeerId,
   to: PeerId,
   incarnation: string = from,

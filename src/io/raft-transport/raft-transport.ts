@@ -1,6 +1,7 @@
 /**
- * Raft's messages between managers: one websocket between two managers, whoever opened it.
- * Best effort: what cannot be sent is dropped, Raft sends again. A peer's closed connection is told at once.
+ * Carries Raft messages between managers, over one WebSocket for each pair regardless of which side
+ * opened it. Delivery is best effort: messages that cannot be sent are dropped, and Raft resends
+ * them. A closed connection is reported immediately.
  */
 import { randomUUID } from "node:crypto";
 import type { ClientOptions, WebSocket } from "ws";
@@ -23,14 +24,15 @@ import { SnapshotReceiver, SnapshotSender } from "./snapshots.ts";
 /** Opens a websocket to the manager at an address. */
 export type Dial = (address: string) => Promise<WebSocket>;
 export interface RaftTransport extends Transport {
-  /** A connection that another manager opened; its greeting says which peer it is. */
+  /** Accepts a connection that another manager opened. The handshake identifies the peer. */
   accept(socket: WebSocket): void;
   close(): void;
 }
 
 /**
- * How a Raft connection is opened. Its bytes are not masked: masking guards proxies that do not know websockets, and
- * between managers there are none; it would cost a copy of everything. (ws sets TCP_NODELAY by itself.)
+ * The options for Raft connections. The mask is all zeros, which avoids copying every message.
+ * Masking only protects proxies that do not understand WebSockets, and there are none between
+ * managers. The ws library sets TCP_NODELAY itself.
  */
 export const raftSocketOptions: ClientOptions = {
   perMessageDeflate: false,
@@ -41,26 +43,29 @@ export const raftSocketOptions: ClientOptions = {
 interface Peer {
   address: string | null;
   link: RaftLink | null;
-  /** The life of the peer that greeted last: older ones are not heard. */
+  /** The peer's most recent incarnation. Messages from older ones are ignored. */
   incarnation: string | null;
   dialing: boolean;
   redialMs: number;
-  redial: NodeJS.Timeout | null;
-  /** Ends what is open with a peer that is gone from the cluster. */
-  farewell: NodeJS.Timeout | null;
+  redialTimer: NodeJS.Timeout | null;
+  /** The timer that closes the connection to a peer that has left the cluster. */
+  lingerTimer: NodeJS.Timeout | null;
 }
 
-/** The transport of the peer `self`. `objection` binds names to certificates; without one every name is believed (tests, benchmarks). */
+/**
+ * Creates the transport of the peer `self`. `validatePeer` checks peer IDs against certificates.
+ * Without it, every claimed ID is trusted, which is only for tests and benchmarks.
+ */
 export function createRaftTransport(
   self: PeerId,
   dial: Dial,
   log: Log,
-  changedLimits: Partial<RaftTransportLimits> = {},
-  objection: PeerValidator = () => null,
+  limitOverrides: Partial<RaftTransportLimits> = {},
+  validatePeer: PeerValidator = () => null,
 ): RaftTransport {
-  const limits: RaftTransportLimits = { ...raftTransportLimits, ...changedLimits };
+  const limits: RaftTransportLimits = { ...raftTransportLimits, ...limitOverrides };
   validateTransportLimits(limits);
-  return new WebSocketTransport(self, dial, log, limits, objection);
+  return new WebSocketTransport(self, dial, log, limits, validatePeer);
 }
 
 class WebSocketTransport implements RaftTransport {
@@ -68,49 +73,49 @@ class WebSocketTransport implements RaftTransport {
   readonly #dial: Dial;
   readonly #log: Log;
   readonly #limits: RaftTransportLimits;
-  readonly #objection: PeerValidator;
-  readonly #greeter: LocalPeer;
+  readonly #validatePeer: PeerValidator;
+  readonly #localPeer: LocalPeer;
   readonly #peers = new Map<PeerId, Peer>();
   readonly #sockets = new Set<WebSocket>();
   readonly #sender: SnapshotSender;
   readonly #receiver: SnapshotReceiver;
   #receive: (message: Message) => void = () => {};
-  #closed: (peer: PeerId) => void = () => {};
+  #onPeerClosed: (peer: PeerId) => void = () => {};
   #snapshotSent: (peer: PeerId, ok: boolean) => void = () => {};
-  #over = false;
+  #isClosed = false;
 
   constructor(
     self: PeerId,
     dial: Dial,
     log: Log,
     limits: RaftTransportLimits,
-    objection: PeerValidator,
+    validatePeer: PeerValidator,
   ) {
     this.#self = self;
     this.#dial = dial;
     this.#log = log;
     this.#limits = limits;
-    this.#objection = objection;
-    this.#greeter = {
+    this.#validatePeer = validatePeer;
+    this.#localPeer = {
       id: self,
       incarnation: randomUUID(),
       limits,
-      objection: (socket, peer) => this.#objectionTo(socket, peer),
+      validatePeer: (socket, peer) => this.#validateAndLog(socket, peer),
     };
     this.#sender = new SnapshotSender(limits, log, (peer, ok) => {
-      if (!this.#over) this.#snapshotSent(peer, ok);
+      if (!this.#isClosed) this.#snapshotSent(peer, ok);
     });
     this.#receiver = new SnapshotReceiver(self, limits, log, (message) => this.#receive(message));
   }
 
   send(messages: readonly Message[]): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     const blocks = new EntryBlocks();
-    for (const [id, batch] of this.#batchesOf(messages)) {
+    for (const [id, batch] of this.#groupByPeer(messages)) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
       if (peer.link !== null) peer.link.send(batch, blocks);
-      else if (peer.redial === null) this.#dialPeer(id, peer);
+      else if (peer.redialTimer === null) this.#dialPeer(id, peer);
     }
   }
 
@@ -122,9 +127,9 @@ class WebSocketTransport implements RaftTransport {
   }
 
   onClosed(callback: (peer: PeerId) => void): () => void {
-    this.#closed = callback;
+    this.#onPeerClosed = callback;
     return () => {
-      this.#closed = () => {};
+      this.#onPeerClosed = () => {};
     };
   }
 
@@ -137,7 +142,8 @@ class WebSocketTransport implements RaftTransport {
 
   setPeers(addresses: ReadonlyMap<PeerId, string>): void {
     for (const [id, address] of addresses) {
-      if (id !== this.#self && !this.#over) this.#setAddress(id, this.#peerOf(id), address);
+      if (id !== this.#self && !this.#isClosed)
+        this.#setAddress(id, this.#getOrCreatePeer(id), address);
     }
     for (const [id, peer] of this.#peers) {
       if (!addresses.has(id) && peer.address !== null) this.#removeAddress(id, peer);
@@ -145,15 +151,19 @@ class WebSocketTransport implements RaftTransport {
   }
 
   accept(socket: WebSocket): void {
-    const most = this.#limits.connectionsMax;
-    if (this.#over || this.#sockets.size >= most) {
-      if (!this.#over) this.#log.warn({ most }, "raft connection refused: too many");
+    const connectionsMax = this.#limits.connectionsMax;
+    if (this.#isClosed || this.#sockets.size >= connectionsMax) {
+      if (!this.#isClosed)
+        this.#log.warn(
+          { most: connectionsMax },
+          "raft connection refused: the connection limit has been reached",
+        );
       socket.terminate();
       return;
     }
-    this.#own(socket);
-    greet(socket, this.#greeter, null, (outcome) => {
-      if (this.#over) return;
+    this.#trackSocket(socket);
+    greet(socket, this.#localPeer, null, (outcome) => {
+      if (this.#isClosed) return;
       if ("refused" in outcome) {
         this.#log.info({ why: outcome.refused }, "raft connection refused");
       } else this.#adopt(socket, outcome, outcome.peer);
@@ -161,10 +171,10 @@ class WebSocketTransport implements RaftTransport {
   }
 
   close(): void {
-    this.#over = true;
+    this.#isClosed = true;
     for (const peer of this.#peers.values()) {
       cancelRedial(peer);
-      cancelFarewell(peer);
+      cancelLinger(peer);
     }
     for (const socket of [...this.#sockets]) socket.terminate();
     this.#sender.close();
@@ -172,15 +182,18 @@ class WebSocketTransport implements RaftTransport {
     this.#peers.clear();
   }
 
-  #objectionTo(socket: WebSocket, peer: PeerId): string | null {
-    const why = this.#objection(socket, peer);
-    if (why !== null) {
-      this.#log.warn({ peer, why }, "raft connection refused: it is not who it says");
+  #validateAndLog(socket: WebSocket, peer: PeerId): string | null {
+    const reason = this.#validatePeer(socket, peer);
+    if (reason !== null) {
+      this.#log.warn(
+        { peer, why: reason },
+        "raft connection refused: its certificate does not match the claimed peer",
+      );
     }
-    return why;
+    return reason;
   }
 
-  #peerOf(id: PeerId): Peer {
+  #getOrCreatePeer(id: PeerId): Peer {
     let peer = this.#peers.get(id);
     if (peer === undefined) {
       peer = {
@@ -189,8 +202,8 @@ class WebSocketTransport implements RaftTransport {
         incarnation: null,
         dialing: false,
         redialMs: this.#limits.redialMsMin,
-        redial: null,
-        farewell: null,
+        redialTimer: null,
+        lingerTimer: null,
       };
       this.#peers.set(id, peer);
     }
@@ -200,36 +213,40 @@ class WebSocketTransport implements RaftTransport {
   #setAddress(id: PeerId, peer: Peer, address: string): void {
     if (peer.address === address) return;
     peer.address = address;
-    cancelFarewell(peer);
-    // It may have greeted before its row was known here.
-    if (peer.link !== null && this.#objectionTo(peer.link.socket, id) !== null) {
+    cancelLinger(peer);
+    // The peer may have connected before this node knew its row, so check it again.
+    if (peer.link !== null && this.#validateAndLog(peer.link.socket, id) !== null) {
       peer.link.terminate();
     }
     this.#dialPeer(id, peer);
   }
 
-  /** The peer left the cluster. An open connection may carry its last messages for a while, unless its node is known to be demoted. */
+  /**
+   * Handles a peer that has left the cluster. Its connection stays open briefly for its last
+   * messages, unless its node is known to be demoted.
+   */
   #removeAddress(id: PeerId, peer: Peer): void {
     peer.address = null;
-    if (peer.link !== null && this.#objection(peer.link.socket, id) !== null) peer.link.terminate();
-    peer.farewell = setTimeout(() => {
-      peer.farewell = null;
+    if (peer.link !== null && this.#validatePeer(peer.link.socket, id) !== null)
+      peer.link.terminate();
+    peer.lingerTimer = setTimeout(() => {
+      peer.lingerTimer = null;
       peer.link?.terminate();
     }, this.#limits.lingerMsMax);
     cancelRedial(peer);
-    this.#sender.forget(id);
-    this.#forgetStranger(id, peer);
+    this.#sender.abort(id);
+    this.#removeIfUnused(id, peer);
   }
 
-  /** A peer without an address is known only as long as it is connected. */
-  #forgetStranger(id: PeerId, peer: Peer): void {
+  /** Removes a peer that has neither an address nor a connection. */
+  #removeIfUnused(id: PeerId, peer: Peer): void {
     if (peer.address !== null || peer.link !== null || peer.dialing) return;
-    cancelFarewell(peer);
+    cancelLinger(peer);
     this.#peers.delete(id);
   }
 
-  /** Counts a socket until it closes, so that close() finds it. */
-  #own(socket: WebSocket): void {
+  /** Tracks a socket until it closes, so that `close` can terminate it. */
+  #trackSocket(socket: WebSocket): void {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
     socket.on("error", (error) => {
@@ -239,78 +256,85 @@ class WebSocketTransport implements RaftTransport {
   }
 
   #scheduleDial(id: PeerId, peer: Peer): void {
-    if (this.#over || peer.address === null || peer.dialing || peer.redial !== null) return;
-    peer.redial = setTimeout(() => {
-      peer.redial = null;
+    if (this.#isClosed || peer.address === null || peer.dialing || peer.redialTimer !== null)
+      return;
+    peer.redialTimer = setTimeout(() => {
+      peer.redialTimer = null;
       this.#dialPeer(id, peer);
     }, peer.redialMs);
     peer.redialMs = Math.min(peer.redialMs * 2, this.#limits.redialMsMax);
   }
 
   #dialPeer(id: PeerId, peer: Peer): void {
-    if (this.#over || peer.dialing || peer.link !== null || peer.address === null) return;
+    if (this.#isClosed || peer.dialing || peer.link !== null || peer.address === null) return;
     const { address } = peer;
     peer.dialing = true;
-    const failed = (why: string): void => {
+    const failed = (reason: string): void => {
       peer.dialing = false;
-      this.#log.debug({ peer: id, address, error: why }, "raft dial failed");
+      this.#log.debug({ peer: id, address, error: reason }, "raft dial failed");
       this.#scheduleDial(id, peer);
     };
     this.#dial(address).then(
       (socket) => {
-        // Changes that came meanwhile count: a connection from the other end, another address, the end.
-        if (this.#over || peer.link !== null || peer.address !== address) {
+        // Discard the socket if the peer connected first, its address changed, or the transport
+        // closed while dialing.
+        if (this.#isClosed || peer.link !== null || peer.address !== address) {
           peer.dialing = false;
           socket.terminate();
           return this.#dialPeer(id, peer);
         }
-        this.#own(socket);
-        greet(socket, this.#greeter, id, (outcome) => {
+        this.#trackSocket(socket);
+        greet(socket, this.#localPeer, id, (outcome) => {
           if ("refused" in outcome) return failed(outcome.refused);
           peer.dialing = false;
-          if (!this.#over) this.#adopt(socket, outcome, this.#self);
+          if (!this.#isClosed) this.#adopt(socket, outcome, this.#self);
         });
       },
       (error: unknown) => failed(errorMessage(error)),
     );
   }
 
-  /** Takes a greeted connection into use, unless an equal one is kept. */
-  #adopt(socket: WebSocket, greeted: HandshakeResult, dialer: PeerId): void {
-    const id = greeted.peer;
-    const peer = this.#peerOf(id);
-    const link = this.#linkOf(socket, greeted, dialer, peer);
-    const before = peer.link;
-    const isNewLife = peer.incarnation !== null && peer.incarnation !== link.incarnation;
+  /** Starts using a connection after its handshake, unless the existing connection is preferred. */
+  #adopt(socket: WebSocket, handshake: HandshakeResult, dialer: PeerId): void {
+    const id = handshake.peer;
+    const peer = this.#getOrCreatePeer(id);
+    const link = this.#createLink(socket, handshake, dialer, peer);
+    const existing = peer.link;
+    const isNewIncarnation = peer.incarnation !== null && peer.incarnation !== link.incarnation;
     peer.incarnation = link.incarnation;
-    if (before !== null && !isNewLife && this.#isKept(before, link)) {
+    if (existing !== null && !isNewIncarnation && this.#prefersExisting(existing, link)) {
       link.replace();
       return;
     }
     peer.link = link;
     cancelRedial(peer);
-    if (before !== null && isNewLife) {
-      before.terminate();
-      this.#closed(id);
-    } else before?.replace();
+    if (existing !== null && isNewIncarnation) {
+      existing.terminate();
+      this.#onPeerClosed(id);
+    } else existing?.replace();
     this.#sender.connected(id, link);
   }
 
-  /** When both dialed at once, both ends keep the connection of the one whose name is first; else the newer one. */
-  #isKept(before: RaftLink, link: RaftLink): boolean {
+  /**
+   * Returns true if the existing connection should be kept. If both sides dialed, both keep the
+   * connection from the peer with the lower ID. Otherwise the newer connection wins.
+   */
+  #prefersExisting(existing: RaftLink, link: RaftLink): boolean {
     const [preferred] = [this.#self, link.peer].sort();
-    return before.dialer !== link.dialer && before.dialer === preferred;
+    return existing.dialer !== link.dialer && existing.dialer === preferred;
   }
 
-  #linkOf(socket: WebSocket, greeted: HandshakeResult, dialer: PeerId, peer: Peer): RaftLink {
-    const link: RaftLink = new RaftLink(socket, greeted, dialer, this.#limits, this.#log, {
+  #createLink(socket: WebSocket, handshake: HandshakeResult, dialer: PeerId, peer: Peer): RaftLink {
+    const link: RaftLink = new RaftLink(socket, handshake, dialer, this.#limits, this.#log, {
       message: (message) => {
-        if (link.incarnation !== peer.incarnation || this.#over) return;
-        // The certificate says that it is a manager; the frame must be of the peer that opened it.
+        if (link.incarnation !== peer.incarnation || this.#isClosed) return;
+        // The certificate proves only that the peer is a manager, so also check that the message
+        // comes from this connection's peer.
         if (message.from === link.peer && message.to === this.#self) this.#receive(message);
       },
       frame: (frame) => {
-        if (link.incarnation === peer.incarnation && !this.#over) this.#takeFrame(link, frame);
+        if (link.incarnation === peer.incarnation && !this.#isClosed)
+          this.#handleFrame(link, frame);
       },
       closed: (replaced) => {
         if (peer.link === link) this.#linkClosed(link, peer, replaced);
@@ -324,13 +348,13 @@ class WebSocketTransport implements RaftTransport {
     this.#sender.disconnected(link.peer);
     const { redialMsMin, redialMsMax } = this.#limits;
     if (performance.now() - link.openedAt >= redialMsMax) peer.redialMs = redialMsMin;
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#scheduleDial(link.peer, peer);
-    if (!replaced) this.#closed(link.peer);
-    this.#forgetStranger(link.peer, peer);
+    if (!replaced) this.#onPeerClosed(link.peer);
+    this.#removeIfUnused(link.peer, peer);
   }
 
-  #takeFrame(link: RaftLink, frame: LinkFrame): void {
+  #handleFrame(link: RaftLink, frame: LinkFrame): void {
     switch (frame.kind) {
       case "offer":
         this.#receiver.offer(link.peer, link.incarnation, frame, link);
@@ -339,7 +363,7 @@ class WebSocketTransport implements RaftTransport {
         this.#receiver.chunk(link.incarnation, frame, link);
         break;
       case "have":
-        this.#sender.have(link.peer, frame, link);
+        this.#sender.handleProgress(link.peer, frame, link);
         break;
       case "hello":
         this.#log.warn({ peer: link.peer }, "raft connection closed: a second greeting");
@@ -350,8 +374,8 @@ class WebSocketTransport implements RaftTransport {
     }
   }
 
-  /** The messages by receiver; snapshots go their own way. */
-  #batchesOf(messages: readonly Message[]): ReadonlyMap<PeerId, Message[]> {
+  /** Groups the messages by recipient. Snapshots are passed to the snapshot sender instead. */
+  #groupByPeer(messages: readonly Message[]): ReadonlyMap<PeerId, Message[]> {
     const batches = new Map<PeerId, Message[]>();
     for (const message of messages) {
       if (message.to === this.#self) continue;
@@ -368,11 +392,11 @@ class WebSocketTransport implements RaftTransport {
 }
 
 function cancelRedial(peer: Peer): void {
-  if (peer.redial !== null) clearTimeout(peer.redial);
-  peer.redial = null;
+  if (peer.redialTimer !== null) clearTimeout(peer.redialTimer);
+  peer.redialTimer = null;
 }
 
-function cancelFarewell(peer: Peer): void {
-  if (peer.farewell !== null) clearTimeout(peer.farewell);
-  peer.farewell = null;
+function cancelLinger(peer: Peer): void {
+  if (peer.lingerTimer !== null) clearTimeout(peer.lingerTimer);
+  peer.lingerTimer = null;
 }

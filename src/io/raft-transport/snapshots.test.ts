@@ -1,4 +1,7 @@
-/** Goal: a snapshot fills a quick link and spares a slow one, and goes on wherever it stopped. How: a sender and a receiver joined by hand, with time that the test moves. */
+/**
+ * Tests that a snapshot transfer saturates a fast link, does not overload a slow one, and resumes
+ * after interruptions. A sender and a receiver are connected directly, with fake timers.
+ */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { silentLog } from "../../lib/log.ts";
 import {
@@ -32,14 +35,14 @@ function makeEnds() {
   return { reports, delivered, sender, receiver };
 }
 
-/** One connection: what each end said and the other has not got yet. */
-class Line {
+/** A fake connection that holds the frames in flight in each direction. */
+class FakeConnection {
   readonly toReceiver: LinkFrame[] = [];
   readonly toSender: LinkFrame[] = [];
   buffered = 0;
   readonly sending = {
     sendFrame: (frame: LinkFrame) => this.toReceiver.push(frame),
-    line: this as Line,
+    line: this as FakeConnection,
     get buffered() {
       return this.line.buffered;
     },
@@ -47,7 +50,7 @@ class Line {
   readonly receiving = { sendFrame: (frame: LinkFrame) => this.toSender.push(frame), buffered: 0 };
   carried = 0;
 
-  /** Hands over one frame each way; false when there was none. */
+  /** Delivers one frame in each direction. Returns false if there were none. */
   step(ends: ReturnType<typeof makeEnds>, incarnation = "i"): boolean {
     const there = this.toReceiver.shift();
     if (there?.kind === "offer") ends.receiver.offer("a", incarnation, there, this.receiving);
@@ -56,7 +59,7 @@ class Line {
       ends.receiver.chunk(incarnation, there, this.receiving);
     }
     const back = this.toSender.shift();
-    if (back?.kind === "have") ends.sender.have("b", back, this.sending);
+    if (back?.kind === "have") ends.sender.handleProgress("b", back, this.sending);
     return there !== undefined || back !== undefined;
   }
 
@@ -67,8 +70,11 @@ class Line {
   }
 }
 
-/** Frames take `ms` each way, all of those that are under way together. */
-function run(ends: ReturnType<typeof makeEnds>, line: Line, ms: number): number {
+/**
+ * Runs the transfer with a latency of `ms` in each direction. All frames in flight are delivered
+ * together.
+ */
+function run(ends: ReturnType<typeof makeEnds>, line: FakeConnection, ms: number): number {
   let most = 0;
   for (let turn = 0; turn < 10_000; turn += 1) {
     vi.advanceTimersByTime(ms);
@@ -81,12 +87,12 @@ function run(ends: ReturnType<typeof makeEnds>, line: Line, ms: number): number 
   return most;
 }
 
-test("the window opens on a quick link up to its limit", () => {
+test("the window grows to its maximum on a fast link", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   const sent = message(9, 64 * 1024 * kib);
   ends.sender.start(sent, line.sending);
-  // The checksum takes some turns of the event loop.
+  // Computing the checksum takes several turns of the event loop.
   while (line.toReceiver.length === 0) vi.advanceTimersByTime(1);
   const most = run(ends, line, 1);
   expect(ends.reports).toEqual([true]);
@@ -96,18 +102,18 @@ test("the window opens on a quick link up to its limit", () => {
   expect(most).toBeLessThanOrEqual(limits.snapshotWindowBytesMax);
 });
 
-test("the window stays at its least on a slow link", () => {
+test("the window stays at its minimum on a slow link", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   ends.sender.start(message(9, 512 * kib), line.sending);
   const most = run(ends, line, limits.snapshotAckMsGoal + 1);
   expect(ends.reports).toEqual([true]);
   expect(most).toBe(limits.snapshotWindowBytesMin);
 });
 
-test("only one piece waits behind other messages", () => {
+test("only one chunk is queued behind other messages", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   ends.sender.start(message(9, 4 * 1024 * kib), line.sending);
   line.buffered = 10 * 1024 * kib;
   let most = 0;
@@ -117,10 +123,10 @@ test("only one piece waits behind other messages", () => {
   expect(most).toBeLessThanOrEqual(limits.snapshotChunkBytesMax);
 });
 
-test("after each lost connection it goes on where it was; word that was lost is said again", () => {
+test("resumes after each lost connection, and repeats a lost acknowledgement", () => {
   const ends = makeEnds();
   const bytes = 2 * 1024 * kib;
-  let line = new Line();
+  let line = new FakeConnection();
   let carried = 0;
   ends.sender.start(message(9, bytes), line.sending);
   for (let steps = 3; ends.reports.length === 0; steps += 1) {
@@ -129,7 +135,7 @@ test("after each lost connection it goes on where it was; word that was lost is 
     carried += line.carried;
     vi.advanceTimersByTime(1);
     ends.sender.disconnected("b");
-    line = new Line();
+    line = new FakeConnection();
     ends.sender.connected("b", line.sending);
     vi.advanceTimersByTime(0);
   }
@@ -138,27 +144,27 @@ test("after each lost connection it goes on where it was; word that was lost is 
   expect(carried).toBe(bytes);
 });
 
-test("word that it is whole, lost with its connection, is given again without another delivery", () => {
+test("a lost final acknowledgement is repeated without delivering the snapshot again", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   ends.sender.start(message(9, 10 * kib), line.sending);
   while (ends.delivered.length === 0) line.step(ends);
   line.toSender.length = 0;
   ends.sender.disconnected("b");
-  const next = new Line();
+  const next = new FakeConnection();
   ends.sender.connected("b", next.sending);
   run(ends, next, 1);
   expect(ends.reports).toEqual([true]);
   expect(ends.delivered.length).toBe(1);
-  // Asked for anew, it is sent anew: the peer may have lost it before it was durable.
+  // A new request sends it again, because the peer may have lost it before it was durable.
   ends.sender.start(message(9, 10 * kib), next.sending);
   run(ends, next, 1);
   expect(ends.delivered.length).toBe(2);
 });
 
-test("the same snapshot asked for twice is sent once", () => {
+test("the same snapshot is sent only once if it is requested twice", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   const sent = message(9, 100 * kib);
   ends.sender.start(sent, line.sending);
   ends.sender.start({ ...sent, term: 8 }, line.sending);
@@ -167,9 +173,9 @@ test("the same snapshot asked for twice is sent once", () => {
   expect(ends.delivered.length).toBe(1);
 });
 
-test("an older leader does not push out a newer one's; a newer one does", () => {
+test("a newer leader's transfer replaces an older leader's, but not the reverse", () => {
   const ends = makeEnds();
-  const [newer, older, newest] = [new Line(), new Line(), new Line()];
+  const [newer, older, newest] = [new FakeConnection(), new FakeConnection(), new FakeConnection()];
   const membership = makeSnapshot(1, 0).membership;
   const offer = (transfer: number, term: number, index: number) =>
     ({
@@ -193,7 +199,7 @@ test("an older leader does not push out a newer one's; a newer one does", () => 
   expect(ends.receiver.heldBytes).toBe(0);
 });
 
-test("one that no connection takes is given up after its time", () => {
+test("a transfer without a connection is abandoned after the timeout", () => {
   const ends = makeEnds();
   ends.sender.start(message(9, 100), null);
   vi.advanceTimersByTime(limits.snapshotStallMsMax - 1);
@@ -202,23 +208,27 @@ test("one that no connection takes is given up after its time", () => {
   expect(ends.reports).toEqual([false]);
 });
 
-test("a peer that answers and takes nothing is given up too", () => {
+test("a transfer is also abandoned if the peer responds without making progress", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   ends.sender.start(message(9, 100 * kib), line.sending);
   for (let waited = 0; waited <= limits.snapshotStallMsMax; waited += 100) {
-    ends.sender.have("b", { kind: "have", transfer: 1, bytes: 0, state: "part" }, line.sending);
+    ends.sender.handleProgress(
+      "b",
+      { kind: "have", transfer: 1, bytes: 0, state: "part" },
+      line.sending,
+    );
     vi.advanceTimersByTime(100);
   }
   expect(ends.reports).toEqual([false]);
 });
 
-test("answers that cannot be are the end of it", () => {
+test("an impossible acknowledgement aborts the transfer", () => {
   const ends = makeEnds();
-  const line = new Line();
+  const line = new FakeConnection();
   ends.sender.start(message(9, 100 * kib), line.sending);
   vi.advanceTimersByTime(0);
-  ends.sender.have(
+  ends.sender.handleProgress(
     "b",
     { kind: "have", transfer: 1, bytes: 101 * kib, state: "part" },
     line.sending,

@@ -1,6 +1,7 @@
 /**
- * Snapshots in pieces: offered, sent within a window that follows how quickly the peer acknowledges, gone on with after a
- * lost connection, checked as a whole before anybody sees them.
+ * Transfers snapshots in chunks. The sender makes an offer and then sends chunks within a window
+ * that adapts to how quickly the peer acknowledges them. A transfer resumes after a lost
+ * connection, and the whole snapshot is verified before it is delivered.
  */
 import { crc32c } from "../../lib/crc32c.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -11,46 +12,49 @@ import type { Chunk, LinkFrame, Offer, SnapshotProgress } from "../../wire/raft-
 import type { RaftTransportLimits } from "./limits.ts";
 
 export type SnapshotMessage = Extract<Message, { kind: "snapshot" }>;
-/** The connection that frames go out on; the same object means the same connection. */
+/** A connection on which frames are sent. Connections are compared by object identity. */
 export interface SnapshotPort {
   sendFrame(frame: LinkFrame): void;
   readonly buffered: number;
 }
 
-interface Outgoing {
+interface OutgoingTransfer {
   message: SnapshotMessage;
   readonly transfer: number;
   checksum: number | null;
   port: SnapshotPort | null;
-  /** The peer answered the offer made on `port`. */
-  begun: boolean;
+  /** Whether the peer has responded to the offer on `port`. */
+  isOfferAccepted: boolean;
   acknowledged: number;
   sent: number;
   windowBytes: number;
-  /** Pieces under way: where each ends, and when it left. */
-  underWay: { readonly end: number; readonly atMs: number }[];
-  readonly stall: NodeJS.Timeout;
+  /** The unacknowledged chunks, each with its end offset and the time when it was sent. */
+  inFlight: { readonly end: number; readonly atMs: number }[];
+  readonly stallTimer: NodeJS.Timeout;
 }
-/** Bytes whose checksum is taken in one turn of the event loop: about 5 ms. */
+/** The number of bytes to checksum in one turn of the event loop, which takes about 5 ms. */
 const checksumTurnBytes: number = 4 * 1024 * 1024;
 
-/** Sends snapshots, one to each peer at a time; a newer one takes the place of an older. */
+/** Sends snapshots, at most one to each peer at a time. A newer snapshot replaces an older one. */
 export class SnapshotSender {
   readonly #limits: RaftTransportLimits;
   readonly #log: Log;
   readonly #report: (peer: PeerId, ok: boolean) => void;
   readonly #checksums = new WeakMap<Snapshot, number>();
-  readonly #outgoing = new Map<PeerId, Outgoing>();
+  readonly #outgoing = new Map<PeerId, OutgoingTransfer>();
   #transfers = 0;
 
-  /** `report` is told how each snapshot ended, never from within a call of this object. */
+  /** `report` receives the result of each transfer. It is always called asynchronously. */
   constructor(limits: RaftTransportLimits, log: Log, report: (peer: PeerId, ok: boolean) => void) {
     this.#limits = limits;
     this.#log = log;
     this.#report = report;
   }
 
-  /** Sends `message` to its peer, over `port` or whatever connection comes in time. */
+  /**
+   * Sends `message` to its peer over `port`, or over a later connection if one is established
+   * before the timeout.
+   */
   start(message: SnapshotMessage, port: SnapshotPort | null): void {
     const peer = message.to;
     const before = this.#outgoing.get(peer);
@@ -60,31 +64,31 @@ export class SnapshotSender {
     }
     if (before !== undefined) this.#drop(peer, before);
     this.#transfers += 1;
-    const outgoing: Outgoing = {
+    const outgoing: OutgoingTransfer = {
       message,
       transfer: this.#transfers,
       checksum: this.#checksums.get(message.snapshot) ?? null,
       port,
-      begun: false,
+      isOfferAccepted: false,
       acknowledged: 0,
       sent: 0,
       windowBytes: this.#limits.snapshotWindowBytesMin,
-      underWay: [],
-      stall: setTimeout(() => {
+      inFlight: [],
+      stallTimer: setTimeout(() => {
         this.#log.info({ peer, acknowledged: outgoing.acknowledged }, "raft snapshot stalled");
-        this.#end(peer, outgoing, false);
+        this.#finish(peer, outgoing, false);
       }, this.#limits.snapshotStallMsMax),
     };
     this.#outgoing.set(peer, outgoing);
     const bytes = message.snapshot.data.byteLength;
     if (bytes > raftSnapshotBytesMax) {
       this.#log.error({ peer, bytes, most: raftSnapshotBytesMax }, "raft snapshot is too large");
-      this.#end(peer, outgoing, false);
-    } else if (outgoing.checksum === null) this.#sum(peer, outgoing, 0, 0);
+      this.#finish(peer, outgoing, false);
+    } else if (outgoing.checksum === null) this.#computeChecksum(peer, outgoing, 0, 0);
     else this.#offer(outgoing);
   }
 
-  /** A connection to `peer` is there: goes on with what it has not got. */
+  /** Resumes the transfer to `peer` on a new connection. */
   connected(peer: PeerId, port: SnapshotPort): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
@@ -96,55 +100,63 @@ export class SnapshotSender {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
     outgoing.port = null;
-    outgoing.begun = false;
+    outgoing.isOfferAccepted = false;
   }
 
-  /** The peer's answer, which came over `port`. */
-  have(peer: PeerId, have: SnapshotProgress, port: SnapshotPort): void {
+  /** Handles a progress report that the peer sent over `port`. */
+  handleProgress(peer: PeerId, handleProgress: SnapshotProgress, port: SnapshotPort): void {
     const outgoing = this.#outgoing.get(peer);
-    if (outgoing?.transfer !== have.transfer || outgoing.port !== port) return;
+    if (outgoing?.transfer !== handleProgress.transfer || outgoing.port !== port) return;
     const { byteLength } = outgoing.message.snapshot.data;
-    const isFirst = !outgoing.begun;
-    const most = isFirst ? byteLength : outgoing.sent;
-    const isSane = have.bytes <= most && (isFirst || have.bytes >= outgoing.acknowledged);
-    if (have.state === "refused" || !isSane) {
-      this.#log.warn({ peer, bytes: have.bytes, state: have.state }, "raft snapshot refused");
-      this.#end(peer, outgoing, false);
+    const isFirst = !outgoing.isOfferAccepted;
+    const bytesMax = isFirst ? byteLength : outgoing.sent;
+    const isPlausible =
+      handleProgress.bytes <= bytesMax &&
+      (isFirst || handleProgress.bytes >= outgoing.acknowledged);
+    if (handleProgress.state === "refused" || !isPlausible) {
+      this.#log.warn(
+        { peer, bytes: handleProgress.bytes, state: handleProgress.state },
+        "raft snapshot refused",
+      );
+      this.#finish(peer, outgoing, false);
       return;
     }
-    if (have.state === "whole") {
-      this.#end(peer, outgoing, true);
+    if (handleProgress.state === "whole") {
+      this.#finish(peer, outgoing, true);
       return;
     }
     if (isFirst) {
-      outgoing.begun = true;
-      outgoing.sent = have.bytes;
-      outgoing.underWay = [];
-    } else this.#measure(outgoing, have.bytes);
-    // Only what moves counts: a peer that answers and takes nothing is given up too.
-    if (have.bytes !== outgoing.acknowledged) outgoing.stall.refresh();
-    outgoing.acknowledged = have.bytes;
-    this.#pump(outgoing, port);
+      outgoing.isOfferAccepted = true;
+      outgoing.sent = handleProgress.bytes;
+      outgoing.inFlight = [];
+    } else this.#adjustWindow(outgoing, handleProgress.bytes);
+    // Only progress resets the stall timer, so a peer that responds without accepting data also
+    // times out.
+    if (handleProgress.bytes !== outgoing.acknowledged) outgoing.stallTimer.refresh();
+    outgoing.acknowledged = handleProgress.bytes;
+    this.#sendChunks(outgoing, port);
   }
 
-  /** `peer` is no member any more. */
-  forget(peer: PeerId): void {
+  /** Aborts the transfer to a peer that has left the cluster. */
+  abort(peer: PeerId): void {
     const outgoing = this.#outgoing.get(peer);
-    if (outgoing !== undefined) this.#end(peer, outgoing, false);
+    if (outgoing !== undefined) this.#finish(peer, outgoing, false);
   }
 
   close(): void {
     for (const [peer, outgoing] of this.#outgoing) this.#drop(peer, outgoing);
   }
 
-  /** Takes the checksum a part a turn: heartbeats go on meanwhile. */
-  #sum(peer: PeerId, outgoing: Outgoing, from: number, seed: number): void {
+  /**
+   * Computes the checksum one slice per turn of the event loop, so that heartbeats are not delayed.
+   */
+  #computeChecksum(peer: PeerId, outgoing: OutgoingTransfer, from: number, seed: number): void {
     if (this.#outgoing.get(peer) !== outgoing) return;
     const { snapshot } = outgoing.message;
     const to = Math.min(from + checksumTurnBytes, snapshot.data.byteLength);
     const checksum = crc32c(snapshot.data.subarray(from, to), seed);
     if (to < snapshot.data.byteLength) {
-      setImmediate(() => this.#sum(peer, outgoing, to, checksum));
+      setImmediate(() => this.#computeChecksum(peer, outgoing, to, checksum));
       return;
     }
     this.#checksums.set(snapshot, checksum);
@@ -152,8 +164,8 @@ export class SnapshotSender {
     this.#offer(outgoing);
   }
 
-  #offer(outgoing: Outgoing): void {
-    outgoing.begun = false;
+  #offer(outgoing: OutgoingTransfer): void {
+    outgoing.isOfferAccepted = false;
     const { message, transfer, checksum, port } = outgoing;
     if (checksum === null || port === null) return;
     const { index, term, membership, data } = message.snapshot;
@@ -169,14 +181,17 @@ export class SnapshotSender {
     });
   }
 
-  /** Widens the window while acknowledgements come quickly, narrows it when they do not: what a heartbeat waits for stays short on any link. */
-  #measure(outgoing: Outgoing, acknowledged: number): void {
+  /**
+   * Grows the window while acknowledgements are fast, and shrinks it otherwise. This keeps the data
+   * ahead of a heartbeat small on any link.
+   */
+  #adjustWindow(outgoing: OutgoingTransfer, acknowledged: number): void {
     const { snapshotAckMsGoal, snapshotWindowBytesMin, snapshotWindowBytesMax } = this.#limits;
     const now = performance.now();
-    while (outgoing.underWay.length > 0) {
-      const [oldest] = outgoing.underWay;
+    while (outgoing.inFlight.length > 0) {
+      const [oldest] = outgoing.inFlight;
       if (oldest === undefined || oldest.end > acknowledged) break;
-      outgoing.underWay.shift();
+      outgoing.inFlight.shift();
       const isQuick = now - oldest.atMs <= snapshotAckMsGoal;
       const next = isQuick ? outgoing.windowBytes * 2 : outgoing.windowBytes / 2;
       outgoing.windowBytes = Math.max(
@@ -186,14 +201,15 @@ export class SnapshotSender {
     }
   }
 
-  #pump(outgoing: Outgoing, port: SnapshotPort): void {
+  #sendChunks(outgoing: OutgoingTransfer, port: SnapshotPort): void {
     const { data } = outgoing.message.snapshot;
     while (outgoing.sent < data.byteLength) {
-      const underWay = outgoing.sent - outgoing.acknowledged;
-      const room = outgoing.windowBytes - underWay;
+      const inFlightBytes = outgoing.sent - outgoing.acknowledged;
+      const room = outgoing.windowBytes - inFlightBytes;
       if (room <= 0) return;
-      // Behind other messages only one piece waits; its acknowledgement brings the next.
-      if (underWay > 0 && port.buffered > this.#limits.snapshotChunkBytesMax) return;
+      // If the socket is backed up, keep only one chunk in flight. Its acknowledgement triggers the
+      // next.
+      if (inFlightBytes > 0 && port.buffered > this.#limits.snapshotChunkBytesMax) return;
       const length = Math.min(
         room,
         this.#limits.snapshotChunkBytesMax,
@@ -201,43 +217,46 @@ export class SnapshotSender {
       );
       const offset = outgoing.sent;
       outgoing.sent += length;
-      outgoing.underWay.push({ end: outgoing.sent, atMs: performance.now() });
-      const piece = data.subarray(offset, outgoing.sent);
-      port.sendFrame({ kind: "chunk", transfer: outgoing.transfer, offset, data: piece });
+      outgoing.inFlight.push({ end: outgoing.sent, atMs: performance.now() });
+      const chunkData = data.subarray(offset, outgoing.sent);
+      port.sendFrame({ kind: "chunk", transfer: outgoing.transfer, offset, data: chunkData });
     }
   }
 
-  #end(peer: PeerId, outgoing: Outgoing, ok: boolean): void {
+  #finish(peer: PeerId, outgoing: OutgoingTransfer, ok: boolean): void {
     if (this.#outgoing.get(peer) !== outgoing) return;
     this.#drop(peer, outgoing);
     queueMicrotask(() => this.#report(peer, ok));
   }
 
-  #drop(peer: PeerId, outgoing: Outgoing): void {
-    clearTimeout(outgoing.stall);
+  #drop(peer: PeerId, outgoing: OutgoingTransfer): void {
+    clearTimeout(outgoing.stallTimer);
     this.#outgoing.delete(peer);
   }
 }
 
-interface Part {
+interface PartialSnapshot {
   offer: Offer;
   from: PeerId;
   port: SnapshotPort;
   readonly bytes: Uint8Array;
   received: number;
   checksum: number;
-  readonly forget: NodeJS.Timeout;
+  readonly expiryTimer: NodeJS.Timeout;
 }
 
-/** Takes snapshots, one at a time; a part of one is kept for a sender that comes back, or another that has the same bytes. */
+/**
+ * Receives one snapshot at a time. A partial snapshot is kept so that the same sender, or another
+ * with identical content, can resume it.
+ */
 export class SnapshotReceiver {
   readonly #self: PeerId;
   readonly #limits: RaftTransportLimits;
   readonly #log: Log;
   readonly #deliver: (message: SnapshotMessage) => void;
-  #part: Part | null = null;
-  /** The last one that was delivered: its sender may not have heard so. */
-  #whole: { readonly incarnation: string; readonly transfer: number } | null = null;
+  #partial: PartialSnapshot | null = null;
+  /** The last transfer that was delivered. Its sender may not have received the acknowledgement. */
+  #lastDelivered: { readonly incarnation: string; readonly transfer: number } | null = null;
 
   constructor(
     self: PeerId,
@@ -251,87 +270,91 @@ export class SnapshotReceiver {
     this.#deliver = deliver;
   }
 
-  /** Bytes held of an unfinished snapshot. */
+  /** The size of the buffer for the incomplete snapshot. */
   get heldBytes(): number {
-    return this.#part?.bytes.byteLength ?? 0;
+    return this.#partial?.bytes.byteLength ?? 0;
   }
 
   offer(from: PeerId, incarnation: string, offer: Offer, port: SnapshotPort): void {
-    const whole = this.#whole;
-    if (whole?.incarnation === incarnation && whole.transfer === offer.transfer) {
-      answer(port, offer.transfer, offer.bytes, "whole");
+    const lastDelivered = this.#lastDelivered;
+    if (lastDelivered?.incarnation === incarnation && lastDelivered.transfer === offer.transfer) {
+      sendProgress(port, offer.transfer, offer.bytes, "whole");
       return;
     }
-    const part = this.#part;
-    if (part !== null && isSameContent(part.offer, offer)) {
-      part.offer = offer;
-      part.from = from;
-      part.port = port;
-    } else if (part !== null && part.offer.term > offer.term) {
-      // An older leader does not push out what the newer one sends.
-      answer(port, offer.transfer, 0, "refused");
+    const partial = this.#partial;
+    if (partial !== null && isSameContent(partial.offer, offer)) {
+      partial.offer = offer;
+      partial.from = from;
+      partial.port = port;
+    } else if (partial !== null && partial.offer.term > offer.term) {
+      // An older leader must not displace a newer leader's transfer.
+      sendProgress(port, offer.transfer, 0, "refused");
       return;
     } else if (!this.#begin(from, offer, port)) {
-      answer(port, offer.transfer, 0, "refused");
+      sendProgress(port, offer.transfer, 0, "refused");
       return;
     }
-    if (!this.#finish(incarnation)) answer(port, offer.transfer, this.#part?.received ?? 0, "part");
+    if (!this.#finish(incarnation))
+      sendProgress(port, offer.transfer, this.#partial?.received ?? 0, "part");
   }
 
   chunk(incarnation: string, chunk: Chunk, port: SnapshotPort): void {
-    const part = this.#part;
-    if (part?.port !== port || part.offer.transfer !== chunk.transfer) {
-      // Of an offer that another has replaced.
-      answer(port, chunk.transfer, 0, "refused");
+    const partial = this.#partial;
+    if (partial?.port !== port || partial.offer.transfer !== chunk.transfer) {
+      // The chunk belongs to an offer that has been replaced.
+      sendProgress(port, chunk.transfer, 0, "refused");
       return;
     }
     const end = chunk.offset + chunk.data.byteLength;
-    if (chunk.offset !== part.received || end > part.offer.bytes) {
+    if (chunk.offset !== partial.received || end > partial.offer.bytes) {
       this.drop();
-      answer(port, chunk.transfer, 0, "refused");
+      sendProgress(port, chunk.transfer, 0, "refused");
       return;
     }
-    part.bytes.set(chunk.data, chunk.offset);
-    part.checksum = crc32c(chunk.data, part.checksum);
-    part.received = end;
-    part.forget.refresh();
-    if (!this.#finish(incarnation)) answer(port, chunk.transfer, part.received, "part");
+    partial.bytes.set(chunk.data, chunk.offset);
+    partial.checksum = crc32c(chunk.data, partial.checksum);
+    partial.received = end;
+    partial.expiryTimer.refresh();
+    if (!this.#finish(incarnation)) sendProgress(port, chunk.transfer, partial.received, "part");
   }
 
-  /** Forgets an unfinished one. */
+  /** Discards the incomplete snapshot. */
   drop(): void {
-    if (this.#part !== null) clearTimeout(this.#part.forget);
-    this.#part = null;
+    if (this.#partial !== null) clearTimeout(this.#partial.expiryTimer);
+    this.#partial = null;
   }
 
   #begin(from: PeerId, offer: Offer, port: SnapshotPort): boolean {
     this.drop();
     let bytes: Uint8Array;
     try {
-      // The system gives memory as it is written: an offer alone costs none.
+      // The kernel allocates pages only when they are written, so an offer alone uses no memory.
       bytes = new Uint8Array(offer.bytes);
     } catch (error) {
       const text = errorMessage(error);
       this.#log.error({ from, bytes: offer.bytes, error: text }, "no memory for a raft snapshot");
       return false;
     }
-    const forget = setTimeout(() => this.drop(), this.#limits.snapshotPartMsMax);
-    this.#part = { offer, from, port, bytes, received: 0, checksum: 0, forget };
+    const expiryTimer = setTimeout(() => this.drop(), this.#limits.snapshotPartMsMax);
+    this.#partial = { offer, from, port, bytes, received: 0, checksum: 0, expiryTimer };
     return true;
   }
 
-  /** Delivers it once it is whole. False while it is not. */
+  /**
+   * Verifies and delivers the snapshot once all bytes have arrived. Returns false if it is still
+   * incomplete.
+   */
   #finish(incarnation: string): boolean {
-    const part = this.#part;
-    if (part === null || part.received < part.offer.bytes) return false;
+    const partial = this.#partial;
+    if (partial === null || partial.received < partial.offer.bytes) return false;
     this.drop();
-    const { offer, from, port, bytes } = part;
-    if (part.checksum !== offer.checksum) {
+    const { offer, from, port, bytes } = partial;
+    if (partial.checksum !== offer.checksum) {
       this.#log.warn({ from, index: offer.index }, "raft snapshot refused: its checksum is wrong");
-      answer(port, offer.transfer, 0, "refused");
+      sendProgress(port, offer.transfer, 0, "refused");
       return true;
     }
-    this.#whole = { incarnation, transfer: offer.transfer };
+    this.#lastDelivered = { incarnation, transfer: offer.transfer };
     const { index, snapshotTerm, membership } = offer;
     this.#deliver({
       kind: "snapshot",
@@ -340,21 +363,21 @@ export class SnapshotReceiver {
       term: offer.term,
       snapshot: { index, term: snapshotTerm, membership, data: bytes },
     });
-    answer(port, offer.transfer, offer.bytes, "whole");
+    sendProgress(port, offer.transfer, offer.bytes, "whole");
     return true;
   }
 }
 
-function isSameContent(some: Offer, other: Offer): boolean {
+function isSameContent(first: Offer, second: Offer): boolean {
   return (
-    some.index === other.index &&
-    some.snapshotTerm === other.snapshotTerm &&
-    some.bytes === other.bytes &&
-    some.checksum === other.checksum
+    first.index === second.index &&
+    first.snapshotTerm === second.snapshotTerm &&
+    first.bytes === second.bytes &&
+    first.checksum === second.checksum
   );
 }
 
-function answer(
+function sendProgress(
   port: SnapshotPort,
   transfer: number,
   bytes: number,

@@ -1,4 +1,7 @@
-/** Goal: Raft's transport over the connections that managers really have. How: two listeners with mutual TLS on loopback, heartbeats and a snapshot both ways. */
+/**
+ * Tests the Raft transport over mutual TLS, as managers use it. Two listeners on loopback exchange
+ * heartbeats and a snapshot in both directions.
+ */
 import { createServer } from "node:net";
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -53,8 +56,8 @@ test("two managers exchange messages and a snapshot over mutual TLS", async () =
   }
 });
 
-describe("a manager that greets as another one", () => {
-  test("is not heard by whom it dials", async () => {
+describe("a manager that claims another manager's ID", () => {
+  test("is ignored by the peer that it dials", async () => {
     const root = await certificateAuthority.createRoot(Date.now() as InstantMs);
     const b = await open("b", root);
     const [real, poser] = [await open("a", root), await open("a", root, "c")];
@@ -80,7 +83,7 @@ describe("a manager that greets as another one", () => {
     }
   });
 
-  test("is not spoken to by who dials it", async () => {
+  test("receives nothing from a peer that dials it", async () => {
     const root = await certificateAuthority.createRoot(Date.now() as InstantMs);
     const [b, poser] = [await open("b", root), await open("a", root, "c")];
     const { until } = new LoopbackManagers();
@@ -99,7 +102,7 @@ describe("a manager that greets as another one", () => {
     }
   });
 
-  test("is cut off once it is learned whose name that is", async () => {
+  test("is disconnected once the real owner of the ID is known", async () => {
     const root = await certificateAuthority.createRoot(Date.now() as InstantMs);
     const rows = new Map<string, string>();
     const [b, poser] = [await open("b", root, "b", rows), await open("a", root, "c")];
@@ -113,7 +116,7 @@ describe("a manager that greets as another one", () => {
         return b.messages.length > 0;
       }, "a heartbeat of one who is not known yet");
       rows.set("a", "a");
-      // Nobody listens there: what comes to an end is the open connection.
+      // Nothing listens at this address, so only the existing connection is affected.
       b.transport.setPeers(new Map([["a", "127.0.0.1:1"]]));
       await until(() => closed.length > 0, "the end of the connection");
       const heard = b.messages.length;
@@ -128,7 +131,10 @@ describe("a manager that greets as another one", () => {
   });
 });
 
-/** Raft peer `id` on node `nodeId`; it believes that each peer of `rows` is on that node, by default on the node of its own name. */
+/**
+ * Opens Raft peer `id` on node `nodeId`. `rows` maps peers to their nodes. By default, a peer is on
+ * the node with the same name.
+ */
 async function open(
   id: string,
   root: Awaited<ReturnType<typeof certificateAuthority.createRoot>>,

@@ -1,10 +1,13 @@
-/** Goal: frames that we write ourselves are frames to ws. Method: both directions of a real connection, beside frames of ws. */
+/**
+ * Tests that ws accepts hand-built frames, sent in both directions of a real connection and mixed
+ * with frames from ws.
+ */
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import { present } from "../../lib/assert.ts";
-import { innerSocket, wholeFrame, wholeFrameBytesMax } from "./ws-frame.ts";
+import { buildFrame, innerSocket, wholeFrameBytesMax } from "./ws-frame.ts";
 
 test.each([true, false])(
   "ws reads them as binary messages, from a client: %s",
@@ -34,7 +37,7 @@ test.each([true, false])(
     const inner = present(innerSocket(from), "the socket below an open websocket");
     let written = 0;
     for (const message of sent) {
-      inner.write(wholeFrame(message, fromClient), () => {
+      inner.write(buildFrame(message, fromClient), () => {
         written += 1;
       });
       from.send(message, { fin: false });
@@ -47,6 +50,6 @@ test.each([true, false])(
   },
 );
 
-test("a longer message is refused", () => {
-  expect(() => wholeFrame(new Uint8Array(wholeFrameBytesMax + 1), false)).toThrow("must hold");
+test("an oversized message is rejected", () => {
+  expect(() => buildFrame(new Uint8Array(wholeFrameBytesMax + 1), false)).toThrow("must hold");
 });

@@ -1,20 +1,26 @@
 /**
- * Short websocket frames written whole. What ws does for each message (options, a header of its own, two writes that are
- * corked together) costs as much as the rest of sending a short one; here it is one buffer and one write.
+ * Builds short WebSocket frames as one buffer for one write. For a short message, the overhead in
+ * ws (options, a separate header and two corked writes) costs as much as the rest of sending it.
  */
 import type { WebSocket } from "ws";
 import { assert } from "../../lib/assert.ts";
 
-/** Longest message that is copied behind its header, in bytes; the header below has room for 65,535. */
+/**
+ * The largest message that is copied into a frame. The header format used here allows up to 65,535
+ * bytes.
+ */
 export const wholeFrameBytesMax: number = 16 * 1024;
-/** First byte: the last frame of its message, of binary data (RFC 6455, 5.2). */
+/** The first byte of a final binary frame (RFC 6455, 5.2). */
 const binaryFinal = 0x82;
 const lengthIn16Bits = 126;
 const masked = 0x80;
 const maskBytes = 4;
 
-/** The frame of a message of at most wholeFrameBytesMax. From a client it says that it is masked, with a mask of zeros. */
-export function wholeFrame(message: Uint8Array, fromClient: boolean): Buffer {
+/**
+ * Builds the frame for a message of at most `wholeFrameBytesMax` bytes. A client's frame is marked
+ * as masked, with a mask of zeros.
+ */
+export function buildFrame(message: Uint8Array, fromClient: boolean): Buffer {
   const bytes = message.byteLength;
   assert(bytes <= wholeFrameBytesMax, "only a short message is copied");
   const isShort = bytes < lengthIn16Bits;
@@ -29,13 +35,19 @@ export function wholeFrame(message: Uint8Array, fromClient: boolean): Buffer {
   return frame;
 }
 
-/** The socket below an open websocket, as far as it is used. ws has no public way to it: null when it is not as expected. */
-interface Inner {
+/**
+ * The parts of a WebSocket's underlying socket that are used here. The ws library does not expose
+ * it publicly, so `innerSocket` returns null if it has an unexpected shape.
+ */
+interface InnerSocket {
   readonly bytesRead: number;
   write(bytes: Uint8Array, written: () => void): boolean;
 }
-export function innerSocket(socket: WebSocket): Inner | null {
-  const { _socket: inner } = socket as unknown as { readonly _socket?: Partial<Inner> | null };
-  const isWhole = typeof inner?.write === "function" && typeof inner.bytesRead === "number";
-  return isWhole ? (inner as Inner) : null;
+export function innerSocket(socket: WebSocket): InnerSocket | null {
+  const { _socket: inner } = socket as unknown as {
+    readonly _socket?: Partial<InnerSocket> | null;
+  };
+  const hasExpectedShape =
+    typeof inner?.write === "function" && typeof inner.bytesRead === "number";
+  return hasExpectedShape ? (inner as InnerSocket) : null;
 }

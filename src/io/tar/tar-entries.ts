@@ -1,9 +1,9 @@
-/** The entries of a tar while it comes: to be hashed by what they say, or changed. */
+/** Hashes or rewrites the entries of a tar archive as it streams. */
 
 import { createHash } from "node:crypto";
 import { blockBytes, computeChecksum, paddingBytes, readTar, type TarEntry } from "./tar-reader.ts";
 
-/** Largest id that a header has room for. */
+/** The largest user or group ID that fits in a header. */
 const idMax = 0o7777777;
 
 export interface TarChange {
@@ -11,11 +11,17 @@ export interface TarChange {
   readonly gid: number;
   readonly mode: number;
 }
-/** Keys of files stay on this node and its builds; without SHA instructions this is twice as fast as SHA-256. */
+/**
+ * The hash for build cache keys, which are used only on this node. Without SHA CPU instructions, it
+ * is twice as fast as SHA-256.
+ */
 const keyHash = "blake2b512";
 
-/** The archive with other owners and modes, without the entries for which `change` gives null. */
-export async function* changedArchive(
+/**
+ * Rewrites the owners and modes of the entries. Entries for which `change` returns null are
+ * omitted.
+ */
+export async function* rewriteArchive(
   archive: AsyncIterable<Uint8Array>,
   change: (entry: TarEntry) => TarChange | null,
 ): AsyncGenerator<Uint8Array> {
@@ -28,48 +34,56 @@ export async function* changedArchive(
   yield Buffer.alloc(2 * blockBytes);
 }
 
-/** Passes an archive on, and tells a digest of each entry that has passed; of an entry whose name or content stands elsewhere it is null. */
+/**
+ * Passes an archive through and calls `onEntry` with the digest of each entry. The digest is null
+ * unless the entry is a regular file, a symlink or a directory.
+ */
 export async function* indexedArchive(
   archive: AsyncIterable<Uint8Array>,
-  tell: (path: string, digest: string | null) => void,
+  onEntry: (path: string, digest: string | null) => void,
 ): AsyncGenerator<Uint8Array> {
   for await (const entry of readTar(archive)) {
-    const hash = createHash(keyHash).update(saidOf(entry, false));
+    const hash = createHash(keyHash).update(serializeMetadata(entry, false));
     yield headerWith(entry, entry);
     for await (const chunk of paddedBody(entry)) {
       hash.update(chunk);
       yield chunk;
     }
-    const isWhole = ["0", "\0", "2", "5"].includes(entry.kind);
-    tell(entry.path, isWhole ? hash.digest("hex") : null);
+    const isSelfContained = ["0", "\0", "2", "5"].includes(entry.kind);
+    onEntry(entry.path, isSelfContained ? hash.digest("hex") : null);
   }
   yield Buffer.alloc(2 * blockBytes);
 }
 
-/** A digest of all that the archive says but times, and but owners unless they count. */
+/**
+ * Returns a digest of the wanted entries. It ignores times, and ignores owners unless
+ * `includeOwners` is set.
+ */
 export async function archiveKey(
   archive: AsyncIterable<Uint8Array>,
-  ownersCount: boolean,
+  includeOwners: boolean,
   isWanted: (path: string) => boolean,
 ): Promise<string> {
   const hash = createHash(keyHash);
   for await (const entry of readTar(archive)) {
     if (!isWanted(entry.path)) continue;
-    hash.update(`${entry.path} ${saidOf(entry, ownersCount)}`);
+    hash.update(`${entry.path} ${serializeMetadata(entry, includeOwners)}`);
     for await (const chunk of paddedBody(entry)) hash.update(chunk);
   }
   return hash.digest("hex");
 }
 
-/** All that an entry says beside its name and its times. */
-function saidOf(
+/** Serializes an entry's metadata, except its name and times. */
+function serializeMetadata(
   { header: block, records, kind, mode, uid, gid }: TarEntry,
-  ownersCount: boolean,
+  includeOwners: boolean,
 ): string {
-  const more = [...records].filter(([name]) => !/^([acm]time|uid|gid|path)$/.test(name)).sort();
+  const paxRecords = [...records]
+    .filter(([name]) => !/^([acm]time|uid|gid|path)$/.test(name))
+    .sort();
   const link = block.toString("latin1", 157, 257);
   const size = block.toString("latin1", 124, 136);
-  return JSON.stringify([kind, mode, ownersCount ? [uid, gid] : [], link, size, more]);
+  return JSON.stringify([kind, mode, includeOwners ? [uid, gid] : [], link, size, paxRecords]);
 }
 
 async function* paddedBody({ body, size }: TarEntry): AsyncGenerator<Buffer> {
@@ -78,30 +92,33 @@ async function* paddedBody({ body, size }: TarEntry): AsyncGenerator<Buffer> {
 }
 
 function headerWith(entry: TarEntry, { uid, gid, mode }: TarChange): Buffer {
-  const { header: block, extensions: given, records } = entry;
+  const { header: block, extensions: originalExtensions, records } = entry;
   const isSame = uid === entry.uid && gid === entry.gid && mode === entry.mode;
-  if (isSame) return Buffer.concat([...given, block]);
-  const more = new Map(records);
+  if (isSame) return Buffer.concat([...originalExtensions, block]);
+  const paxRecords = new Map(records);
   const header = Buffer.from(block);
-  const write = (value: number, at: number) =>
-    header.write(`${value.toString(8).padStart(7, "0")}\0`, at, "latin1");
+  const write = (value: number, offset: number) =>
+    header.write(`${value.toString(8).padStart(7, "0")}\0`, offset, "latin1");
   write(mode, 100);
-  for (const [name, id, at] of [["uid", uid, 108] as const, ["gid", gid, 116] as const]) {
-    more.delete(name);
-    if (id > idMax) more.set(name, String(id));
-    write(Math.min(id, idMax), at);
+  for (const [name, id, offset] of [["uid", uid, 108] as const, ["gid", gid, 116] as const]) {
+    paxRecords.delete(name);
+    if (id > idMax) paxRecords.set(name, String(id));
+    write(Math.min(id, idMax), offset);
   }
-  const before = more.size === 0 ? [] : recordBlocks(header, more);
-  return Buffer.concat([...before, withChecksum(header)]);
+  const extensionBlocks = paxRecords.size === 0 ? [] : recordBlocks(header, paxRecords);
+  return Buffer.concat([...extensionBlocks, withChecksum(header)]);
 }
 
-/** The header and body of the records of an entry, whose own header lends its form. */
+/**
+ * Builds the pax header and body for an entry's records. `template` is the entry's own header,
+ * which supplies the other fields.
+ */
 export function recordBlocks(
-  like: Buffer,
+  template: Buffer,
   records: ReadonlyMap<string, string>,
 ): readonly Buffer[] {
-  const body = Buffer.from([...records].map(recordOf).join(""), "latin1");
-  const header = Buffer.from(like);
+  const body = Buffer.from([...records].map(formatPaxRecord).join(""), "latin1");
+  const header = Buffer.from(template);
   header.fill(0, 0, 100);
   header.fill(0, 157, 257);
   header.fill(0, 345, 500);
@@ -112,8 +129,8 @@ export function recordBlocks(
   return [withChecksum(header), body, padding];
 }
 
-/** `LENGTH KEY=VALUE\n`; the length counts itself. */
-function recordOf([name, value]: readonly [string, string]): string {
+/** Formats a pax record as `LENGTH KEY=VALUE\n`. The length includes its own digits. */
+function formatPaxRecord([name, value]: readonly [string, string]): string {
   const rest = ` ${name}=${value}\n`;
   let length = rest.length;
   while (String(length).length + rest.length !== length)

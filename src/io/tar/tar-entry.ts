@@ -1,12 +1,15 @@
-/** Writing a tar archive entry by entry, as bytes come (POSIX ustar). */
+/** Streams a tar archive one entry at a time (POSIX ustar). */
 import { failure } from "../../lib/errors.ts";
 import { withChecksum } from "./tar-entries.ts";
 import { blockBytes, paddingBytes } from "./tar-reader.ts";
 
-/** Sizes from here on do not fit into eleven octal digits. */
+/** The smallest size that does not fit into eleven octal digits. */
 const octalSizeMax: number = 8 ** 11;
 
-/** A file of `size` bytes. `name` has at most 100 bytes. The default time, 1970, makes equal files equal archives. */
+/**
+ * Yields the entry for a file of `size` bytes. `name` must not exceed 100 bytes. The default time
+ * of 0 makes the output reproducible.
+ */
 export async function* tarFile(
   name: string,
   size: number,
@@ -23,13 +26,13 @@ export async function* tarFile(
   if (written !== size) {
     throw failure(
       "internal",
-      `writing ${name} to an archive: it has not the ${size} bytes it should have`,
+      `writing ${name} to an archive: its size differs from the expected ${size} bytes`,
     );
   }
   yield Buffer.alloc(paddingBytes(size));
 }
 
-/** The end mark of an archive. */
+/** Returns the end marker of an archive. */
 export function tarEnd(): Uint8Array {
   return Buffer.alloc(2 * blockBytes);
 }

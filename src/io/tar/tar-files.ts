@@ -1,13 +1,13 @@
-/** Files as an archive that the native core unpacks (POSIX pax). */
+/** Packs files into an archive for the native core to unpack (POSIX pax). */
 import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { recordBlocks, withChecksum } from "./tar-entries.ts";
 import { tarEnd } from "./tar-entry.ts";
 import { blockBytes, paddingBytes } from "./tar-reader.ts";
 
-/** Longest name that a header has room for, in bytes. */
+/** The longest name that fits in a header. */
 const nameBytesMax = 100;
-/** Numbers from here on do not fit into a header's field. */
+/** The smallest values that do not fit into the size and ID fields of a header. */
 const sizeMax: number = 8 ** 11;
 const idMax: number = 8 ** 7;
 const kinds: ReadonlyMap<number, string> = new Map([
@@ -19,51 +19,57 @@ const kinds: ReadonlyMap<number, string> = new Map([
   [0o010000, "6"],
 ]);
 
-/** The files in their order; sockets are left out. */
+/** Yields an archive of the files in order. Sockets are skipped. */
 export async function* fileArchive(files: AsyncIterable<BuildFile>): AsyncGenerator<Uint8Array> {
   for await (const file of files) {
     const kind = kinds.get(file.mode & 0o170000);
     if (kind === undefined) continue;
-    const isLinked = kind === "0" && file.link !== "";
-    const size = kind === "0" && !isLinked ? file.sizeBytes : 0;
-    yield headerOf(file, isLinked ? "1" : kind, size);
-    let left = size;
+    const isHardLink = kind === "0" && file.link !== "";
+    const size = kind === "0" && !isHardLink ? file.sizeBytes : 0;
+    yield buildHeader(file, isHardLink ? "1" : kind, size);
+    let remaining = size;
     if (size > 0) {
       for await (const chunk of file.content()) {
-        // A file that grows is taken as long as it was when it was listed.
-        const part = chunk.subarray(0, left);
-        left -= part.byteLength;
+        // If a file has grown, include only the size that it had when it was listed.
+        const part = chunk.subarray(0, remaining);
+        remaining -= part.byteLength;
         if (part.byteLength > 0) yield part;
       }
     }
-    if (left > 0) throw failure("invalid", `${file.path} became shorter while it was read`);
+    if (remaining > 0) throw failure("invalid", `${file.path} became shorter while it was read`);
     yield Buffer.alloc(paddingBytes(size));
   }
   yield tarEnd();
 }
 
-function headerOf(file: BuildFile, kind: string, size: number): Uint8Array {
+function buildHeader(file: BuildFile, kind: string, size: number): Uint8Array {
   const block = Buffer.alloc(blockBytes);
   const records = new Map<string, string>();
-  const text = (name: string, value: string, at: number) => {
-    if (Buffer.byteLength(value) <= nameBytesMax) block.write(value, at);
+  const writeText = (name: string, value: string, offset: number) => {
+    if (Buffer.byteLength(value) <= nameBytesMax) block.write(value, offset);
     else records.set(name, Buffer.from(value).toString("latin1"));
   };
-  const number = (name: string, value: number, at: number, digits: number, most: number) => {
-    if (value >= most) records.set(name, String(value));
-    block.write(`${(value < most ? value : 0).toString(8).padStart(digits, "0")}\0`, at);
+  const writeNumber = (
+    name: string,
+    value: number,
+    offset: number,
+    digits: number,
+    limit: number,
+  ) => {
+    if (value >= limit) records.set(name, String(value));
+    block.write(`${(value < limit ? value : 0).toString(8).padStart(digits, "0")}\0`, offset);
   };
-  text("path", kind === "5" ? `${file.path}/` : file.path, 0);
-  number("mode", file.mode & 0o7777, 100, 7, idMax);
-  number("uid", file.uid, 108, 7, idMax);
-  number("gid", file.gid, 116, 7, idMax);
-  number("size", size, 124, 11, sizeMax);
-  number("mtime", Math.max(0, Math.floor(file.modifiedMs / 1_000)), 136, 11, sizeMax);
+  writeText("path", kind === "5" ? `${file.path}/` : file.path, 0);
+  writeNumber("mode", file.mode & 0o7777, 100, 7, idMax);
+  writeNumber("uid", file.uid, 108, 7, idMax);
+  writeNumber("gid", file.gid, 116, 7, idMax);
+  writeNumber("size", size, 124, 11, sizeMax);
+  writeNumber("mtime", Math.max(0, Math.floor(file.modifiedMs / 1_000)), 136, 11, sizeMax);
   block.write(kind, 156);
-  text("linkpath", file.link, 157);
+  writeText("linkpath", file.link, 157);
   block.write("ustar\x0000", 257);
-  number("", file.device[0], 329, 7, idMax);
-  number("", file.device[1], 337, 7, idMax);
-  const before = records.size === 0 ? [] : recordBlocks(block, records);
-  return Buffer.concat([...before, withChecksum(block)]);
+  writeNumber("", file.device[0], 329, 7, idMax);
+  writeNumber("", file.device[1], 337, 7, idMax);
+  const extensionBlocks = records.size === 0 ? [] : recordBlocks(block, records);
+  return Buffer.concat([...extensionBlocks, withChecksum(block)]);
 }

@@ -1,7 +1,10 @@
-/** Goal: an archive loses the entries that are not wanted, and nothing else. How: archives in pieces of every size, read back. */
+/**
+ * Tests that filtering removes only the unwanted entries. Archives are filtered in chunks of
+ * various sizes and read back.
+ */
 import { packTar, unpackTar } from "modern-tar";
 import { expect, test } from "vitest";
-import { tarWith } from "./tar-filter.ts";
+import { filterTar } from "./tar-filter.ts";
 
 const long = `etc/${"deep/".repeat(60)}file`;
 
@@ -18,7 +21,7 @@ const file = (name: string, text: string) => ({
   body: text,
 });
 
-test.each([1, 100, 512, 5_000, 100_000])("in pieces of %i bytes", async (length) => {
+test.each([1, 100, 512, 5_000, 100_000])("in chunks of %i bytes", async (length) => {
   const archive = await packTar([
     { header: { name: "etc/", size: 0, type: "directory" } },
     file("etc/hosts", "x".repeat(700)),
@@ -26,7 +29,7 @@ test.each([1, 100, 512, 5_000, 100_000])("in pieces of %i bytes", async (length)
     file("etc/passwd", "root"),
   ]);
   const without = async (...left: readonly string[]) => {
-    const kept = tarWith(inPieces(archive, length), (path) => !left.includes(path));
+    const kept = filterTar(inPieces(archive, length), (path) => !left.includes(path));
     const entries = await unpackTar(await whole(kept));
     return entries.map(({ header, data }) => [header.name, Buffer.from(data ?? []).toString()]);
   };
@@ -35,11 +38,13 @@ test.each([1, 100, 512, 5_000, 100_000])("in pieces of %i bytes", async (length)
     ["etc/passwd", "root"],
   ]);
   expect(await without("/etc", "/etc/hosts", "/etc/passwd")).toEqual([[long, "far"]]);
-  expect(await whole(tarWith(inPieces(archive, length), () => true))).toEqual(Buffer.from(archive));
+  expect(await whole(filterTar(inPieces(archive, length), () => true))).toEqual(
+    Buffer.from(archive),
+  );
 });
 
-test("an archive that is cut is no archive", async () => {
+test("a truncated archive is rejected", async () => {
   const archive = await packTar([file("a", "x".repeat(2_000))]);
-  const cut = tarWith(inPieces(archive.subarray(0, 1_000), 100), () => true);
+  const cut = filterTar(inPieces(archive.subarray(0, 1_000), 100), () => true);
   await expect(whole(cut)).rejects.toThrow("the tar archive is truncated");
 });

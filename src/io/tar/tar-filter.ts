@@ -1,15 +1,18 @@
-/** An archive without some of its entries, while it comes. */
-import { changedArchive } from "./tar-entries.ts";
+/** Filters the entries of a tar archive as it streams. */
+import { rewriteArchive } from "./tar-entries.ts";
 
-/** Leaves out the entries of which `isWanted` is false; it is given their paths from the root, without a slash at the end. */
-export function tarWith(
+/**
+ * Omits the entries for which `isWanted` returns false. It receives absolute paths without a
+ * trailing slash.
+ */
+export function filterTar(
   archive: AsyncIterable<Uint8Array>,
   isWanted: (path: string) => boolean,
 ): AsyncIterable<Uint8Array> {
-  return changedArchive(archive, (entry) => (isWanted(rootedPath(entry.path)) ? entry : null));
+  return rewriteArchive(archive, (entry) => (isWanted(rootedPath(entry.path)) ? entry : null));
 }
 
-/** The path of an entry, from the root: `./a/` is `/a`. */
+/** Converts an entry's name to an absolute path, so `./a/` becomes `/a`. */
 export function rootedPath(name: string): string {
   return `/${name.replace(/^\.?\//, "").replace(/\/$/, "")}`;
 }

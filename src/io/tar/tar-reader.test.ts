@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { afterAll, describe, expect, test } from "vitest";
-import { changedArchive } from "./tar-entries.ts";
+import { rewriteArchive } from "./tar-entries.ts";
 import { tarFile } from "./tar-entry.ts";
 import { fileArchive } from "./tar-files.ts";
 import { firstEntry } from "./tar-header.ts";
@@ -48,16 +48,16 @@ describe.each(["gnu", "pax"])("the %s format", (format) => {
     ["1", "hardlink", longPath, ""],
   ];
 
-  test("has long names and link targets", async () => {
+  test("supports long names and link targets", async () => {
     expect(await list(archive())).toEqual(expected);
   });
 
-  test("keeps them when the owner is changed", async () => {
-    const changed = changedArchive(archive(), ({ mode }) => ({ uid: 1 << 30, gid: 7, mode }));
+  test("keeps long names when the owner is changed", async () => {
+    const changed = rewriteArchive(archive(), ({ mode }) => ({ uid: 1 << 30, gid: 7, mode }));
     expect(await list(changed)).toEqual(expected);
   });
 
-  test("is complete after its first entry has been read", async () => {
+  test("is still complete after its first entry has been inspected", async () => {
     const bytes = pack(format, longPath);
     const { status, whole } = await firstEntry(inChunks(bytes));
     expect([status.size, status.mode & 0o170000]).toEqual([7, 0o100000]);

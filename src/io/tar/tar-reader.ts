@@ -10,7 +10,7 @@ export const blockBytes = 512;
 const extensionBytesMax: number = 1024 * 1024;
 /** The pax record that corresponds to each GNU extension header. */
 const gnuRecords: Readonly<Record<string, string>> = { L: "path", K: "linkpath" };
-/** Links, devices, directories and FIFOs have no content, whatever their size field says. */
+/** Links, devices, directories and FIFOs have no content, regardless of their size field. */
 const headerOnlyKinds = /^[1-6]$/;
 const zeroBlock = Buffer.alloc(blockBytes);
 
@@ -36,7 +36,7 @@ export interface TarEntry {
 
 /**
  * Yields the entries of an archive. With `strict`, every checksum must match, and the archive must
- * have an end marker that only zeros follow.
+ * have an end marker followed only by zeros.
  */
 export async function* readTar(
   archive: AsyncIterable<Uint8Array>,
@@ -113,7 +113,7 @@ function parseHeader(header: Buffer, kind: string, records: ReadonlyMap<string, 
     const value = records.get(name);
     return value === undefined ? undefined : Buffer.from(value, "latin1").toString("utf8");
   };
-  // The GNU format stores times in the place of the ustar prefix.
+  // The GNU format stores times where ustar has its prefix field.
   const isUstar = header.toString("latin1", 257, 263) === "ustar\0";
   const prefix = isUstar ? readText(header, 345, 155) : "";
   return {

@@ -1,4 +1,7 @@
-/** Managers' transports over real websockets on the loopback device, with links that a test can cut, slow down and freeze. */
+/**
+ * A test fixture that connects managers' transports over real WebSockets on loopback, with links
+ * that a test can cut or freeze.
+ */
 import { once } from "node:events";
 import { connect, createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { WebSocket, WebSocketServer } from "ws";
@@ -12,7 +15,7 @@ import {
   raftSocketOptions,
 } from "../raft-transport/raft-transport.ts";
 
-/** How long until() waits. */
+/** The timeout for `until`. */
 const untilMsMax = 10_000;
 
 interface Manager {
@@ -38,33 +41,33 @@ export class LoopbackManagers implements TransportFixture {
   ): Promise<RaftTransport> {
     const server = new WebSocketServer({ port: 0, host: "127.0.0.1", ...raftSocketOptions });
     await once(server, "listening");
-    const proxy = await Relay.to(portOf(server.address()));
-    const all = { ...this.#limits, ...limits };
-    const transport = createRaftTransport(id, dialLoopback, this.#log, all);
+    const proxy = await Relay.to(getPort(server.address()));
+    const mergedLimits = { ...this.#limits, ...limits };
+    const transport = createRaftTransport(id, dialLoopback, this.#log, mergedLimits);
     server.on("connection", (socket) => transport.accept(socket));
     this.#managers.set(id, { transport, server, proxy });
     if (introduce) this.introduce();
     return transport;
   }
 
-  /** Tells everybody where everybody is. */
+  /** Gives every manager the addresses of all peers. */
   introduce(): void {
     for (const { transport } of this.#managers.values()) transport.setPeers(this.addresses());
   }
 
-  /** Where each peer is reached. */
+  /** Returns the address of each peer. */
   addresses(): ReadonlyMap<PeerId, string> {
     return new Map(
       [...this.#managers].map(([id, { proxy }]) => [id, `127.0.0.1:${proxy.port}`] as const),
     );
   }
 
-  /** The way to peer `id`, for those who dial it. */
-  wayTo(id: PeerId): Relay {
+  /** Returns the relay through which other peers dial `id`. */
+  relayTo(id: PeerId): Relay {
     return this.#manager(id).proxy;
   }
 
-  /** Websockets that the managers' servers hold open. */
+  /** Returns the number of open WebSockets on the managers' servers. */
   connections(): number {
     let open = 0;
     for (const { server } of this.#managers.values()) open += server.clients.size;
@@ -80,10 +83,11 @@ export class LoopbackManagers implements TransportFixture {
     await new Promise((resolve) => server.close(resolve));
   }
 
-  async until(holds: () => boolean, what: string): Promise<void> {
+  async until(condition: () => boolean, description: string): Promise<void> {
     const deadline = performance.now() + untilMsMax;
-    while (!holds()) {
-      if (performance.now() > deadline) throw new Error(`waited ${untilMsMax} ms for ${what}`);
+    while (!condition()) {
+      if (performance.now() > deadline)
+        throw new Error(`waited ${untilMsMax} ms for ${description}`);
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
   }
@@ -106,11 +110,14 @@ export async function dialLoopback(address: string): Promise<WebSocket> {
   return socket;
 }
 
-/** A TCP relay in front of one port: it can freeze (half-open: nothing passes, nothing closes), cut what is open, and let only so many bytes pass a turn. */
+/**
+ * A TCP relay in front of one port. It can freeze, so that no data passes but nothing closes, and
+ * it can cut open connections.
+ */
 class Relay {
   readonly port: number;
-  /** Bytes that went to the port behind. */
-  passed = 0;
+  /** The number of bytes that were forwarded to the target port. */
+  forwardedBytes = 0;
   readonly #server: Server;
   readonly #pairs = new Set<readonly [Socket, Socket]>();
   #frozen = false;
@@ -118,7 +125,7 @@ class Relay {
 
   private constructor(server: Server) {
     this.#server = server;
-    this.port = portOf(server.address());
+    this.port = getPort(server.address());
   }
 
   static async to(port: number): Promise<Relay> {
@@ -140,7 +147,10 @@ class Relay {
     for (const pair of this.#pairs) for (const socket of pair) socket.resume();
   }
 
-  /** Closes every open connection; with `refuse`, new ones too until accept(). */
+  /**
+   * Closes every open connection. With `refuse`, new connections are also closed until `accept` is
+   * called.
+   */
   cut(refuse = false): void {
     this.#refusing = refuse;
     for (const pair of this.#pairs) for (const socket of pair) socket.destroy();
@@ -174,7 +184,7 @@ class Relay {
         this.#pairs.delete(pair);
       });
       from.on("data", (bytes) => {
-        if (from === client) this.passed += bytes.length;
+        if (from === client) this.forwardedBytes += bytes.length;
         if (!to.write(bytes)) {
           from.pause();
           to.once("drain", () => {
@@ -187,7 +197,7 @@ class Relay {
   }
 }
 
-function portOf(address: unknown): number {
+function getPort(address: unknown): number {
   if (typeof address !== "object" || address === null || !("port" in address)) {
     throw new Error("a listening server has a port");
   }

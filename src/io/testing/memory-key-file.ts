@@ -1,4 +1,4 @@
-/** A node key file in memory, which can be copied at any moment and fail when told to. */
+/** An in-memory node key file for tests. It can be copied at any time and made to fail. */
 import type { DataKeys, NodeKeyFile } from "../cluster/node-key-file.ts";
 
 export class MemoryKeyFile implements NodeKeyFile {

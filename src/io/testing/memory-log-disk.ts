@@ -1,33 +1,39 @@
-/** A LogDisk in memory that can lose what was not synced (bytes and names), fail when told to, and run full. */
+/**
+ * An in-memory LogDisk for tests. It can lose unsynced data and directory changes, inject failures
+ * and run out of space.
+ */
 import type { LogDisk } from "../raft-log/log-disk.ts";
 
-/** The unit that a torn write writes whole or not at all: small, so that a small record can be torn. */
+/** The atomic unit of a write. It is small so that even a small record can be torn. */
 const SECTOR_BYTES = 16;
 
 interface MemoryFile {
   bytes: Uint8Array;
   /** The bytes that the device holds. */
   synced: Uint8Array;
-  /** Sectors that were written since the last sync. After a sync that failed the kernel takes them for clean, as Linux does. */
+  /**
+   * The sectors written since the last sync. As in Linux, they are marked clean even if the sync
+   * fails.
+   */
   readonly dirty: Set<number>;
 }
-/** A change of names that no syncDirectory() has followed yet. */
+/** A change to the directory that has not been synced yet. */
 interface NameChange {
-  readonly gone: string | null;
-  readonly made: readonly [string, MemoryFile] | null;
+  readonly removed: string | null;
+  readonly created: readonly [string, MemoryFile] | null;
 }
 
 export class MemoryLogDisk implements LogDisk {
   readonly path = "/memory/raft";
   readonly files: Map<string, MemoryFile> = new Map();
   capacityBytes: number = Number.MAX_SAFE_INTEGER;
-  /** Thrown by the next sync of a file. */
+  /** The error that the next file sync throws. */
   failNextSync: Error | null = null;
-  /** Told after every change of the disk. */
+  /** Called after every change to the disk. */
   onChange: (() => void) | null = null;
-  /** Resolves before a file's sync takes effect, so that saves can pile up behind it. */
+  /** Awaited before a file sync takes effect, so that saves can queue up behind it. */
   beforeSync: (() => Promise<void>) | null = null;
-  /** Its files say that the event loop may do their syncs. */
+  /** Whether its files report that they may be synced on the event loop. */
   isQuick = false;
   syncs = 0;
   writes = 0;
@@ -35,26 +41,27 @@ export class MemoryLogDisk implements LogDisk {
   #nameChanges: NameChange[] = [];
 
   /**
-   * The directory as it would be after a power failure that lost of the unsynced changes of names all but those that
-   * `survives` says (by their number, from 0), and of the unsynced bytes all but the sectors that `reached` says.
+   * Returns a copy of the disk after a power failure. `survives` selects, by index, the unsynced
+   * directory changes that persist. `reached` selects the unsynced sectors that reached the device.
    */
   afterPowerLoss(
     survives: (change: number) => boolean = () => false,
     reached: (sector: number) => boolean = () => false,
   ): MemoryLogDisk {
     const names = new Map(this.#durableNames);
-    for (const [at, { gone, made }] of this.#nameChanges.entries()) {
-      if (!survives(at)) continue;
-      if (gone !== null) names.delete(gone);
-      if (made !== null) names.set(...made);
+    for (const [position, { removed, created }] of this.#nameChanges.entries()) {
+      if (!survives(position)) continue;
+      if (removed !== null) names.delete(removed);
+      if (created !== null) names.set(...created);
     }
     const disk = new MemoryLogDisk();
     for (const [name, { bytes, synced }] of names) {
-      const left = synced.slice();
-      for (let at = 0; at < left.length; at += SECTOR_BYTES) {
-        if (reached(at / SECTOR_BYTES)) left.set(bytes.subarray(at, at + SECTOR_BYTES), at);
+      const persisted = synced.slice();
+      for (let position = 0; position < persisted.length; position += SECTOR_BYTES) {
+        if (reached(position / SECTOR_BYTES))
+          persisted.set(bytes.subarray(position, position + SECTOR_BYTES), position);
       }
-      disk.put(name, left);
+      disk.put(name, persisted);
     }
     return disk;
   }
@@ -77,7 +84,7 @@ export class MemoryLogDisk implements LogDisk {
 
   #file(name: string): MemoryFile {
     const file = this.files.get(name);
-    if (file === undefined) throw system("ENOENT", `no such file: ${name}`);
+    if (file === undefined) throw systemError("ENOENT", `no such file: ${name}`);
     return file;
   }
 
@@ -99,8 +106,8 @@ export class MemoryLogDisk implements LogDisk {
       file.synced = grown;
     }
     for (const sector of dirty) {
-      const at = sector * SECTOR_BYTES;
-      file.synced.set(file.bytes.subarray(at, at + SECTOR_BYTES), at);
+      const position = sector * SECTOR_BYTES;
+      file.synced.set(file.bytes.subarray(position, position + SECTOR_BYTES), position);
     }
     this.onChange?.();
   }
@@ -123,8 +130,12 @@ export class MemoryLogDisk implements LogDisk {
         }
         file.bytes.set(bytes, offset);
         const end = offset + bytes.length;
-        for (let at = Math.floor(offset / SECTOR_BYTES); at * SECTOR_BYTES < end; at += 1) {
-          file.dirty.add(at);
+        for (
+          let position = Math.floor(offset / SECTOR_BYTES);
+          position * SECTOR_BYTES < end;
+          position += 1
+        ) {
+          file.dirty.add(position);
         }
         this.onChange?.();
       },
@@ -136,22 +147,23 @@ export class MemoryLogDisk implements LogDisk {
   }
   async create(name: string, contents: Uint8Array, bytes: number): Promise<void> {
     const old = this.files.get(name)?.bytes.length ?? 0;
-    if (bytes > old + (await this.freeBytes())) throw system("ENOSPC", "no space left on device");
-    const whole = new Uint8Array(Math.max(bytes, contents.length));
-    whole.set(contents);
-    const file = { bytes: whole, synced: whole.slice(), dirty: new Set<number>() };
+    if (bytes > old + (await this.freeBytes()))
+      throw systemError("ENOSPC", "no space left on device");
+    const data = new Uint8Array(Math.max(bytes, contents.length));
+    data.set(contents);
+    const file = { bytes: data, synced: data.slice(), dirty: new Set<number>() };
     this.files.set(name, file);
-    this.#changed({ gone: null, made: [name, file] });
+    this.#recordChange({ removed: null, created: [name, file] });
   }
   async rename(from: string, to: string): Promise<void> {
     const file = this.#file(from);
     this.files.set(to, file);
     this.files.delete(from);
-    this.#changed({ gone: from, made: [to, file] });
+    this.#recordChange({ removed: from, created: [to, file] });
   }
   async remove(name: string): Promise<void> {
     this.files.delete(name);
-    this.#changed({ gone: name, made: null });
+    this.#recordChange({ removed: name, created: null });
   }
   async syncDirectory(): Promise<void> {
     this.#durableNames = new Map(this.files);
@@ -163,13 +175,13 @@ export class MemoryLogDisk implements LogDisk {
     for (const file of this.files.values()) used += file.bytes.length;
     return Math.max(0, this.capacityBytes - used);
   }
-  #changed(change: NameChange): void {
+  #recordChange(change: NameChange): void {
     this.#nameChanges.push(change);
     this.onChange?.();
   }
 }
 
-/** An error as the operating system makes them. */
-export function system(code: string, message: string): Error {
+/** Creates an error like those that system calls produce. */
+export function systemError(code: string, message: string): Error {
   return Object.assign(new Error(`${code}: ${message}`), { code });
 }

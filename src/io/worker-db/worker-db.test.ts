@@ -28,7 +28,7 @@ function change(over: Partial<AssignmentChange> = {}): AssignmentChange {
   };
 }
 
-test("what was kept is there again", async () => {
+test("saved data is loaded again after reopening", async () => {
   let db = await openWorkerDb(directory);
   expect(await db.load()).toMatchObject({ revision: 0, tasks: [], dataPathPort: 4789 });
   await Promise.all([
@@ -65,7 +65,7 @@ test("a second process is refused", async () => {
   await db.close();
 });
 
-describe("damage is named and nothing starts from half", () => {
+describe("corruption is reported, and partial data is never loaded", () => {
   beforeEach(async () => {
     const db = await openWorkerDb(directory);
     for (let at = 0; at < 40; at++) {
@@ -99,7 +99,7 @@ describe("damage is named and nothing starts from half", () => {
     await refused();
   });
 
-  test("all files gone", async () => {
+  test("all files missing", async () => {
     await rm(join(directory, "db"), { recursive: true });
     await refused();
   });
@@ -117,7 +117,7 @@ describe("damage is named and nothing starts from half", () => {
     await refused();
   });
 
-  test("but a kill between two writes is none", async () => {
+  test("a kill between two writes does not count as corruption", async () => {
     const path = join(directory, "sequence");
     const text = await readFile(path, "utf8");
     // The database is one write ahead of its mark.

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
-import { archiveKey, changedArchive } from "../../../io/tar/tar-entries.ts";
+import { archiveKey, rewriteArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
@@ -107,7 +107,7 @@ export async function copyInto(
       : await resolveFileDestination(root, base, isDirectory, source.name);
     const directory = await ensureDirectory(root, destination.directory, owner);
     const archive = await archiveSource(native, { ...source, name: destination.name });
-    const changed = changedArchive(archive, ({ path, kind, mode, uid, gid }) => {
+    const changed = rewriteArchive(archive, ({ path, kind, mode, uid, gid }) => {
       signal.throwIfAborted();
       if (isIgnored(path)) return null;
       if (source.isUnpacked) return { uid, gid, mode };
