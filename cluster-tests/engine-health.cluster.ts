@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { HealthConfig } from "../src/model/task.ts";
 import { aTaskSpec } from "../src/model/testing/rows.ts";
 import { unconnected } from "../src/overlay-net/node/networks.ts";
-import { anAssigned } from "../src/worker/testing/fakes.ts";
+import { anAssignedTask } from "../src/worker/testing/fakes.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, executorOf, missing, open } from "./engine-node.ts";
 
@@ -39,7 +39,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
   async function started(id: string, command: string, health: HealthConfig | null) {
     const executor = executorOf(node);
     const container = { ...aTaskSpec().container, image: "busybox:checked", health };
-    const task = anAssigned(id, {
+    const task = anAssignedTask(id, {
       spec: aTaskSpec({ container: { ...container, command: ["sh", "-c", command] } }),
     });
     await executor.create(task, unconnected, () => []);

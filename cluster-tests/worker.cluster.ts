@@ -11,7 +11,7 @@ import { createNodeNetworks, type NodeNetworks } from "../src/overlay-net/node/n
 import { aLocalNetwork } from "../src/overlay-net/plan/testing/local-networks.ts";
 import type { AssignedTask } from "../src/wire/session.ts";
 import { type Agent, createAgent } from "../src/worker/agent.ts";
-import { anAssigned, FakeManager, noManagers } from "../src/worker/testing/fakes.ts";
+import { anAssignedTask, FakeManager, noManagers } from "../src/worker/testing/fakes.ts";
 import type { WorkerDb } from "../src/worker/worker-db.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, executorOf, leave, missing, open } from "./engine-node.ts";
@@ -55,7 +55,7 @@ async function openWorker(root: string): Promise<Worker> {
   });
   await agent.start();
   networks.start();
-  await vi.waitFor(() => expect(manager.heard.length).toBeGreaterThan(0));
+  await vi.waitFor(() => expect(manager.received.length).toBeGreaterThan(0));
   manager.welcome();
   return { node, db, agent, networks, manager };
 }
@@ -65,7 +65,7 @@ function task(id: string, script: string, over: Partial<AssignedTask> = {}): Ass
   // Init of a pid namespace ignores a SIGTERM that it does not handle: a short grace keeps tests quick.
   const stopGraceNs = 100_000_000;
   const spec = { ...container, stopGraceNs, image: "busybox:test", command: ["sh", "-c", script] };
-  return anAssigned(id, { spec: aTaskSpec({ container: spec }), ...over });
+  return anAssignedTask(id, { spec: aTaskSpec({ container: spec }), ...over });
 }
 
 describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing})`, () => {
@@ -75,7 +75,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
 
   function assign(tasks: readonly AssignedTask[]): void {
     revision++;
-    worker.manager.say({
+    worker.manager.sendToAgent({
       kind: "assign-all",
       revision,
       set: { tasks, networks: [], peers: [], endpoints: [], secrets: [], configs: [] },

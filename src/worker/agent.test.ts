@@ -8,7 +8,7 @@ import { handOverMs, leaderReplyMs } from "./host-shutdown.ts";
 import { describeMs } from "./limits.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import {
-  anAssigned,
+  anAssignedTask,
   anExit,
   FakeExecutor,
   FakeManager,
@@ -81,29 +81,35 @@ describe("agent", () => {
   test("networks receive no assignment before earlier ones are saved to disk", async () => {
     const { agent, clock, db, networks, last, here } = world();
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     db.saveAssignment = () => new Promise(() => {});
     last().welcome();
-    last().say(all(1, []));
-    last().say(diff(1, 2, []));
+    last().sendToAgent(all(1, []));
+    last().sendToAgent(diff(1, 2, []));
     const managers = [here.address];
-    last().say({ kind: "membership", managers, role: "worker", raftId: null, dataPathPort: 7777 });
-    await clock.pass(10);
+    last().sendToAgent({
+      kind: "membership",
+      managers,
+      role: "worker",
+      raftId: null,
+      dataPathPort: 7777,
+    });
+    await clock.advance(10);
     expect(networks.assignment).toMatchObject({ revision: 0, dataPathPort: 7777 });
   });
 
   test("a task that was removed and is assigned again does not start a second time", async () => {
     const { agent, clock, executor, last } = world();
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     last().welcome();
-    for (const message of [all(1, [anAssigned("a")]), diff(1, 2, [], ["a"])]) {
-      last().say(message);
-      await clock.pass(10);
+    for (const message of [all(1, [anAssignedTask("a")]), diff(1, 2, [], ["a"])]) {
+      last().sendToAgent(message);
+      await clock.advance(10);
     }
     const calls = [...executor.calls];
-    last().say(all(1, [anAssigned("a")]));
-    await clock.pass(10);
+    last().sendToAgent(all(1, [anAssignedTask("a")]));
+    await clock.advance(10);
     expect(executor.calls).toEqual(calls);
     expect(agent.statusOf("a")).toMatchObject({ state: "shutdown" });
   });
@@ -113,15 +119,15 @@ describe("agent", () => {
     networks.isSlow = true;
     await agent.start();
     const assigned = async () => {
-      await clock.pass(200);
+      await clock.advance(200);
       last().welcome();
-      last().say(all(1, []));
-      await clock.pass(10);
+      last().sendToAgent(all(1, []));
+      await clock.advance(10);
       return present(networks.assignment, "the assignment");
     };
-    const applied = () => last().heard.filter(({ kind }) => kind === "applied");
+    const applied = () => last().received.filter(({ kind }) => kind === "applied");
     const earlier = await assigned();
-    last().hangUp("another one leads");
+    last().close("another one leads");
     const later = await assigned();
     networks.finish(earlier);
     expect(applied()).toEqual([]);
@@ -138,12 +144,12 @@ describe("agent", () => {
     const file = { name: "key", uid: "0", gid: "0", mode: 0o444 };
     const spec = aTaskSpec();
     const reading = { ...spec.container, secrets: [{ id: "s1", name: "key", file }] };
-    const task = anAssigned("a", { spec: { ...spec, container: reading } });
+    const task = anAssignedTask("a", { spec: { ...spec, container: reading } });
     const db = new MemoryWorkerDb();
     db.tasks.set("a", task);
     const { agent, clock, executor, last } = world({ db });
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     expect(agent.statusOf("a")).toMatchObject({
       state: "preparing",
       error: expect.stringContaining("waiting for a manager to send secret key") as string,
@@ -151,18 +157,18 @@ describe("agent", () => {
     expect(executor.calls).toEqual([]);
     last().welcome();
     const set = { ...setOf([task]), secrets: [secret] };
-    last().say({ kind: "assign-all", revision: 5, set });
-    await clock.pass(10);
+    last().sendToAgent({ kind: "assign-all", revision: 5, set });
+    await clock.advance(10);
     expect(agent.statusOf("a")).toMatchObject({ state: "running", error: null });
     const remove = { tasks: [], ...nothing, secrets: ["s1"] };
-    last().say({
+    last().sendToAgent({
       kind: "assign-diff",
       from: 5,
       revision: 6,
       put: setOf([{ ...task, id: "b" }]),
       remove,
     });
-    await clock.pass(10);
+    await clock.advance(10);
     expect(agent.statusOf("b")).toMatchObject({
       state: "rejected",
       error: "secret not found: key",
@@ -173,20 +179,20 @@ describe("agent", () => {
   test("sends a hello, runs its assigned tasks and reports their statuses", async () => {
     const { agent, clock, executor, last, told } = world();
     await agent.start();
-    await clock.pass(0);
-    expect(last().heard[0]).toMatchObject({ kind: "hello", nodeId: "n1", statuses: [] });
+    await clock.advance(0);
+    expect(last().received[0]).toMatchObject({ kind: "hello", nodeId: "n1", statuses: [] });
     last().welcome();
     expect(told.registered).toBe(0);
-    last().say({ kind: "registered" });
+    last().sendToAgent({ kind: "registered" });
     expect(told.registered).toBe(1);
-    last().say(all(5, [anAssigned("a")]));
-    last().say(diff(5, 6, [anAssigned("b")]));
-    await clock.pass(10);
+    last().sendToAgent(all(5, [anAssignedTask("a")]));
+    last().sendToAgent(diff(5, 6, [anAssignedTask("b")]));
+    await clock.advance(10);
     expect(last().statuses).toContain("a running");
     expect(last().statuses).toContain("b running");
-    expect(last().heard).toContainEqual({ kind: "applied", revision: 6 });
-    last().say(diff(6, 7, [], ["a"]));
-    await clock.pass(10);
+    expect(last().received).toContainEqual({ kind: "applied", revision: 6 });
+    last().sendToAgent(diff(6, 7, [], ["a"]));
+    await clock.advance(10);
     expect([...executor.containers.keys()]).toEqual(["b"]);
     await agent.stop();
   });
@@ -194,33 +200,33 @@ describe("agent", () => {
   test("a gap in the assignments causes a new hello", async () => {
     const { agent, clock, last, sessions } = world();
     await agent.start();
-    await clock.pass(0);
+    await clock.advance(0);
     last().welcome();
-    last().say(all(5, []));
-    last().say(diff(7, 8, [anAssigned("a")]));
-    await clock.pass(10);
+    last().sendToAgent(all(5, []));
+    last().sendToAgent(diff(7, 8, [anAssignedTask("a")]));
+    await clock.advance(10);
     expect(sessions).toHaveLength(2);
-    expect(sessions[0]?.closedFor).toContain("gap");
-    expect(last().heard[0]).toMatchObject({ kind: "hello" });
+    expect(sessions[0]?.closeReason).toContain("gap");
+    expect(last().received[0]).toMatchObject({ kind: "hello" });
     await agent.stop();
   });
 
   test("statuses are resent until they are stored, and with each hello", async () => {
     const { agent, clock, last } = world();
     await agent.start();
-    await clock.pass(0);
+    await clock.advance(0);
     last().welcome();
-    last().say(all(1, [anAssigned("a")]));
-    await clock.pass(10);
+    last().sendToAgent(all(1, [anAssignedTask("a")]));
+    await clock.advance(10);
     const times = () => last().statuses.filter((item) => item === "a running").length;
     expect(times()).toBe(1);
-    await clock.pass(6_000);
+    await clock.advance(6_000);
     expect(times()).toBe(2);
-    last().say({ kind: "status-stored", taskIds: ["a"] });
-    await clock.pass(20_000);
+    last().sendToAgent({ kind: "status-stored", taskIds: ["a"] });
+    await clock.advance(20_000);
     expect(times()).toBe(2);
-    last().hangUp("gone");
-    await clock.pass(10);
+    last().close("gone");
+    await clock.advance(10);
     expect(last().statuses).toEqual(["a running"]);
     await agent.stop();
   });
@@ -228,9 +234,9 @@ describe("agent", () => {
   test("follows a goodbye to the leader immediately", async () => {
     const { agent, clock, dialled, last } = world();
     await agent.start();
-    await clock.pass(0);
-    last().say({ kind: "goodbye", reason: "not-leader", leader: "m9" });
-    await clock.pass(0);
+    await clock.advance(0);
+    last().sendToAgent({ kind: "goodbye", reason: "not-leader", leader: "m9" });
+    await clock.advance(0);
     expect(dialled).toEqual(["m1", "m9"]);
     await agent.stop();
   });
@@ -243,23 +249,23 @@ describe("agent", () => {
     expect(t.dialled).toEqual(["192.0.2.10:2377"]);
     t.last().welcome();
     t.here.address = "192.0.2.11:2377";
-    await t.clock.pass(describeMs);
+    await t.clock.advance(describeMs);
     expect(t.dialled.slice(1)).toEqual(["192.0.2.11:2377"]);
   });
 
   test("without managers it redials with backoff, and its tasks keep running", async () => {
     const { agent, clock, dialled, down, executor, last } = world();
     await agent.start();
-    await clock.pass(0);
+    await clock.advance(0);
     last().welcome();
-    last().say(all(1, [anAssigned("a"), anAssigned("b")]));
-    await clock.pass(10);
+    last().sendToAgent(all(1, [anAssignedTask("a"), anAssignedTask("b")]));
+    await clock.advance(10);
     for (const name of ["m1", "m2", "m3"]) down.add(name);
     dialled.length = 0;
-    last().hangUp("power off");
-    await clock.pass(0);
+    last().close("power off");
+    await clock.advance(0);
     expect(dialled).toEqual(["m1", "m2", "m3"]);
-    await clock.pass(60_000);
+    await clock.advance(60_000);
     expect(dialled.length).toBeGreaterThan(9);
     expect(dialled.length).toBeLessThan(200);
     expect(agent.problem).toMatch(/^no manager answers at m\d, m\d, m\d \(refused\)/);
@@ -267,7 +273,7 @@ describe("agent", () => {
     await settle();
     expect(executor.containers.get("a")?.state).toBe("running");
     down.clear();
-    await clock.pass(10_000);
+    await clock.advance(10_000);
     expect(last().statuses).toEqual(["a running", "b failed"]);
     expect(agent.problem).toBeNull();
     await agent.stop();
@@ -281,9 +287,9 @@ describe("agent", () => {
       const { agent, clock, dialled, last } = world();
       const redirect = async (leader: string, forMs: number) => {
         for (let ms = 0; ms < forMs; ms += 10) {
-          await clock.pass(10);
-          if (last().closedFor === null)
-            last().say({ kind: "goodbye", reason: "not-leader", leader });
+          await clock.advance(10);
+          if (last().closeReason === null)
+            last().sendToAgent({ kind: "goodbye", reason: "not-leader", leader });
         }
       };
       await agent.start();
@@ -298,8 +304,8 @@ describe("agent", () => {
   test("disconnects from a silent manager", async () => {
     const { agent, clock, sessions } = world();
     await agent.start();
-    await clock.pass(3_500);
-    expect(sessions[0]?.closedFor).toContain("no welcome");
+    await clock.advance(3_500);
+    expect(sessions[0]?.closeReason).toContain("no welcome");
     expect(sessions.length).toBeGreaterThan(1);
     await agent.stop();
   });
@@ -315,18 +321,18 @@ describe("agent", () => {
       aliases: [],
     };
     db.networks.set("net", network);
-    db.tasks.set("run", anAssigned("run", { attachments: [attachment] }));
+    db.tasks.set("run", anAssignedTask("run", { attachments: [attachment] }));
     db.statuses.set("run", aStatus({ state: "running" }));
-    db.tasks.set("ended", anAssigned("ended"));
+    db.tasks.set("ended", anAssignedTask("ended"));
     db.statuses.set("ended", aStatus({ state: "running" }));
-    db.tasks.set("fresh", anAssigned("fresh"));
+    db.tasks.set("fresh", anAssignedTask("fresh"));
     const executor = new FakeExecutor();
     executor.containers.set("run", { state: "running", exit: null, waiters: [] });
     executor.containers.set("ended", { state: "exited", exit: anExit(4), waiters: [] });
     executor.containers.set("stray", { state: "running", exit: null, waiters: [] });
     const { agent, clock, networks, last } = world({ db, executor });
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     expect(networks.calls.slice(0, 2)).toEqual(["adopt run", "start"]);
     expect(networks.assignment?.networks).toEqual([network]);
     expect(executor.calls).not.toContain("start run");
@@ -335,8 +341,8 @@ describe("agent", () => {
     expect(executor.containers.has("stray")).toBe(true);
     last().welcome();
     expect(db.statuses.get("ended")).toMatchObject({ state: "failed", exitCode: 4 });
-    last().say(all(9, [...db.tasks.values()]));
-    await clock.pass(10);
+    last().sendToAgent(all(9, [...db.tasks.values()]));
+    await clock.advance(10);
     expect(executor.containers.has("stray")).toBe(false);
     await agent.stop();
     expect(executor.containers.get("run")?.state).toBe("running");
@@ -344,7 +350,7 @@ describe("agent", () => {
 
   test("the first hello does not report a container as running if it died in a power failure", async () => {
     const db = new MemoryWorkerDb();
-    db.tasks.set("a", anAssigned("a"));
+    db.tasks.set("a", anAssignedTask("a"));
     db.statuses.set("a", aStatus({ state: "running" }));
     const executor = new FakeExecutor();
     let report = (): void => {};
@@ -354,11 +360,11 @@ describe("agent", () => {
       });
     const { agent, clock, dialled, sessions } = world({ db, executor });
     await agent.start();
-    await clock.pass(1_000);
+    await clock.advance(1_000);
     expect(dialled).toEqual([]);
     report();
-    await clock.pass(10);
-    expect(sessions.flatMap(({ heard }) => heard)).toMatchObject([
+    await clock.advance(10);
+    expect(sessions.flatMap(({ received: heard }) => heard)).toMatchObject([
       { kind: "hello", statuses: [{ status: { state: "failed" } }] },
     ]);
   });
@@ -366,11 +372,11 @@ describe("agent", () => {
   test("a stop is announced as soon as there is a session", async () => {
     const { agent, clock, last } = world();
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     const announced = agent.announceStop();
     last().welcome();
-    expect(last().heard).toContainEqual({ kind: "stopping", leavesSwarm: false });
-    last().say({ kind: "stopping-stored" });
+    expect(last().received).toContainEqual({ kind: "stopping", leavesSwarm: false });
+    last().sendToAgent({ kind: "stopping-stored" });
     await announced;
   });
 
@@ -381,18 +387,18 @@ describe("agent", () => {
   ])("a host shutdown stops tasks after $afterMs ms if the leader $leader", async (row) => {
     const { agent, clock, executor, last } = world();
     await agent.start();
-    await clock.pass(0);
+    await clock.advance(0);
     last().welcome();
-    last().say(all(1, [anAssigned("a")]));
-    await clock.pass(10);
+    last().sendToAgent(all(1, [anAssignedTask("a")]));
+    await clock.advance(10);
     void agent.hostShutdown.handOver().then(() => agent.hostShutdown.stopTasks(1_000));
-    expect(last().heard).toContainEqual({ kind: "host-shutdown" });
-    if (row.isStored) last().say({ kind: "stopping-stored" });
-    await clock.pass(Math.max(0, row.afterMs - 100));
+    expect(last().received).toContainEqual({ kind: "host-shutdown" });
+    if (row.isStored) last().sendToAgent({ kind: "stopping-stored" });
+    await clock.advance(Math.max(0, row.afterMs - 100));
     expect(agent.statusOf("a")?.state).toBe("running");
     const desired = row.isReleased ? "shutdown" : "running";
-    last().say(diff(1, 2, [{ ...anAssigned("a"), desired }, anAssigned("late")]));
-    await clock.pass(200);
+    last().sendToAgent(diff(1, 2, [{ ...anAssignedTask("a"), desired }, anAssignedTask("late")]));
+    await clock.advance(200);
     expect(agent.statusOf("a")?.state).toBe("shutdown");
     expect(executor.containers.has("late")).toBe(false);
   });
@@ -401,7 +407,7 @@ describe("agent", () => {
     const { agent, clock, down } = world({ managers: ["m1"] });
     down.add("m1");
     await agent.start();
-    await clock.pass(10);
+    await clock.advance(10);
     await agent.hostShutdown.handOver();
     await agent.hostShutdown.stopTasks(1_000);
     expect(agent.connected).toBe(false);
@@ -410,12 +416,12 @@ describe("agent", () => {
   test("leaving shuts everything down", async () => {
     const { agent, clock, db, executor, last } = world();
     await agent.start();
-    await clock.pass(0);
+    await clock.advance(0);
     last().welcome();
-    last().say(all(1, [anAssigned("a"), anAssigned("b")]));
-    await clock.pass(10);
+    last().sendToAgent(all(1, [anAssignedTask("a"), anAssignedTask("b")]));
+    await clock.advance(10);
     await agent.leave();
-    expect(last().heard.at(-1)).toEqual({ kind: "stopping", leavesSwarm: true });
+    expect(last().received.at(-1)).toEqual({ kind: "stopping", leavesSwarm: true });
     expect(executor.containers.size).toBe(0);
     expect(db.tasks.size).toBe(0);
   });

@@ -35,9 +35,9 @@ import { concurrentStartsMax, describeMs, leaveNetworksMs, removedTasksMax } fro
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
-import { contentOf } from "./task-content.ts";
+import { resolveTaskContent } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
-import { volumeOfPredecessor } from "./volume-handover.ts";
+import { findVolumeUsedByPredecessor } from "./volume-handover.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
 /**
@@ -217,14 +217,14 @@ class WorkerAgent implements Agent {
         clusterAddress: this.#clusterAddress,
         instance: this.#instance,
         ...(this.hostShutdown.hasBegun && { isShuttingDown: true }),
-        statuses: this.#reports.all(),
+        statuses: this.#reports.snapshotForHello(),
       }),
       receive: (message) => this.#receive(message),
       onState: (connected) => {
         options.log.info({ connected }, "session");
         this.#isAssigned = false;
         this.#setSuspects([]);
-        if (connected) this.#reports.restarted();
+        if (connected) this.#reports.onSessionStarted();
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
         if (connected) this.hostShutdown.repeatNotice();
       },
@@ -462,9 +462,9 @@ class WorkerAgent implements Agent {
         log,
         semaphore: this.#semaphore,
         contentOf: (assignedTask) =>
-          contentOf(assignedTask, () => this.#assignments, this.#requireDescription()),
+          resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
         whyWait: (assignedTask) => {
-          const volume = volumeOfPredecessor(assignedTask, this.#runners.values());
+          const volume = findVolumeUsedByPredecessor(assignedTask, this.#runners.values());
           return (
             volume &&
             `waiting for a task of the removed service ${assignedTask.serviceName} to release volume ${volume}`

@@ -31,24 +31,24 @@ async function slowed() {
   }).start();
   await settle();
   last().welcome();
-  last().say({ kind: "pace", slowdown: 5 });
-  const beats = () => last().heard.filter(({ kind }) => kind === "heartbeat").length;
+  last().sendToAgent({ kind: "pace", slowdown: 5 });
+  const beats = () => last().received.filter(({ kind }) => kind === "heartbeat").length;
   return { clock, managers, last, beats, dials, busy };
 }
 
 test("a slowed agent sends a heartbeat immediately, and then at the longer period", async () => {
   const { clock, beats } = await slowed();
-  await clock.pass(4_900);
+  await clock.advance(4_900);
   expect(beats()).toBe(2);
-  await clock.pass(200);
+  await clock.advance(200);
   expect(beats()).toBe(3);
 });
 
 test("slowed agents do not all dial at once, and follow one redirect after each wait", async () => {
   const { clock, managers, last } = await slowed();
   const dialsAfter = async (ms: number): Promise<number> => {
-    last().say({ kind: "goodbye", reason: "not-leader", leader: "m2" });
-    await clock.pass(ms);
+    last().sendToAgent({ kind: "goodbye", reason: "not-leader", leader: "m2" });
+    await clock.advance(ms);
     return managers.length;
   };
   expect(await dialsAfter(4_900)).toBe(1);
@@ -60,17 +60,17 @@ test("slowed agents do not all dial at once, and follow one redirect after each 
 test("a slowed agent waits for a busy leader, because a follower would only redirect it", async () => {
   const { clock, last, dials, busy } = await slowed();
   busy.add("m2");
-  last().say({ kind: "goodbye", reason: "not-leader", leader: "m2" });
-  await clock.pass(19_000);
+  last().sendToAgent({ kind: "goodbye", reason: "not-leader", leader: "m2" });
+  await clock.advance(19_000);
   expect(dials).toEqual(["m1 x1", "m2 x5"]);
 });
 
 test("the agent uses the welcome's heartbeat period if the leader sends no pace", async () => {
   const { clock, last, beats } = await slowed();
-  last().hangUp("gone");
-  await clock.pass(5_000);
+  last().close("gone");
+  await clock.advance(5_000);
   last().welcome();
-  await clock.pass(1_000);
+  await clock.advance(1_000);
   expect(beats()).toBe(2);
 });
 
@@ -78,10 +78,10 @@ test("a slowed agent gives a late leader two periods to answer", async () => {
   const { clock, last } = await slowed();
   const leader = last();
   leader.answersHeartbeats = false;
-  await clock.pass(14_900);
-  expect(leader.closedFor).toBeNull();
-  await clock.pass(200);
-  expect(leader.closedFor).toBe("the agent moved to another connection");
+  await clock.advance(14_900);
+  expect(leader.closeReason).toBeNull();
+  await clock.advance(200);
+  expect(leader.closeReason).toBe("the agent moved to another connection");
 });
 
 test("an agent keeps a late connection until another is open, and stays if the reply comes first", async () => {
@@ -89,19 +89,19 @@ test("an agent keeps a late connection until another is open, and stays if the r
   const manager = last();
   manager.answersHeartbeats = false;
   busy.add("m1");
-  await clock.pass(16_000);
-  expect([dials.length, manager.closedFor]).toEqual([2, null]);
-  manager.say({ kind: "heartbeat-reply", sequence: 3 });
+  await clock.advance(16_000);
+  expect([dials.length, manager.closeReason]).toEqual([2, null]);
+  manager.sendToAgent({ kind: "heartbeat-reply", sequence: 3 });
   manager.answersHeartbeats = true;
-  await clock.pass(120_000);
-  expect([dials.length, manager.closedFor]).toEqual([2, null]);
-  expect(manager.heard).toContainEqual({ kind: "heartbeat", sequence: 6, patience: 3 });
-  expect(manager.heard.at(-1)).not.toHaveProperty("patience");
+  await clock.advance(120_000);
+  expect([dials.length, manager.closeReason]).toEqual([2, null]);
+  expect(manager.received).toContainEqual({ kind: "heartbeat", sequence: 6, patience: 3 });
+  expect(manager.received.at(-1)).not.toHaveProperty("patience");
 });
 
 test("an agent answers a reopen with a new hello on the same connection", async () => {
   const { last, dials } = await slowed();
-  last().say({ kind: "reopen" });
-  expect(last().heard.at(-1)).toMatchObject({ kind: "hello", attempt: 2 });
+  last().sendToAgent({ kind: "reopen" });
+  expect(last().received.at(-1)).toMatchObject({ kind: "hello", attempt: 2 });
   expect(dials).toHaveLength(1);
 });

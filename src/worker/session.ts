@@ -1,4 +1,7 @@
-/** The agent's session with the leader, through any manager. It is opened again whenever it is lost. */
+/**
+ * The agent's session with the leader. The agent can connect through any manager, and reconnects
+ * whenever the session is lost.
+ */
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -25,23 +28,26 @@ export type AgentChannel = Channel<ToManager, ToAgent>;
 export type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
 export interface SessionOptions {
-  /** `timeoutFactor` scales the time that the handshake may take. */
+  /** Connects to a manager. `timeoutFactor` multiplies the handshake timeout. */
   readonly connect: (address: string, timeoutFactor: number) => Promise<AgentChannel>;
-  /** `host:port` of every manager that is known now. */
+  /** Returns the `host:port` of every currently known manager. */
   readonly managers: () => readonly string[];
-  /** `host:port` of this node. A manager's agent tries its own manager first. */
+  /**
+   * Returns the `host:port` of this node. On a manager node, the agent tries the local manager
+   * first.
+   */
   readonly ownAddress: () => string;
   readonly hello: () => Extract<ToManager, { readonly kind: "hello" }>;
-  /** After the welcome, every other message. */
+  /** Receives every message that the session does not handle itself. */
   readonly receive: (message: ToAgent) => void;
   readonly onState: (connected: boolean) => void;
   readonly onGoodbye: (reason: GoodbyeReason) => void;
-  /** Null while there is nothing new to tell. */
+  /** Returns the node load to send with a heartbeat, or null if there is nothing new to report. */
   readonly load: () => NodeLoad | null;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** The daemon's timeouts. Absent: the session has its own. */
+  /** The daemon's shared timeouts. If omitted, the session creates its own. */
   readonly timeouts?: Timeouts | undefined;
 }
 
@@ -56,21 +62,30 @@ export class Session {
   readonly #options: SessionOptions;
   readonly #clock: Clock;
   readonly #timeouts: Timeouts;
-  readonly #link = new TimeoutMultiplier();
-  /** Managers that failed this agent since its last welcome, least recent first. */
-  readonly #failed = new Set<string>();
+  readonly #linkMultiplier = new TimeoutMultiplier();
+  /**
+   * The managers whose connections have failed since the last welcome message, oldest failure
+   * first.
+   */
+  readonly #failedAddresses = new Set<string>();
   #connection: Connection | null = null;
   #welcomed = false;
   #stopped = false;
   #isDialing = false;
-  #preferred: string | null = null;
-  #redirects = 0;
-  #waitMs = 0;
+  #redirectTarget: string | null = null;
+  #redirectCount = 0;
+  #backoffMs = 0;
   #heartbeatMs = defaultHeartbeatMs;
-  /** The factor for the swarm's size on all waits. It outlives its session, because the next leader has as many nodes. */
-  #scale: number;
-  #hellos = 0;
-  /** A description that changed after the hello. */
+  /**
+   * Multiplies all timeouts and delays according to the size of the swarm. It is kept after a
+   * session ends, because the next leader serves the same number of nodes.
+   */
+  #swarmSizeFactor: number;
+  #helloCount = 0;
+  /**
+   * A node description that changed after the hello message was sent. It is sent after the welcome
+   * message.
+   */
   #unsentDescription: ToManager | null = null;
   #problem: string | null = null;
   #cancelRetry: () => void = () => {};
@@ -79,14 +94,14 @@ export class Session {
     this.#options = options;
     this.#clock = monotonic(options.clock);
     this.#timeouts = options.timeouts ?? new Timeouts(options.clock);
-    this.#scale = this.#timeouts.floor;
+    this.#swarmSizeFactor = this.#timeouts.floor;
   }
 
   get connected(): boolean {
     return this.#welcomed && !this.#needsConnection();
   }
 
-  /** Why there is no session, where no manager could be reached at all. */
+  /** The error message if no manager is reachable, or null. */
   get problem(): string | null {
     return this.#needsConnection() ? this.#problem : null;
   }
@@ -99,33 +114,42 @@ export class Session {
     this.#stopped = true;
     this.#welcomed = false;
     this.#cancelRetry();
-    this.#disconnect("the agent stops");
+    this.#disconnect("the agent is stopping");
   }
 
-  /** Dropped while there is no session: the next hello carries all that matters. */
+  /**
+   * Sends a message to the leader. Without a session the message is dropped, because the next hello
+   * message contains the full state. A node description is kept until the welcome message arrives.
+   */
   send(message: ToManager): void {
     if (this.#welcomed) this.#connection?.channel.send(message);
     else if (message.kind === "describe") this.#unsentDescription = message;
   }
 
-  /** Says hello anew: something that cannot be mended within this session. */
+  /**
+   * Closes the connection so that a new session starts. Use it for errors that the current session
+   * cannot recover from.
+   */
   restart(reason: string): void {
     this.#connection?.channel.close(reason);
   }
 
-  /** A connection whose reply is overdue is kept until another one is open, because it may still recover. */
+  /**
+   * Returns true if there is no connection or its heartbeat reply is overdue. An overdue connection
+   * is kept until another one is open, because it may still recover.
+   */
   #needsConnection(): boolean {
     return !this.#stopped && (this.#connection?.heartbeats.isOverdue ?? true);
   }
 
-  #patience(): number {
-    return Math.max(this.#timeouts.patience, this.#link.factor);
+  #adaptiveTimeoutFactor(): number {
+    return Math.max(this.#timeouts.patience, this.#linkMultiplier.factor);
   }
 
-  /** The factor on the timeouts of the handshake and of the welcome. */
+  /** Returns the multiplier for the handshake timeout and the welcome timeout. */
   #timeoutFactor(): number {
-    const ofLink = Math.min(this.#link.factor, linkDialMultiplierMax);
-    return Math.max(this.#scale, this.#timeouts.factor, ofLink);
+    const linkFactor = Math.min(this.#linkMultiplier.factor, linkDialMultiplierMax);
+    return Math.max(this.#swarmSizeFactor, this.#timeouts.factor, linkFactor);
   }
 
   #dial(): void {
@@ -133,83 +157,89 @@ export class Session {
     this.#isDialing = true;
     this.#cancelRetry();
     const addresses = this.#candidates();
-    this.#preferred = null;
+    this.#redirectTarget = null;
     dialRace(addresses, {
       clock: this.#clock,
       connect: (address) => this.#options.connect(address, this.#timeoutFactor()),
       staggerMs:
-        this.#scale > 1 ? slowDialStaggerMs * this.#scale : this.#timeouts.scaled(dialStaggerMs),
+        this.#swarmSizeFactor > 1
+          ? slowDialStaggerMs * this.#swarmSizeFactor
+          : this.#timeouts.scaled(dialStaggerMs),
       isNeeded: () => this.#needsConnection(),
     }).then(
       ({ address, channel }) => {
         this.#isDialing = false;
-        if (this.#needsConnection()) this.#adopt(address, channel);
+        if (this.#needsConnection()) this.#useConnection(address, channel);
         else channel.close("the agent no longer needs this connection");
       },
       (error: unknown) => {
         this.#isDialing = false;
         if (!this.#needsConnection()) return;
-        const isNews = this.#problem === null;
-        this.#problem = `no manager answers at ${addresses.join(", ")} (${errorMessage(error)}); what runs here goes on. If the managers have other addresses now, run \`docker swarm join\` with one of them`;
-        if (isNews) this.#options.log.warn({}, this.#problem);
-        this.#retry();
+        const isFirstFailure = this.#problem === null;
+        this.#problem = `no manager answers at ${addresses.join(", ")} (${errorMessage(error)}); tasks on this node keep running. If the manager addresses have changed, run \`docker swarm join\` with one of the new addresses`;
+        if (isFirstFailure) this.#options.log.warn({}, this.#problem);
+        this.#scheduleRetry();
       },
     );
   }
 
-  /** The redirect's target, this node's own manager, the others in random order so that agents spread, and last those that failed. */
+  /**
+   * Returns the manager addresses in the order to try: the redirect target, the local manager, the
+   * other managers in random order to spread the load, and finally the managers that failed.
+   */
   #candidates(): readonly string[] {
     const { managers, ownAddress, random } = this.#options;
-    const preferred = this.#preferred;
-    // A leader with a queue of handshakes would lose every race against its followers.
-    if (preferred !== null && this.#scale > 1) return [preferred];
+    const redirectTarget = this.#redirectTarget;
+    // In a large swarm, dial only the redirect target. The leader has a queue of handshakes, so a
+    // follower would always answer first.
+    if (redirectTarget !== null && this.#swarmSizeFactor > 1) return [redirectTarget];
     const known = managers();
-    const others = known.filter((address) => !this.#failed.has(address));
-    const ordered = preferred === null ? [] : [preferred];
+    const others = known.filter((address) => !this.#failedAddresses.has(address));
+    const ordered = redirectTarget === null ? [] : [redirectTarget];
     if (others.includes(ownAddress())) ordered.push(ownAddress());
     while (others.length > 0) ordered.push(...others.splice(random.below(others.length), 1));
-    const failed = [...this.#failed].filter((address) => known.includes(address));
+    const failed = [...this.#failedAddresses].filter((address) => known.includes(address));
     return [...new Set([...ordered, ...failed])];
   }
 
-  #noteFailure(address: string): void {
-    this.#failed.delete(address);
-    this.#failed.add(address);
+  #recordFailure(address: string): void {
+    this.#failedAddresses.delete(address);
+    this.#failedAddresses.add(address);
   }
 
-  #adopt(address: string, channel: AgentChannel): void {
+  #useConnection(address: string, channel: AgentChannel): void {
     this.#disconnect("the agent moved to another connection");
     this.#problem = null;
     const welcomeMs = Math.round(welcomeTimeoutMs * this.#timeoutFactor());
     const connection: Connection = {
       address,
       channel,
-      heartbeats: this.#heartbeatsOn(address, channel),
+      heartbeats: this.#createHeartbeats(address, channel),
       cancelWelcomeTimeout: this.#clock.wakeAt(after(this.#clock.now(), welcomeMs), () =>
-        channel.close(`no welcome in ${welcomeMs} ms`),
+        channel.close(`no welcome message received within ${welcomeMs} ms`),
       ),
     };
     this.#connection = connection;
     channel.onClose((reason) => {
       if (this.#connection !== connection) return;
-      if (!this.#welcomed) this.#noteFailure(address);
+      if (!this.#welcomed) this.#recordFailure(address);
       this.#disconnect(reason);
-      this.#retry();
+      this.#scheduleRetry();
     });
     channel.onMessage((message) => {
-      if (this.#connection === connection) this.#take(connection, message);
+      if (this.#connection === connection) this.#handleMessage(connection, message);
     });
-    this.#sayHello(channel);
+    this.#sendHello(channel);
   }
 
-  #heartbeatsOn(address: string, channel: AgentChannel): Heartbeats {
+  #createHeartbeats(address: string, channel: AgentChannel): Heartbeats {
     return new Heartbeats({
       clock: this.#clock,
       timeouts: this.#timeouts,
-      link: this.#link,
+      link: this.#linkMultiplier,
       send: (sequence) => {
         const load = this.#welcomed ? this.#options.load() : null;
-        const patience = this.#patience();
+        const patience = this.#adaptiveTimeoutFactor();
         channel.send({
           kind: "heartbeat",
           sequence,
@@ -218,7 +248,7 @@ export class Session {
         });
       },
       onOverdue: () => {
-        this.#noteFailure(address);
+        this.#recordFailure(address);
         this.#problem = null;
         this.#dial();
       },
@@ -226,50 +256,50 @@ export class Session {
     });
   }
 
-  #sayHello(channel: AgentChannel): void {
+  #sendHello(channel: AgentChannel): void {
     this.#unsentDescription = null;
     channel.send({
       ...this.#options.hello(),
       relayable: true,
-      attempt: ++this.#hellos,
-      patience: this.#patience(),
+      attempt: ++this.#helloCount,
+      patience: this.#adaptiveTimeoutFactor(),
     });
   }
 
-  #take(connection: Connection, message: ToAgent): void {
+  #handleMessage(connection: Connection, message: ToAgent): void {
     const { channel, heartbeats } = connection;
     switch (message.kind) {
       case "accepted":
         connection.cancelWelcomeTimeout();
-        heartbeats.restart(this.#heartbeatMs, this.#scale);
+        heartbeats.restart(this.#heartbeatMs, this.#swarmSizeFactor);
         return;
       case "welcome":
         this.#welcomed = true;
-        this.#waitMs = 0;
-        this.#redirects = 0;
-        this.#failed.clear();
+        this.#backoffMs = 0;
+        this.#redirectCount = 0;
+        this.#failedAddresses.clear();
         this.#heartbeatMs = message.heartbeatMs;
-        this.#scale = 1;
+        this.#swarmSizeFactor = 1;
         connection.cancelWelcomeTimeout();
-        heartbeats.restart(this.#heartbeatMs, this.#scale);
+        heartbeats.restart(this.#heartbeatMs, this.#swarmSizeFactor);
         if (this.#unsentDescription !== null) channel.send(this.#unsentDescription);
         this.#options.onState(true);
         return;
       case "pace":
-        this.#scale = message.slowdown;
-        heartbeats.restart(this.#heartbeatMs, this.#scale);
+        this.#swarmSizeFactor = message.slowdown;
+        heartbeats.restart(this.#heartbeatMs, this.#swarmSizeFactor);
         return;
       case "heartbeat-reply":
         heartbeats.noteReply(message.sequence);
         return;
       case "reopen":
-        this.#lost();
-        this.#sayHello(channel);
+        this.#markSessionLost();
+        this.#sendHello(channel);
         return;
       case "goodbye":
-        this.#preferred = message.leader;
+        this.#redirectTarget = message.leader;
         this.#options.onGoodbye(message.reason);
-        channel.close(`the manager said goodbye: ${message.reason}`);
+        channel.close(`the manager closed the session: ${message.reason}`);
         return;
       default:
         this.#options.receive(message);
@@ -285,36 +315,42 @@ export class Session {
     connection.heartbeats.stop();
     connection.channel.close(reason);
     if (!this.#stopped) this.#options.log.info({ reason }, "session ended");
-    this.#lost();
+    this.#markSessionLost();
   }
 
-  #lost(): void {
+  #markSessionLost(): void {
     if (!this.#welcomed) return;
     this.#welcomed = false;
-    // A manager that stops redirects all its nodes at the same moment.
-    if (this.#scale > 1) this.#redirects = redirectsMax;
+    // A stopping manager redirects all its nodes at once. In a large swarm, delay the reconnection
+    // instead of following the redirect immediately.
+    if (this.#swarmSizeFactor > 1) this.#redirectCount = redirectsMax;
     this.#options.onState(false);
   }
 
-  #retry(): void {
+  #scheduleRetry(): void {
     if (this.#stopped) return;
     this.#cancelRetry();
-    const at = after(this.#clock.now(), this.#nextWaitMs());
-    this.#cancelRetry = this.#clock.wakeAt(at, () => this.#dial());
+    const retryAt = after(this.#clock.now(), this.#nextRetryDelayMs());
+    this.#cancelRetry = this.#clock.wakeAt(retryAt, () => this.#dial());
   }
 
-  /** No wait for the first try and for a redirect, else a growing one, half of it by chance. */
-  #nextWaitMs(): number {
-    if (this.#preferred !== null && this.#redirects < redirectsMax) {
-      this.#redirects++;
+  /**
+   * Returns the delay before the next connection attempt. The first attempt and redirects have no
+   * delay. Later attempts use exponential backoff with jitter.
+   */
+  #nextRetryDelayMs(): number {
+    if (this.#redirectTarget !== null && this.#redirectCount < redirectsMax) {
+      this.#redirectCount++;
       return 0;
     }
-    // One more redirect is followed after each wait: it may name a leader that was just elected.
-    this.#redirects = Math.min(this.#redirects, redirectsMax - 1);
-    // The handshakes of a large cluster are spread evenly, or they would all time out together.
-    if (this.#scale > 1) return this.#options.random.below(reconnectMsMax * this.#scale);
-    const half = this.#waitMs / 2;
-    this.#waitMs = Math.min(Math.max(this.#waitMs * 2, reconnectMsMin), reconnectMsMax);
-    return half === 0 ? 0 : half + this.#options.random.below(half);
+    // Allow one more redirect after each delay, because it may point to a newly elected leader.
+    this.#redirectCount = Math.min(this.#redirectCount, redirectsMax - 1);
+    // In a large swarm, spread the handshakes evenly over time. Otherwise they would all time out
+    // together.
+    if (this.#swarmSizeFactor > 1)
+      return this.#options.random.below(reconnectMsMax * this.#swarmSizeFactor);
+    const halfBackoffMs = this.#backoffMs / 2;
+    this.#backoffMs = Math.min(Math.max(this.#backoffMs * 2, reconnectMsMin), reconnectMsMax);
+    return halfBackoffMs === 0 ? 0 : halfBackoffMs + this.#options.random.below(halfBackoffMs);
   }
 }

@@ -1,4 +1,4 @@
-/** An event that happens once, and that callers wait for with a timeout. */
+/** A one-time event that callers can wait for with a timeout. */
 import { after, type Clock } from "../lib/clock.ts";
 
 export class Signal {

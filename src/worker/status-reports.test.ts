@@ -12,8 +12,9 @@ function status(state: TaskStatus["state"]): TaskStatus {
   return { state, message: state, at, ...none };
 }
 
-test("a status put between hello and welcome is sent when the session opens", () => {
-  // How: a clock that is moved by hand, and a session that drops what is sent before the welcome.
+test("a status recorded between the hello and welcome messages is sent when the session opens", () => {
+  // The test fires the timers manually, and the fake session drops messages sent before the welcome
+  // message.
   const timers: (() => void)[] = [];
   const clock: Clock = {
     now: () => 0 as InstantMs,
@@ -28,14 +29,14 @@ test("a status put between hello and welcome is sent when the session opens", ()
     if (open) sent.push(...updates);
   });
   reports.put("t", status("running"));
-  expect(reports.all()).toEqual([{ taskId: "t", status: status("running") }]);
+  expect(reports.snapshotForHello()).toEqual([{ taskId: "t", status: status("running") }]);
   reports.put("t", status("shutdown"));
   for (const fire of timers.splice(0)) fire();
   expect(sent).toEqual([]);
   open = true;
-  reports.restarted();
+  reports.onSessionStarted();
   expect(sent).toEqual([{ taskId: "t", status: status("shutdown") }]);
-  // The answer to the hello alone does not count for the later status.
+  // The acknowledgement of the hello message does not acknowledge the later status.
   reports.stored(["t"]);
   for (const fire of timers.splice(0)) fire();
   expect(sent.at(-1)?.status.state).toBe("shutdown");
@@ -43,7 +44,7 @@ test("a status put between hello and welcome is sent when the session opens", ()
 
 test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly string[]]>([
   [
-    "a quick start is one report",
+    "sends a single report for a task that starts quickly",
     [
       [0, "preparing"],
       [20, "starting"],
@@ -52,7 +53,7 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
     ["running at 41"],
   ],
   [
-    "a step that lasts is reported",
+    "reports a step that takes a long time",
     [
       [0, "accepted"],
       [1, "preparing"],
@@ -61,7 +62,7 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
     ["preparing at 1000", "running at 1401"],
   ],
   [
-    "a failure does not wait",
+    "reports a failure without delay",
     [
       [0, "preparing"],
       [10, "rejected"],
@@ -80,6 +81,6 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
       reports.put("t", status(state), isBefore(state, "running")),
     );
   }
-  await clock.pass(1_500);
+  await clock.advance(1_500);
   expect(sent).toEqual(expected);
 });

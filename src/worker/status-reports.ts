@@ -1,4 +1,7 @@
-/** Statuses on their way to the managers: gathered for a moment, sent again until they are stored. */
+/**
+ * Sends task statuses to the managers in batches, and resends them until the managers confirm that
+ * they are stored.
+ */
 import { after, type Clock } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { StatusReport } from "../wire/session.ts";
@@ -12,22 +15,22 @@ import {
 
 interface Entry {
   status: TaskStatus;
-  /** Sends that no `status-stored` answered yet. */
+  /** The number of sends that no `status-stored` message has acknowledged yet. */
   inFlight: number;
   stored: boolean;
-  /** The status that the last hello carried. */
-  told: TaskStatus | null;
+  /** The status that was sent in the last hello message. */
+  sentInHello: TaskStatus | null;
 }
 
 export class StatusReports {
   readonly #clock: Clock;
   readonly #send: (updates: readonly StatusReport[]) => void;
   readonly #entries = new Map<string, Entry>();
-  readonly #due = new Set<string>();
-  /** Tasks whose newest status will probably be replaced before it is sent. */
-  readonly #passing = new Set<string>();
+  readonly #dueTaskIds = new Set<string>();
+  /** The tasks whose latest status will probably be replaced before it is sent. */
+  readonly #transientTaskIds = new Set<string>();
   #cancelFlush: (() => void) | null = null;
-  #cancelPassing: (() => void) | null = null;
+  #cancelTransientFlush: (() => void) | null = null;
   #cancelResend: (() => void) | null = null;
   #resendMs = statusResendMs;
 
@@ -36,11 +39,11 @@ export class StatusReports {
     this.#send = send;
   }
 
-  /** Every status that is held: what a hello carries. They count as sent. */
-  all(): readonly StatusReport[] {
-    this.#due.clear();
-    this.#passing.clear();
-    for (const entry of this.#entries.values()) entry.told = entry.status;
+  /** Returns all statuses for a hello message, and marks them as sent. */
+  snapshotForHello(): readonly StatusReport[] {
+    this.#dueTaskIds.clear();
+    this.#transientTaskIds.clear();
+    for (const entry of this.#entries.values()) entry.sentInHello = entry.status;
     return [...this.#entries].map(([taskId, entry]) => ({ taskId, status: entry.status }));
   }
 
@@ -53,100 +56,120 @@ export class StatusReports {
     return [...this.#entries.values()].every(({ stored }) => stored);
   }
 
-  /** A status from before this process; it goes out with the hello. */
+  /**
+   * Restores a status that was saved before the daemon restarted. It is sent in the hello message.
+   */
   restore(taskId: string, status: TaskStatus): void {
-    this.#entries.set(taskId, { status, inFlight: 0, stored: false, told: null });
+    this.#entries.set(taskId, { status, inFlight: 0, stored: false, sentInHello: null });
   }
 
-  /** `isPassing`: a step on the way to running. It is sent only if it lasts, as each status is a write on every manager. */
-  put(taskId: string, status: TaskStatus, isPassing = false): void {
-    const known = this.#entries.get(taskId);
-    const { inFlight, told } = known ?? { inFlight: 0, told: null };
-    this.#entries.set(taskId, { status, inFlight, stored: false, told });
-    if (isPassing) {
-      this.#sendIfLasting(taskId);
+  /**
+   * Queues a status for sending. `isTransient` marks an intermediate state before `running`. Such a
+   * status is sent only if it is still current after a delay, because each status causes a write on
+   * every manager.
+   */
+  put(taskId: string, status: TaskStatus, isTransient = false): void {
+    const existing = this.#entries.get(taskId);
+    const { inFlight, sentInHello: told } = existing ?? { inFlight: 0, sentInHello: null };
+    this.#entries.set(taskId, { status, inFlight, stored: false, sentInHello: told });
+    if (isTransient) {
+      this.#scheduleTransientFlush(taskId);
       return;
     }
-    this.#passing.delete(taskId);
-    this.#due.add(taskId);
+    this.#transientTaskIds.delete(taskId);
+    this.#dueTaskIds.add(taskId);
     this.#cancelFlush ??= this.#clock.wakeAt(after(this.#clock.now(), statusBatchMs), () => {
       this.#cancelFlush = null;
       this.#flush();
     });
   }
 
-  /** A new session began: what was sent in an older one may be lost, and the hello has told all. */
-  restarted(): void {
+  /**
+   * Call this when a new session starts. Messages from earlier sessions may be lost, but the hello
+   * message has resent every status.
+   */
+  onSessionStarted(): void {
     this.#resendMs = statusResendMs;
     for (const [taskId, entry] of this.#entries) {
       entry.inFlight = entry.stored ? 0 : 1;
-      // Put between the hello and the welcome: what was sent then went nowhere.
-      if (entry.told !== entry.status) this.#due.add(taskId);
+      // The status changed between the hello and welcome messages, when sends are dropped.
+      if (entry.sentInHello !== entry.status) this.#dueTaskIds.add(taskId);
     }
-    if (this.#due.size > 0) this.#flush();
-    else this.#resendLater();
+    if (this.#dueTaskIds.size > 0) this.#flush();
+    else this.#scheduleResend();
   }
 
-  /** The managers stored what they were sent of these tasks. An answer to an older send says nothing of a newer one. */
+  /**
+   * Records that the managers stored a status for each of these tasks. A task's latest status
+   * counts as stored only after all sends for the task are acknowledged.
+   */
   stored(taskIds: readonly string[]): void {
     for (const taskId of taskIds) {
       const entry = this.#entries.get(taskId);
       if (entry === undefined || entry.inFlight === 0) continue;
       entry.inFlight--;
-      const isUnsent = this.#due.has(taskId) || this.#passing.has(taskId);
+      const isUnsent = this.#dueTaskIds.has(taskId) || this.#transientTaskIds.has(taskId);
       if (entry.inFlight === 0 && !isUnsent) entry.stored = true;
     }
   }
 
   forget(taskId: string): void {
     this.#entries.delete(taskId);
-    this.#due.delete(taskId);
-    this.#passing.delete(taskId);
+    this.#dueTaskIds.delete(taskId);
+    this.#transientTaskIds.delete(taskId);
   }
 
   stop(): void {
     this.#cancelFlush?.();
-    this.#cancelPassing?.();
+    this.#cancelTransientFlush?.();
     this.#cancelResend?.();
   }
 
-  #sendIfLasting(taskId: string): void {
-    this.#passing.add(taskId);
-    this.#cancelPassing ??= this.#clock.wakeAt(after(this.#clock.now(), transientStatusMs), () => {
-      this.#cancelPassing = null;
-      for (const id of this.#passing) this.#due.add(id);
-      if (this.#due.size > 0) this.#flush();
-    });
+  #scheduleTransientFlush(taskId: string): void {
+    this.#transientTaskIds.add(taskId);
+    this.#cancelTransientFlush ??= this.#clock.wakeAt(
+      after(this.#clock.now(), transientStatusMs),
+      () => {
+        this.#cancelTransientFlush = null;
+        for (const id of this.#transientTaskIds) this.#dueTaskIds.add(id);
+        if (this.#dueTaskIds.size > 0) this.#flush();
+      },
+    );
   }
 
   #flush(): void {
     const updates: StatusReport[] = [];
-    for (const taskId of this.#due) {
+    for (const taskId of this.#dueTaskIds) {
       const entry = this.#entries.get(taskId);
       if (entry === undefined) continue;
       entry.inFlight++;
-      this.#passing.delete(taskId);
+      this.#transientTaskIds.delete(taskId);
       updates.push({ taskId, status: entry.status });
     }
-    this.#due.clear();
-    for (let at = 0; at < updates.length; at += statusesPerMessageMax) {
-      this.#send(updates.slice(at, at + statusesPerMessageMax));
+    this.#dueTaskIds.clear();
+    for (let offset = 0; offset < updates.length; offset += statusesPerMessageMax) {
+      this.#send(updates.slice(offset, offset + statusesPerMessageMax));
     }
-    this.#resendLater();
+    this.#scheduleResend();
   }
 
-  /** One timer while anything is not stored: everything that still is not when it fires goes again. */
-  #resendLater(): void {
+  /**
+   * Starts the resend timer unless it is running. When it fires, every status that is not yet
+   * stored is sent again.
+   */
+  #scheduleResend(): void {
     this.#cancelResend ??= this.#clock.wakeAt(after(this.#clock.now(), this.#resendMs), () => {
       this.#cancelResend = null;
       for (const [taskId, entry] of this.#entries) {
         if (entry.stored) continue;
         entry.inFlight = 0;
-        this.#due.add(taskId);
+        this.#dueTaskIds.add(taskId);
       }
-      const isOpen = this.#due.size > 0;
-      this.#resendMs = isOpen ? Math.min(2 * this.#resendMs, statusResendMsMax) : statusResendMs;
-      if (isOpen) this.#flush();
+      const hasUnstored = this.#dueTaskIds.size > 0;
+      this.#resendMs = hasUnstored
+        ? Math.min(2 * this.#resendMs, statusResendMsMax)
+        : statusResendMs;
+      if (hasUnstored) this.#flush();
     });
   }
 }

@@ -1,4 +1,7 @@
-/** The content of a task's container beside its image: its spec with templates expanded, its secrets and its configs. */
+/**
+ * Resolves what a task's container needs in addition to its image: the spec with templates
+ * expanded, the secrets and the configs.
+ */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import { failure } from "../lib/errors.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
@@ -9,64 +12,75 @@ import type { AssignedTask } from "../wire/session.ts";
 import type { AssignmentState } from "./assignments.ts";
 
 export interface TaskContent {
-  /** Its container's spec holds no template any more. */
+  /** The task, with all templates in its container spec expanded. */
   readonly task: AssignedTask;
   /**
-   * Secrets and configs. Throws ShoalError("unavailable") while one may still come: they are in no node's database, so after a restart
-   * a manager has to send them again; ("not-found") when the managers have none.
+   * Returns the secret and config files. Nodes do not store them on disk, so a manager must resend
+   * them after a restart. Throws ShoalError("unavailable") if a file may still arrive, and
+   * ShoalError("not-found") if the managers do not have it.
    */
   readonly files: () => readonly ContainerFile[];
 }
-type HeldFiles = Pick<AssignmentState, "secrets" | "configs" | "isTold">;
-type FileNoun = "secret" | "config";
+type AssignedFiles = Pick<AssignmentState, "secrets" | "configs" | "isTold">;
+type FileKind = "secret" | "config";
 
-const directories: Readonly<Record<FileNoun, string>> = { secret: "/run/secrets", config: "" };
+const defaultDirectories: Readonly<Record<FileKind, string>> = {
+  secret: "/run/secrets",
+  config: "",
+};
 
-/** The content of a task on this node. Throws ShoalError("invalid") for a template that names what the task has not. */
-export function contentOf(
+/**
+ * Resolves the content of a task on this node. Throws ShoalError("invalid") if a template refers to
+ * something that the task does not have.
+ */
+export function resolveTaskContent(
   task: AssignedTask,
-  held: () => HeldFiles,
+  getAssignedFiles: () => AssignedFiles,
   node: TemplateNode,
 ): TaskContent {
   const container = expandContainerSpec(task.spec.container, task, node);
   const expanded = { ...task, spec: { ...task.spec, container } };
-  return { task: expanded, files: () => filesOf(expanded, held(), node) };
+  return { task: expanded, files: () => resolveFiles(expanded, getAssignedFiles(), node) };
 }
 
-function filesOf(
+function resolveFiles(
   task: AssignedTask,
-  held: HeldFiles,
+  assignedFiles: AssignedFiles,
   node: TemplateNode,
 ): readonly ContainerFile[] {
   const { secrets, configs, env } = task.spec.container;
   const references = { secret: secrets, config: configs };
-  const dataOf = (noun: FileNoun, reference: FileReference) =>
-    Buffer.from(rowOf(noun, reference, held).spec.data, "base64");
-  const byTarget = (noun: FileNoun) => {
-    const targets = new Map(references[noun].toReversed().map((one) => [one.file.name, one]));
+  const decodeData = (kind: FileKind, reference: FileReference) =>
+    Buffer.from(requireFileRow(kind, reference, assignedFiles).spec.data, "base64");
+  const createTargetLookup = (kind: FileKind) => {
+    const targets = new Map(
+      references[kind]
+        .toReversed()
+        .map((fileReference) => [fileReference.file.name, fileReference]),
+    );
     return (target: string) => {
       const reference = targets.get(target);
-      if (reference === undefined) throw new TemplateError(`${noun} target ${target} not found`);
-      return dataOf(noun, reference).toString();
+      if (reference === undefined) throw new TemplateError(`${kind} target ${target} not found`);
+      return decodeData(kind, reference).toString();
     };
   };
   const variables = new Map(env.toReversed().map((entry) => [entry.split("=", 1)[0], entry]));
   const budget = templateBudget();
   const functions = {
-    secret: byTarget("secret"),
-    config: byTarget("config"),
+    secret: createTargetLookup("secret"),
+    config: createTargetLookup("config"),
     env: (name: string) => variables.get(name)?.slice(name.length + 1) ?? "",
   };
-  const read = (noun: FileNoun) =>
-    references[noun].map((reference): ContainerFile => {
+  const buildFiles = (kind: FileKind) =>
+    references[kind].map((reference): ContainerFile => {
       const { name, file } = reference;
-      const data = dataOf(noun, reference);
-      const isTemplate = rowOf(noun, reference, held).spec.templating !== null;
+      const data = decodeData(kind, reference);
+      const isTemplate = requireFileRow(kind, reference, assignedFiles).spec.templating !== null;
       return {
-        target: file.name.startsWith("/") ? file.name : `${directories[noun]}/${file.name}`,
+        target: file.name.startsWith("/") ? file.name : `${defaultDirectories[kind]}/${file.name}`,
         content: isTemplate
           ? Buffer.from(
-              expandFile(`${noun} ${name}`, data.toString(), task, node, functions, budget),
+              expandFile(`${kind} ${name}`, data.toString(), task, node, functions, budget),
             )
           : data,
         uid: Number(file.uid),
@@ -74,15 +88,19 @@ function filesOf(
         mode: file.mode,
       };
     });
-  return [...read("secret"), ...read("config")];
+  return [...buildFiles("secret"), ...buildFiles("config")];
 }
 
-function rowOf(noun: FileNoun, { id, name }: FileReference, held: HeldFiles): Secret {
-  const row = held[`${noun}s`].get(id);
+function requireFileRow(
+  kind: FileKind,
+  { id, name }: FileReference,
+  assignedFiles: AssignedFiles,
+): Secret {
+  const row = assignedFiles[`${kind}s`].get(id);
   if (row !== undefined) return row;
-  if (held.isTold) throw failure("not-found", `${noun} not found: ${name}`);
+  if (assignedFiles.isTold) throw failure("not-found", `${kind} not found: ${name}`);
   throw failure(
     "unavailable",
-    `waiting for a manager to send ${noun} ${name}: nodes keep it in memory alone, and this one was restarted`,
+    `waiting for a manager to send ${kind} ${name}: it is kept only in memory, and this node was restarted`,
   );
 }

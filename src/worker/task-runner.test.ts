@@ -8,17 +8,17 @@ import { aStatus } from "../model/testing/rows.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
-import { anAssigned, anExit, FakeExecutor, FakeNetworks } from "./testing/fakes.ts";
+import { anAssignedTask, anExit, FakeExecutor, FakeNetworks } from "./testing/fakes.ts";
 
-function world(over: { turns?: number; executor?: FakeExecutor } = {}) {
+function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}) {
   const clock = new FakeClock();
-  const executor = over.executor ?? new FakeExecutor();
+  const executor = options.executor ?? new FakeExecutor();
   const networks = new FakeNetworks();
   const reports: TaskStatus[] = [];
-  const gone: string[] = [];
-  const semaphore = new Semaphore(over.turns ?? 10);
-  const runner = (task = anAssigned("t1"), status: TaskStatus | null = null) => {
-    const made = new TaskRunner(
+  const removedTaskIds: string[] = [];
+  const semaphore = new Semaphore(options.turns ?? 10);
+  const runner = (task = anAssignedTask("t1"), status: TaskStatus | null = null) => {
+    const taskRunner = new TaskRunner(
       {
         executor,
         networks,
@@ -27,16 +27,16 @@ function world(over: { turns?: number; executor?: FakeExecutor } = {}) {
         semaphore,
         contentOf: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),
-        onRemoved: (taskId) => gone.push(taskId),
+        onRemoved: (taskId) => removedTaskIds.push(taskId),
       },
       task,
       status,
     );
-    made.start();
-    return made;
+    taskRunner.start();
+    return taskRunner;
   };
   const states = () => reports.map((status) => status.state);
-  return { clock, executor, networks, reports, gone, runner, states };
+  return { clock, executor, networks, reports, gone: removedTaskIds, runner, states };
 }
 
 describe("nextStep", () => {
@@ -50,13 +50,13 @@ describe("nextStep", () => {
     ["complete", { running: "none", ready: "none", shutdown: "none", gone: "remove" }],
     ["failed", { running: "none", ready: "none", shutdown: "none", gone: "remove" }],
   ];
-  test.each(table)("in state %s", (state, steps) => {
+  test.each(table)("returns the next step for a task in state %s", (state, steps) => {
     for (const [desired, step] of Object.entries(steps)) {
-      const wanted = desired === "gone" ? null : (desired as TaskState);
-      expect(nextStep({ desired: wanted, state, removed: false })).toBe(step);
+      const desiredState = desired === "gone" ? null : (desired as TaskState);
+      expect(nextStep({ desired: desiredState, state, removed: false })).toBe(step);
     }
   });
-  test("a removed task needs nothing, whatever its end", () => {
+  test("returns no step for a removed task in any terminal state", () => {
     for (const state of taskStates.slice(taskStates.indexOf("complete"))) {
       expect(nextStep({ desired: null, state, removed: true })).toBe("none");
     }
@@ -64,10 +64,10 @@ describe("nextStep", () => {
 });
 
 describe("task runner", () => {
-  test("takes a task to running, and its exit to the end", async () => {
-    const { clock, executor, networks, reports, runner, states } = world();
+  test("starts a task, and reports it as complete when it exits", async () => {
+    const { clock, executor, networks, reports, runner, states } = createFixture();
     runner();
-    await clock.pass(0);
+    await clock.advance(0);
     expect(states()).toEqual(["accepted", "preparing", "ready", "starting", "running"]);
     expect(reports.at(-1)).toMatchObject({ message: "started", pid: 42, error: null });
     expect(networks.calls).toEqual(["prepare t1", "connect t1", "attach t1"]);
@@ -76,45 +76,45 @@ describe("task runner", () => {
     expect(reports.at(-1)).toMatchObject({ state: "complete", exitCode: 0, message: "finished" });
   });
 
-  test("one with a health check is starting until it is healthy", async () => {
-    const { clock, executor, runner, states, reports } = world();
-    let letGo: () => void = () => {};
-    executor.held.set("works", new Promise<void>((resolve) => (letGo = resolve)));
+  test("keeps a task with a health check in the starting state until it is healthy", async () => {
+    const { clock, executor, runner, states, reports } = createFixture();
+    let release: () => void = () => {};
+    executor.blockedSteps.set("works", new Promise<void>((resolve) => (release = resolve)));
     runner();
-    await clock.pass(60_000);
+    await clock.advance(60_000);
     expect(reports.at(-1)).toMatchObject({ state: "starting", error: null });
-    letGo();
-    await clock.pass(0);
+    release();
+    await clock.advance(0);
     expect(states().at(-1)).toBe("running");
   });
 
-  test("one that never gets healthy fails, whatever its exit code", async () => {
-    const { clock, executor, runner, states, reports } = world();
+  test("fails a task that never becomes healthy, regardless of its exit code", async () => {
+    const { clock, executor, runner, states, reports } = createFixture();
     executor.unhealthy.add("t1");
     runner();
-    await clock.pass(0);
+    await clock.advance(0);
     executor.end("t1", anExit(0, { error: "task: unhealthy container" }));
     await settle();
     expect(states()).not.toContain("running");
     expect(reports.at(-1)).toMatchObject({ state: "failed", error: "task: unhealthy container" });
   });
 
-  test("its host ports are told while it runs", async () => {
-    const { clock, executor, networks, reports, runner } = world();
+  test("reports the host ports only while the task is running", async () => {
+    const { clock, executor, networks, reports, runner } = createFixture();
     const port = { name: "", protocol: "tcp", target: 80, published: 8080, mode: "host" } as const;
     networks.networking = { ...networks.networking, ports: [port] };
     runner();
-    await clock.pass(0);
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({ state: "running", ports: [port] });
     executor.end("t1", anExit(0));
     await settle();
     expect(reports.at(-1)).toMatchObject({ state: "complete", ports: [] });
   });
 
-  test("an exit with a code fails the task, in docker's words", async () => {
-    const { clock, executor, reports, runner } = world();
+  test("fails the task with Docker's message on a non-zero exit code", async () => {
+    const { clock, executor, reports, runner } = createFixture();
     runner();
-    await clock.pass(0);
+    await clock.advance(0);
     executor.end("t1", anExit(3));
     await settle();
     expect(reports.at(-1)).toMatchObject({
@@ -124,145 +124,145 @@ describe("task runner", () => {
     });
   });
 
-  test("what fails before starting is rejected, at starting failed", async () => {
-    const early = world();
+  test("rejects a task on an error before it starts, and fails it on an error while it starts", async () => {
+    const early = createFixture();
     early.executor.failures.set("prepare", [failure("not-found", "No such image: x")]);
     early.runner();
-    await early.clock.pass(0);
+    await early.clock.advance(0);
     expect(early.reports.at(-1)).toMatchObject({ state: "rejected", error: "No such image: x" });
 
-    const late = world();
+    const late = createFixture();
     late.executor.failures.set("start", [failure("invalid", "no such file")]);
     late.runner();
-    await late.clock.pass(0);
+    await late.clock.advance(0);
     expect(late.reports.at(-1)).toMatchObject({ state: "failed", error: "no such file" });
   });
 
-  test("what is not possible now is tried again, and the status says why it waits", async () => {
-    const { clock, executor, reports, runner } = world();
+  test("retries a step after a temporary error, and reports the error in the status", async () => {
+    const { clock, executor, reports, runner } = createFixture();
     executor.failures.set("create", [
       failure("unavailable", "the core is away"),
       failure("unavailable", "the core is away"),
     ]);
     runner();
-    await clock.pass(0);
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({ state: "starting", error: "the core is away" });
-    await clock.pass(1_000);
+    await clock.advance(1_000);
     expect(reports.at(-1)).toMatchObject({ state: "running", error: null });
   });
 
-  test("what was put off is tried at once when it may be possible again, without waiting for its time", async () => {
-    const { clock, executor, reports, runner } = world();
+  test("retryNow retries a postponed step without waiting for the backoff", async () => {
+    const { clock, executor, reports, runner } = createFixture();
     executor.failures.set("create", [failure("unavailable", "the core is away")]);
-    const one = runner();
-    await clock.pass(0);
+    const taskRunner = runner();
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({ state: "starting", error: "the core is away" });
-    one.retryNow();
-    await clock.pass(0);
+    taskRunner.retryNow();
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({ state: "running", error: null });
   });
 
-  test("waits while it is only wanted ready", async () => {
-    const { clock, runner, states } = world();
-    const one = runner(anAssigned("t1", { desired: "ready" }));
-    await clock.pass(60_000);
+  test("does not start a task while its desired state is ready", async () => {
+    const { clock, runner, states } = createFixture();
+    const taskRunner = runner(anAssignedTask("t1", { desired: "ready" }));
+    await clock.advance(60_000);
     expect(states().at(-1)).toBe("ready");
-    one.update(anAssigned("t1"));
-    await clock.pass(0);
+    taskRunner.update(anAssignedTask("t1"));
+    await clock.advance(0);
     expect(states().at(-1)).toBe("running");
   });
 
-  test("a shutdown ends what runs, keeps the container until the task is gone", async () => {
-    const { clock, executor, reports, runner, gone } = world();
-    const one = runner();
-    await clock.pass(0);
-    one.update(anAssigned("t1", { desired: "shutdown" }));
-    await clock.pass(0);
+  test("stops the container on shutdown, and keeps it until the task is unassigned", async () => {
+    const { clock, executor, reports, runner, gone: removedTaskIds } = createFixture();
+    const taskRunner = runner();
+    await clock.advance(0);
+    taskRunner.update(anAssignedTask("t1", { desired: "shutdown" }));
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({ state: "shutdown", exitCode: 143 });
     expect(executor.containers.has("t1")).toBe(true);
-    one.unassign();
-    await clock.pass(0);
+    taskRunner.unassign();
+    await clock.advance(0);
     expect(executor.containers.has("t1")).toBe(false);
-    expect(gone).toEqual(["t1"]);
+    expect(removedTaskIds).toEqual(["t1"]);
   });
 
-  test("a shutdown while it prepares makes no container", async () => {
-    const { clock, executor, runner, states } = world();
-    let letGo: () => void = () => {};
-    executor.held.set("prepare", new Promise<void>((resolve) => (letGo = resolve)));
-    const one = runner();
-    await clock.pass(0);
-    one.update(anAssigned("t1", { desired: "remove" }));
-    letGo();
-    await clock.pass(0);
+  test("creates no container if the task is shut down while it is preparing", async () => {
+    const { clock, executor, runner, states } = createFixture();
+    let release: () => void = () => {};
+    executor.blockedSteps.set("prepare", new Promise<void>((resolve) => (release = resolve)));
+    const taskRunner = runner();
+    await clock.advance(0);
+    taskRunner.update(anAssignedTask("t1", { desired: "remove" }));
+    release();
+    await clock.advance(0);
     expect(states().at(-1)).toBe("shutdown");
     expect(executor.calls).not.toContain("create t1");
   });
 
   test.each(["accepted", "preparing", "ready", "starting"] as const)(
-    "goes on after a crash in state %s and makes no second container",
+    "resumes after a crash in state %s without creating a second container",
     async (state) => {
       const executor = new FakeExecutor();
       executor.containers.set("t1", { state: "created", exit: null, waiters: [] });
-      const { clock, runner, states } = world({ executor });
-      runner(anAssigned("t1"), aStatus({ state }));
-      await clock.pass(0);
+      const { clock, runner, states } = createFixture({ executor });
+      runner(anAssignedTask("t1"), aStatus({ state }));
+      await clock.advance(0);
       expect(states().at(-1)).toBe("running");
       expect(executor.containers.size).toBe(1);
     },
   );
 
-  test("after a crash while it started and ended: joined to no network, and its code told", async () => {
+  test("after a crash during start, reports the code of an exited container and does not attach it to networks", async () => {
     const executor = new FakeExecutor();
     executor.containers.set("t1", { state: "exited", exit: anExit(9), waiters: [] });
-    const { clock, networks, reports, runner } = world({ executor });
-    runner(anAssigned("t1"), aStatus({ state: "starting" }));
-    await clock.pass(0);
+    const { clock, networks, reports, runner } = createFixture({ executor });
+    runner(anAssignedTask("t1"), aStatus({ state: "starting" }));
+    await clock.advance(0);
     expect(networks.calls).toEqual(["connect t1", "release t1"]);
     expect(reports.at(-1)).toMatchObject({ state: "failed", exitCode: 9 });
   });
 
-  test("after a crash while it ran: adopted untouched, or its true code told", async () => {
+  test("after a crash, adopts a running container unchanged and reports an exited or missing one as failed", async () => {
     const executor = new FakeExecutor();
     executor.containers.set("t1", { state: "running", exit: null, waiters: [] });
     executor.containers.set("t2", { state: "exited", exit: anExit(9), waiters: [] });
-    const { clock, reports, runner } = world({ executor });
-    runner(anAssigned("t1"), aStatus({ state: "running" }));
-    await clock.pass(0);
+    const { clock, reports, runner } = createFixture({ executor });
+    runner(anAssignedTask("t1"), aStatus({ state: "running" }));
+    await clock.advance(0);
     expect(reports).toEqual([]);
     expect(executor.calls).toEqual(["wait t1"]);
-    runner(anAssigned("t2"), aStatus({ state: "running" }));
-    await clock.pass(0);
+    runner(anAssignedTask("t2"), aStatus({ state: "running" }));
+    await clock.advance(0);
     expect(reports).toMatchObject([{ state: "failed", exitCode: 9 }]);
-    runner(anAssigned("t3"), aStatus({ state: "running" }));
-    await clock.pass(0);
+    runner(anAssignedTask("t3"), aStatus({ state: "running" }));
+    await clock.advance(0);
     expect(reports.at(-1)).toMatchObject({
       state: "failed",
-      error: expect.stringContaining("container is gone"),
+      error: expect.stringContaining("container no longer exists"),
     });
   });
 
-  test("states never go back", async () => {
-    const { clock, executor, runner, states } = world();
+  test("never reports an earlier state after a later one", async () => {
+    const { clock, executor, runner, states } = createFixture();
     executor.failures.set("prepare", [failure("unavailable", "a"), failure("unavailable", "b")]);
     executor.failures.set("start", [failure("unavailable", "c")]);
     runner();
-    await clock.pass(5_000);
+    await clock.advance(5_000);
     executor.end("t1", anExit(1));
     await settle();
     const ranks = states().map((state) => taskStates.indexOf(state));
     expect(ranks).toEqual(ranks.toSorted((a, b) => a - b));
   });
 
-  test("only so many prepare at once", async () => {
-    const { clock, executor, runner } = world({ turns: 2 });
-    let letGo: () => void = () => {};
-    executor.held.set("prepare", new Promise<void>((resolve) => (letGo = resolve)));
-    for (const id of ["a", "b", "c", "d"]) runner(anAssigned(id));
-    await clock.pass(0);
+  test("limits the number of tasks that prepare concurrently", async () => {
+    const { clock, executor, runner } = createFixture({ turns: 2 });
+    let release: () => void = () => {};
+    executor.blockedSteps.set("prepare", new Promise<void>((resolve) => (release = resolve)));
+    for (const id of ["a", "b", "c", "d"]) runner(anAssignedTask(id));
+    await clock.advance(0);
     expect(executor.calls).toEqual(["prepare a", "prepare b"]);
-    letGo();
-    await clock.pass(0);
+    release();
+    await clock.advance(0);
     expect(executor.containers.size).toBe(4);
   });
 });

@@ -1,4 +1,7 @@
-/** Takes one task through its life, one step at a time: it survives a crash between any two, and says why it waits. */
+/**
+ * Runs one task through its lifecycle, one step at a time. The runner can resume after a crash
+ * between any two steps. If a step has to wait, the task status contains the reason.
+ */
 
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
@@ -21,13 +24,13 @@ export interface RunnerOptions {
   readonly networks: Networks;
   readonly clock: Clock;
   readonly log: Log;
-  /** Shared by all tasks of the node: bounds how many are prepared and started at once. */
+  /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
   readonly contentOf: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared, or null. */
   readonly whyWait?: (task: AssignedTask) => string | null;
   readonly report: (taskId: string, status: TaskStatus) => void;
-  /** The task is no longer assigned, and nothing of it is left. */
+  /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
 }
 
@@ -39,13 +42,13 @@ export class TaskRunner {
   #removed = false;
   #stopped = false;
   #retryMs = retryMsMin;
-  /** Ends the step under way, which is wanted no more. */
-  #step: AbortController | null = null;
-  /** Ends the wait between two steps. */
+  /** Aborts the current step when it is no longer needed. */
+  #stepAbortController: AbortController | null = null;
+  /** Interrupts the wait between two steps. */
   #wake: (() => void) | null = null;
-  #changes = 0;
+  #changeCount = 0;
 
-  /** `status`: as it was when the process ended; null for a new task. */
+  /** `status` is the task's last status before the daemon restarted, or null for a new task. */
   constructor(options: RunnerOptions, task: AssignedTask, status: TaskStatus | null) {
     this.#options = options;
     this.#task = task;
@@ -73,35 +76,42 @@ export class TaskRunner {
     return this.#status;
   }
 
-  /** Begins; call once. */
+  /** Starts the runner. Call it only once. */
   start(): void {
     this.#loop().catch((error: unknown) => {
-      // Only a bug comes here: it stops the process instead of one task.
+      // An error here is a bug, so crash the process instead of failing only this task.
       queueMicrotask(() => {
         throw error;
       });
     });
   }
 
-  /** The task as it is assigned now. */
+  /** Applies a new version of the assigned task. */
   update(task: AssignedTask): void {
-    assert(task.id === this.#task.id, `task ${task.id} is the runner's own`);
-    // A new leader, which cannot know whether it was told to stop before, may take a moment to say so again.
+    assert(task.id === this.#task.id, `task ${task.id} must belong to this runner`);
+    // Never undo a stop request. A new leader does not know that the task was already told to stop,
+    // and may take a moment to repeat the request.
     const isStopping = isTerminal(this.#task.desired) && !isTerminal(task.desired);
     this.#task = isStopping ? { ...task, desired: this.#task.desired } : task;
-    this.#changed();
+    this.#notifyChange();
   }
 
-  /** Retries a waiting step at once: the image, network or secret it lacked may be there now. */
+  /**
+   * Retries a waiting step immediately, because the missing image, network or secret may now be
+   * available.
+   */
   retryNow(): void {
     this.#retryMs = retryMsMin;
     this.#wake?.();
   }
 
-  /** No longer assigned: it is shut down and removed, then `onRemoved` is called. */
+  /**
+   * Marks the task as no longer assigned. The runner shuts it down, removes it, and then calls
+   * `onRemoved`.
+   */
   unassign(): void {
     this.#assigned = false;
-    this.#changed();
+    this.#notifyChange();
   }
 
   /** Stops the task although it is still assigned, because the host is shutting down. */
@@ -109,31 +119,31 @@ export class TaskRunner {
     if (!isTerminal(this.#task.desired)) this.update({ ...this.#task, desired: "shutdown" });
   }
 
-  /** This process ends: nothing more is done, the container goes on. */
+  /** Stops the runner because the daemon is exiting. The container keeps running. */
   stop(): void {
     this.#stopped = true;
-    this.#changed();
+    this.#notifyChange();
   }
 
   async #loop(): Promise<void> {
     while (!this.#stopped) {
-      const seen = this.#changes;
-      const step = this.#next();
+      const seenChangeCount = this.#changeCount;
+      const step = this.#nextStep();
       if (step === "none" || step === "hold") {
         if (step === "none" && !this.#assigned) return this.#options.onRemoved(this.#task.id);
-        await this.#pause(seen, null);
+        await this.#pause(seenChangeCount, null);
         continue;
       }
       try {
-        await this.#take(step);
+        await this.#runStep(step);
         this.#retryMs = retryMsMin;
       } catch (error) {
-        await this.#failed(step, error, seen);
+        await this.#handleStepError(step, error, seenChangeCount);
       }
     }
   }
 
-  #next(): Step {
+  #nextStep(): Step {
     return nextStep({
       desired: this.#assigned ? this.#task.desired : null,
       state: this.#status.state,
@@ -141,17 +151,17 @@ export class TaskRunner {
     });
   }
 
-  async #take(step: Exclude<Step, "none" | "hold">): Promise<void> {
+  async #runStep(step: Exclude<Step, "none" | "hold">): Promise<void> {
     const { executor, networks, semaphore } = this.#options;
     const { id } = this.#task;
     switch (step) {
       case "accept":
         return this.#report("accepted", "accepted", {});
       case "prepare":
-        this.#requireNoWait();
+        this.#throwIfBlocked();
         this.#report("preparing", "preparing", {});
-        // Outside the semaphore: a slow registry keeps no other task waiting.
-        await this.#abortable((signal) =>
+        // Fetch the image outside the semaphore so that a slow registry does not block other tasks.
+        await this.#runAbortable((signal) =>
           executor.fetch(
             this.#options.contentOf(this.#task).task,
             (message) => this.#report("preparing", message, {}),
@@ -159,9 +169,9 @@ export class TaskRunner {
           ),
         );
         await semaphore.run(() =>
-          this.#abortable(async (signal) => {
+          this.#runAbortable(async (signal) => {
             const { task, files } = this.#options.contentOf(this.#task);
-            // A missing secret is told now, and not when the task before this one has been stopped.
+            // Report a missing secret now, before the task that this one replaces is stopped.
             files();
             await executor.prepare(task, signal);
             signal.throwIfAborted();
@@ -171,17 +181,19 @@ export class TaskRunner {
         return this.#report("ready", "prepared", {});
       case "start": {
         this.#report("starting", "starting", {});
-        const made = await semaphore.run(() => this.#abortable((signal) => this.#startNow(signal)));
-        if (!(await this.#abortable((signal) => executor.waitUntilHealthy(id, signal)))) {
-          return this.#ended(await this.#abortable((signal) => executor.wait(id, signal)));
+        const containerStatus = await semaphore.run(() =>
+          this.#runAbortable((signal) => this.#startContainer(signal)),
+        );
+        if (!(await this.#runAbortable((signal) => executor.waitUntilHealthy(id, signal)))) {
+          return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
         }
-        return this.#report("running", "started", made);
+        return this.#report("running", "started", containerStatus);
       }
       case "wait":
-        return this.#ended(await this.#abortable((signal) => executor.wait(id, signal)));
+        return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
       case "shutdown": {
-        const grace = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
-        const exit = await executor.shutdown(id, grace);
+        const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
+        const exit = await executor.shutdown(id, graceMs);
         networks.release(id);
         return this.#report("shutdown", "shutdown", {
           pid: 0,
@@ -198,20 +210,26 @@ export class TaskRunner {
     }
   }
 
-  #requireNoWait(): void {
-    const why = this.#options.whyWait?.(this.#task) ?? null;
-    if (why !== null) throw failure("unavailable", why);
+  #throwIfBlocked(): void {
+    const waitReason = this.#options.whyWait?.(this.#task) ?? null;
+    if (waitReason !== null) throw failure("unavailable", waitReason);
   }
 
-  /** Container, interfaces and names, then the process: in this order, so that its first look-up is right. */
-  async #startNow(signal: AbortSignal): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
-    const { executor, networks, contentOf } = this.#options;
-    const { task, files } = contentOf(this.#task);
+  /**
+   * Creates the container, attaches its interfaces and DNS names, and then starts the process. This
+   * order ensures that the first DNS lookup of the process gets the correct answer.
+   */
+  async #startContainer(
+    signal: AbortSignal,
+  ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
+    const { executor, networks, contentOf: resolveContent } = this.#options;
+    const { task, files } = resolveContent(this.#task);
     const networking = await networks.connect(task);
     signal.throwIfAborted();
     const { containerId, hasEnded } = await executor.create(task, networking, files);
     signal.throwIfAborted();
-    // One that has ended has no interfaces to wait for: what is left to do is to tell how.
+    // A container that has already exited has no interfaces to attach. Only its exit status remains
+    // to be reported.
     if (!hasEnded) await networks.attach(task, containerId);
     signal.throwIfAborted();
     const { pid } = await executor.start(task.id);
@@ -219,60 +237,66 @@ export class TaskRunner {
     return { containerId, pid, ...(ports.length > 0 && { ports }) };
   }
 
-  #ended(exit: TaskExit): void {
+  #reportExit(exit: TaskExit): void {
     this.#options.networks.release(this.#task.id);
     if (exit.exitCode === 0 && exit.known && exit.error === "") {
       this.#report("complete", "finished", { exitCode: 0, pid: 0 });
       return;
     }
-    const why = !exit.known
-      ? ": its exit code is not known"
+    const detail = !exit.known
+      ? ": the actual exit code is unknown"
       : exit.oomKilled
-        ? ": killed for want of memory"
+        ? ": killed because it ran out of memory"
         : "";
     this.#report("failed", "started", {
-      error: exit.error || `task: non-zero exit (${exit.exitCode})${why}`,
+      error: exit.error || `task: non-zero exit (${exit.exitCode})${detail}`,
       exitCode: exit.exitCode,
       pid: 0,
     });
   }
 
-  async #failed(step: Step, error: unknown, seen: number): Promise<void> {
+  async #handleStepError(step: Step, error: unknown, seenChangeCount: number): Promise<void> {
     if (error instanceof AssertionError) throw error;
-    // Stopped in the middle because something else is wanted now.
-    if (this.#stopped || (this.#changes !== seen && isAbort(error))) return;
-    const text = errorMessage(error);
-    const transient = error instanceof ShoalError && error.code === "unavailable";
-    if (transient || step === "shutdown" || step === "remove") {
-      this.#options.log.warn({ task: this.#task.id, step, error: text }, "step put off");
+    // The step was interrupted because the runner stopped or the desired state changed.
+    if (this.#stopped || (this.#changeCount !== seenChangeCount && isAbort(error))) return;
+    const errorText = errorMessage(error);
+    const isTransient = error instanceof ShoalError && error.code === "unavailable";
+    if (isTransient || step === "shutdown" || step === "remove") {
+      this.#options.log.warn(
+        { task: this.#task.id, step, error: errorText },
+        "task step failed and will be retried",
+      );
       if (!isTerminal(this.#status.state)) {
-        this.#report(this.#status.state, this.#status.message, { error: text });
+        this.#report(this.#status.state, this.#status.message, { error: errorText });
       }
-      await this.#pause(seen, this.#retryMs);
+      await this.#pause(seenChangeCount, this.#retryMs);
       this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
       return;
     }
-    this.#options.log.warn({ task: this.#task.id, step, error: text }, "task cannot run");
+    this.#options.log.warn({ task: this.#task.id, step, error: errorText }, "task cannot run");
     this.#options.networks.release(this.#task.id);
     if (isBefore(this.#status.state, "starting")) {
-      return this.#report("rejected", this.#status.message, { error: text });
+      return this.#report("rejected", this.#status.message, { error: errorText });
     }
-    const lost = step === "wait" && error instanceof ShoalError && error.code === "not-found";
+    const isContainerMissing =
+      step === "wait" && error instanceof ShoalError && error.code === "not-found";
     this.#report("failed", this.#status.message, {
-      error: lost ? "its container is gone: the machine, or what kept it, was restarted" : text,
+      error: isContainerMissing
+        ? "the container no longer exists: the host or the process that supervised the container was restarted"
+        : errorText,
       pid: 0,
     });
   }
 
-  #report(state: TaskState, message: string, more: Partial<TaskStatus>): void {
+  #report(state: TaskState, message: string, overrides: Partial<TaskStatus>): void {
     const last = this.#status;
     assert(!isBefore(state, last.state), `task ${this.#task.id}: ${state} after ${last.state}`);
     const next: TaskStatus = {
       ...last,
       containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),
       error: null,
-      ...more,
-      // An ended task has no reachable ports.
+      ...overrides,
+      // A task in a terminal state has no reachable ports.
       ...(isTerminal(state) && last.ports !== undefined && { ports: [] }),
       state,
       message,
@@ -283,31 +307,34 @@ export class TaskRunner {
     this.#options.report(this.#task.id, next);
   }
 
-  async #abortable<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #runAbortable<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const controller = new AbortController();
-    this.#step = controller;
-    this.#abortIfUnwanted();
+    this.#stepAbortController = controller;
+    this.#abortStepIfObsolete();
     try {
       controller.signal.throwIfAborted();
       return await work(controller.signal);
     } finally {
-      this.#step = null;
+      this.#stepAbortController = null;
     }
   }
 
-  #changed(): void {
-    this.#changes++;
-    this.#abortIfUnwanted();
+  #notifyChange(): void {
+    this.#changeCount++;
+    this.#abortStepIfObsolete();
     this.#wake?.();
   }
 
-  #abortIfUnwanted(): void {
-    if (this.#stopped || this.#next() === "shutdown") this.#step?.abort();
+  #abortStepIfObsolete(): void {
+    if (this.#stopped || this.#nextStep() === "shutdown") this.#stepAbortController?.abort();
   }
 
-  /** Waits for a change since `seen`, at most `durationMs`. */
-  async #pause(seen: number, durationMs: number | null): Promise<void> {
-    if (this.#changes !== seen) return;
+  /**
+   * Waits until the change count differs from `seenChangeCount`, or until `durationMs` has elapsed
+   * if it is not null.
+   */
+  async #pause(seenChangeCount: number, durationMs: number | null): Promise<void> {
+    if (this.#changeCount !== seenChangeCount) return;
     await new Promise<void>((resolve) => {
       const { clock } = this.#options;
       const cancel =

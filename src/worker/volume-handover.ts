@@ -1,13 +1,17 @@
-/** Keeps the task of a redeployed service from starting on a volume that a task of the removed service is still using. */
+/**
+ * Prevents a task of a redeployed service from starting on a volume that a task of the removed
+ * service is still using.
+ */
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
 /**
- * Returns a volume of `task` that is mounted by an unfinished task of an earlier service with the same name, or null.
- * Service names are unique, so that service was removed and its task is about to stop.
+ * Returns the name of a writable volume of `task` that a stopping task of an earlier service with
+ * the same name still mounts, or null. Service names are unique, so the earlier service must have
+ * been removed.
  */
-export function volumeOfPredecessor(
+export function findVolumeUsedByPredecessor(
   task: AssignedTask,
   others: Iterable<{
     readonly task: AssignedTask;
@@ -15,13 +19,13 @@ export function volumeOfPredecessor(
     readonly isStopping: boolean;
   }>,
 ): string | null {
-  const own = writableVolumes(task);
-  if (own.length === 0) return null;
+  const taskVolumes = writableVolumes(task);
+  if (taskVolumes.length === 0) return null;
   for (const { task: other, status, isStopping } of others) {
     if (!isStopping || other.serviceName !== task.serviceName || other.serviceId === task.serviceId)
       continue;
     if (isBefore(status.state, "starting") || isTerminal(status.state)) continue;
-    const shared = writableVolumes(other).find((name) => own.includes(name));
+    const shared = writableVolumes(other).find((name) => taskVolumes.includes(name));
     if (shared !== undefined) return shared;
   }
   return null;

@@ -1,4 +1,7 @@
-/** The worker's database, so that tasks go on without any manager; io/worker-db/worker-db.ts keeps it in level. */
+/**
+ * The interface of the worker's database, which lets tasks keep running when no manager is
+ * reachable. The LevelDB implementation is in io/worker-db/worker-db.ts.
+ */
 import type { Network } from "../model/network.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../wire/session.ts";
@@ -12,7 +15,10 @@ export interface WorkerState {
   readonly peers: readonly NetworkPeer[];
   readonly endpoints: readonly ServiceEndpoint[];
 }
-/** A change of what is assigned; removed tasks stay until `forgetTask`, as their containers do. */
+/**
+ * A change to the node's assignments. A removed task stays in the database as long as its container
+ * exists, until `forgetTask` is called.
+ */
 export interface AssignmentChange {
   readonly revision: number;
   readonly putTasks: readonly AssignedTask[];
@@ -23,12 +29,12 @@ export interface AssignmentChange {
   readonly putEndpoints: readonly ServiceEndpoint[];
   readonly removeEndpoints: readonly string[];
 }
-/** Each call is atomic, and they take effect in the order they were made. */
+/** Each call is atomic, and calls take effect in the order in which they were made. */
 export interface WorkerDb {
   load(): Promise<WorkerState>;
   saveAssignment(change: AssignmentChange): Promise<void>;
   saveDataPathPort(port: number): Promise<void>;
-  /** Durable when the status is the task's last. */
+  /** Saves a task status. The write is durable if the status is terminal. */
   saveStatus(taskId: string, status: TaskStatus): Promise<void>;
   forgetTask(taskId: string): Promise<void>;
   close(): Promise<void>;

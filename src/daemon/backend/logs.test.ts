@@ -97,7 +97,7 @@ test("a node that was lost is asked again, for what was not heard", async () => 
   written.push([2, "three"], [3, "four"]);
   node.lost = false;
   const rest = texts(lines, 2);
-  await clock.pass(1_000);
+  await clock.advance(1_000);
   expect(await rest).toEqual(["three", "four"]);
   await lines.return?.();
 });

@@ -266,13 +266,13 @@ describe("restart policies", () => {
     for (const waitMs of [100, 200]) {
       fixture.core.end(id, 1);
       expect(await fixture.container(id)).toMatchObject({ state: "exited", restarting: true });
-      await fixture.clock.pass(waitMs - 1);
+      await fixture.clock.advance(waitMs - 1);
       expect(await fixture.container(id)).toMatchObject({ state: "exited" });
-      await fixture.clock.pass(1);
+      await fixture.clock.advance(1);
       expect(await fixture.container(id)).toMatchObject({ state: "running", restarting: false });
     }
     fixture.core.end(id, 1);
-    await fixture.clock.pass(60_000);
+    await fixture.clock.advance(60_000);
     expect(await fixture.container(id)).toMatchObject({
       state: "exited",
       restarting: false,
@@ -291,7 +291,7 @@ describe("restart policies", () => {
     const ended = control.wait(id, "not-running", never);
     expect(await control.stop(id, { signal: null, timeoutSeconds: null })).toBe(true);
     expect(await ended).toMatchObject({ exitCode: 1 });
-    await fixture.clock.pass(60_000);
+    await fixture.clock.advance(60_000);
     expect(await fixture.container(id)).toMatchObject({ state: "exited", restarting: false });
   });
 
@@ -305,7 +305,7 @@ describe("restart policies", () => {
     expect(await fixture.container(id)).toMatchObject({ state: "running", restartCount: 0 });
     expect(fixture.events.slice(-5)).toEqual(["kill", "die", "stop", "start", "restart"]);
     await control.stop(id, how);
-    await fixture.clock.pass(60_000);
+    await fixture.clock.advance(60_000);
     expect(await fixture.container(id)).toMatchObject({ state: "exited", exitCode: 143 });
   });
 
@@ -325,9 +325,9 @@ describe("restart policies", () => {
     fixture.core.end(id, 1);
     await settle();
     fixture.core.disconnect();
-    await fixture.clock.pass(100 + 5_000);
+    await fixture.clock.advance(100 + 5_000);
     expect(await fixture.container(id)).toMatchObject({ state: "exited", restarting: true });
-    await fixture.clock.pass(200);
+    await fixture.clock.advance(200);
     fixture.core.reconnect();
     expect(await fixture.container(id)).toMatchObject({ state: "running" });
   });
@@ -374,14 +374,14 @@ test("an exit that could not be saved on a full disk is reported to the next dae
   for (const id of [ended, again]) fixture.core.end(id, 7);
   expect(await fixture.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
   // The restart also fails for lack of space, and is retried.
-  await fixture.clock.pass(100);
+  await fixture.clock.advance(100);
   expect(await fixture.container(again)).toMatchObject({ state: "exited", restarting: true });
   fixture.stopDaemon();
   fixture.diskFull = false;
   await fixture.startDaemon();
   expect(await fixture.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
   expect(fixture.records.get(ended)).toMatchObject({ state: "exited", exitCode: 7 });
-  await fixture.clock.pass(100);
+  await fixture.clock.advance(100);
   expect(await fixture.container(again)).toMatchObject({ state: "running", restartCount: 1 });
 });
 
@@ -435,7 +435,7 @@ describe("after a daemon restart", () => {
     expect(await fixture.container(runs)).toMatchObject({ state: "running" });
     expect(await fixture.container(ended)).toMatchObject({ state: "exited", exitCode: 5 });
     expect(await fixture.container(gone)).toBeUndefined();
-    await fixture.clock.pass(100);
+    await fixture.clock.advance(100);
     expect(await fixture.container(fails)).toMatchObject({ state: "running", restartCount: 1 });
     fixture.core.end(runs, 6);
     expect(await fixture.container(runs)).toMatchObject({ state: "exited", exitCode: 6 });
@@ -454,7 +454,7 @@ describe("after a daemon restart", () => {
     fixture.stopDaemon();
     fixture.core.containers.clear();
     await fixture.startDaemon();
-    await fixture.clock.pass(400);
+    await fixture.clock.advance(400);
     const containers = await Promise.all([owner, guest].map((id) => fixture.container(id)));
     expect(containers.map((container) => container?.state)).toEqual(["running", "running"]);
   });
@@ -474,7 +474,7 @@ describe("after a daemon restart", () => {
     fixture.stopDaemon();
     fixture.core.containers.clear();
     await fixture.startDaemon();
-    await fixture.clock.pass(100);
+    await fixture.clock.advance(100);
     const states = (await fixture.engine.list()).map(({ name, state }) => `${name} ${state}`);
     expect(states).toEqual([
       ...["always running", "unless-stopped running", "stopped exited", "once exited"],

@@ -2,7 +2,7 @@ import { mkdtemp, open, readdir, readFile, rm, stat, truncate, writeFile } from 
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { aNetwork, aStatus } from "../../model/testing/rows.ts";
-import { anAssigned } from "../../worker/testing/fakes.ts";
+import { anAssignedTask } from "../../worker/testing/fakes.ts";
 import type { AssignmentChange } from "../../worker/worker-db.ts";
 import { openWorkerDb } from "./worker-db.ts";
 
@@ -35,7 +35,7 @@ test("saved data is loaded again after reopening", async () => {
     db.saveAssignment(
       change({
         revision: 3,
-        putTasks: [anAssigned("a"), anAssigned("b")],
+        putTasks: [anAssignedTask("a"), anAssignedTask("b")],
         putNetworks: [aNetwork("n")],
       }),
     ),
@@ -50,7 +50,7 @@ test("saved data is loaded again after reopening", async () => {
   expect(await db.load()).toEqual({
     revision: 4,
     dataPathPort: 5_000,
-    tasks: [anAssigned("b")],
+    tasks: [anAssignedTask("b")],
     statuses: [{ taskId: "b", status: aStatus({ state: "failed", exitCode: 4 }) }],
     networks: [],
     peers: [],
@@ -69,7 +69,7 @@ describe("corruption is reported, and partial data is never loaded", () => {
   beforeEach(async () => {
     const db = await openWorkerDb(directory);
     for (let at = 0; at < 40; at++) {
-      await db.saveAssignment(change({ revision: at, putTasks: [anAssigned(`task${at}`)] }));
+      await db.saveAssignment(change({ revision: at, putTasks: [anAssignedTask(`task${at}`)] }));
     }
     await db.close();
   });

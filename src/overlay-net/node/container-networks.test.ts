@@ -4,7 +4,7 @@ import type { EndpointConfig, HostConfig } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
-import { anAssigned } from "../../worker/testing/fakes.ts";
+import { anAssignedTask } from "../../worker/testing/fakes.ts";
 import { aLocalNetwork } from "../plan/testing/local-networks.ts";
 import { createNetworkFixture } from "./testing/network-fixture.ts";
 
@@ -62,7 +62,7 @@ test("outside a swarm, a container gets an address and an interface, and both ar
   await containers.attach("a");
   expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-add", containerId: "a", name: "eth0" });
   await containers.release("a");
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops().at(-1)).toMatchObject({ op: "host-endpoint-remove", bridge: "docker0" });
   expect(events).toEqual(["connect bridge", "disconnect bridge"]);
   // A freed address is not reused immediately.
@@ -75,7 +75,7 @@ test("tasks and containers share a network and the host's ports", async () => {
   start();
   const spec = aTaskSpec({ networks: [] });
   const { networks: ofTask } = await networks.connect(
-    anAssigned("t", { spec, hostPorts: [port(80, 8080)] }),
+    anAssignedTask("t", { spec, hostPorts: [port(80, 8080)] }),
   );
   const { networks: ofContainer } = await node.containers.connect(container("a"));
   expect([ofTask[0]?.address, ofContainer[0]?.address]).toEqual(["172.17.0.2", "172.17.0.3"]);
@@ -136,11 +136,11 @@ test("an adopted container keeps its addresses and ports, even when the node lea
   const assignment = { nodeId: "n1", localAddress: "", dataPathPort: 4789, peers: [] };
   networks.assign({ ...assignment, revision: 3, networks: [], endpoints: [] });
   start();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops().map((op) => op.op)).toEqual(["host-endpoint-add", "port-put"]);
   networks.assign({ ...assignment, revision: 0, networks: [], endpoints: [] });
   networks.stop();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops()).toHaveLength(2);
   expect(await node.containers.connect(made)).toEqual(connection);
   node.stop();
@@ -297,7 +297,7 @@ test("a container on a macvlan network publishes no ports, and its parent interf
   await expect(node.containers.attach("a")).rejects.toThrow("joining: eth0 was not found");
   const assignment = { nodeId: "n1", localAddress: "", dataPathPort: 4789, peers: [] };
   networks.assign({ ...assignment, revision: 3, networks: [], endpoints: [] });
-  await world.clock.pass(0);
+  await world.clock.advance(0);
   expect(applied).toEqual([3]);
   setRefuse(() => null);
   await node.containers.attach("a");

@@ -3,12 +3,12 @@ import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
-import { anAssigned } from "../../worker/testing/fakes.ts";
+import { anAssignedTask } from "../../worker/testing/fakes.ts";
 import { unconnected } from "./networks.ts";
 import { createNetworkFixture } from "./testing/network-fixture.ts";
 
 const spec = aTaskSpec({ networks: [{ target: "net", aliases: [] }] });
-const task: AssignedTask = anAssigned("t1", {
+const task: AssignedTask = anAssignedTask("t1", {
   spec,
   attachments: [
     {
@@ -47,7 +47,7 @@ test("a task's network is up before it is prepared, and its names resolve before
   const { node, start, clock, networks, ops, zones, calls, applied } = createNetworkFixture();
   start();
   networks.assign(assigned(7, [peer(3)]));
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops()).toEqual([]);
   expect(applied).toEqual([7]);
   await networks.prepare(task);
@@ -66,11 +66,11 @@ test("a task's network is up before it is prepared, and its names resolve before
   ]);
   const before = calls.length;
   networks.assign(assigned(8, [peer(3)]));
-  await clock.pass(0);
+  await clock.advance(0);
   expect(calls.length).toBe(before);
   expect(applied).toEqual([7, 8]);
   networks.release("t1");
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops().at(-1)).toMatchObject({ op: "sandbox-remove" });
   expect(calls.at(-1)?.fields).toMatchObject({ removeZones: ["net"], removeClients: [id] });
   node.stop();
@@ -93,7 +93,7 @@ test("a running task keeps its port after a daemon restart", async () => {
     },
   ]);
   start();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops().map((op) => op.op)).toEqual(["uplink-add", "endpoint-remove"]);
   node.stop();
 });
@@ -113,7 +113,7 @@ test("a failed operation is reported to the affected tasks and retried", async (
   });
   expect(applied).toEqual([]);
   setRefuse(() => null);
-  await clock.pass(100);
+  await clock.advance(100);
   expect(applied).toEqual([1]);
   await networks.prepare(task);
   node.stop();
@@ -125,7 +125,7 @@ test("a task waits for a network that is not known yet", async () => {
   networks.assign(assigned(1, [], []));
   await expect(networks.prepare(task)).rejects.toThrow("network net is not known here yet");
   networks.assign(assigned(2, []));
-  await clock.pass(0);
+  await clock.advance(0);
   await networks.prepare(task);
   node.stop();
 });
@@ -152,7 +152,7 @@ test("all state is compared and sent again after the core reconnects, and once a
   const dumps = () => calls.filter((item) => item.call === "network-dump").length;
   expect(zones()).toHaveLength(2);
   const before = dumps();
-  await clock.pass(60_000);
+  await clock.advance(60_000);
   expect(dumps()).toBe(before + 1);
   node.stop();
 });
@@ -181,7 +181,7 @@ test("a task without networks gets its own address and egress on the default bri
   const { node, start, networks, ops } = createNetworkFixture();
   start();
   networks.assign(assigned(1, []));
-  const plain = (name: string) => anAssigned(name, { spec: aTaskSpec({ networks: [] }) });
+  const plain = (name: string) => anAssignedTask(name, { spec: aTaskSpec({ networks: [] }) });
   const [first, second] = [plain("a"), plain("b")];
   const one = await networks.connect(first);
   expect(one.networks).toMatchObject([
@@ -195,7 +195,7 @@ test("a task without networks gets its own address and egress on the default bri
 
 test("an address that a container already holds is not allocated again", async () => {
   const { node, start, networks } = createNetworkFixture();
-  const before = anAssigned("a", { spec: aTaskSpec({ networks: [] }) });
+  const before = anAssignedTask("a", { spec: aTaskSpec({ networks: [] }) });
   const known = {
     networkId: "local",
     networkName: "bridge",
@@ -208,7 +208,7 @@ test("an address that a container already holds is not allocated again", async (
   networks.adopt(before, { ...unconnected, networks: [known], running: true });
   start();
   networks.assign(assigned(1, []));
-  const { networks: given } = await networks.connect(anAssigned("b", { spec: before.spec }));
+  const { networks: given } = await networks.connect(anAssignedTask("b", { spec: before.spec }));
   expect(given[0]?.address).toBe("172.17.0.3");
   expect((await networks.connect(before)).networks).toEqual([{ ...known, interfaceName: "eth0" }]);
   node.stop();
@@ -219,7 +219,7 @@ test("a task on the host network has neither networks nor ports", async () => {
   start();
   networks.assign(assigned(1, []));
   const networksOfHost = [{ target: "host", aliases: [] }];
-  const one = anAssigned("a", {
+  const one = anAssignedTask("a", {
     spec: aTaskSpec({ networks: networksOfHost }),
     hostPorts: [hostPort(80, 80)],
   });
@@ -236,7 +236,7 @@ test("a new session's names replace the previous session's, even if those had hi
   networks.assign(assigned(7, [peer(3)]));
   await networks.prepare(task);
   networks.assign(assigned(1, [peer(4)]));
-  await clock.pass(0);
+  await clock.advance(0);
   const [before, after] = zones().map(({ records }) => records);
   expect(zones()).toHaveLength(2);
   expect(after).not.toEqual(before);
@@ -288,14 +288,14 @@ test("state that the kernel has lost is counted and repaired immediately", async
   const made = ops().length;
   const check = async () => {
     const reply = node.check({ peers: [], networkId: "net" }, async () => true);
-    await clock.pass(1_000);
+    await clock.advance(1_000);
     const { missing, stale, problem } = await reply;
     return { missing, stale, problem };
   };
   // Simulate a kernel that has no state for the sandbox.
   setDump([]);
   expect(await check()).toEqual({ missing: made, stale: 0, problem: null });
-  await clock.pass(0);
+  await clock.advance(0);
   expect(ops()).toHaveLength(2 * made);
   setRefuse((op) =>
     op.op === "fdb-put" ? { code: "invalid", errno: null, message: "no", doing: "x" } : null,
@@ -321,9 +321,9 @@ test("the doctor reports only entries that are still wrong on a second check", a
   const examine = async (between: () => void) => {
     setDump([stale]);
     const found = node.check({ peers: [], networkId: null }, () => Promise.resolve(true));
-    await clock.pass(0);
+    await clock.advance(0);
     between();
-    await clock.pass(1_000);
+    await clock.advance(1_000);
     return await found;
   };
   expect(await examine(() => setDump([]))).toMatchObject({ missing: 0, stale: 0, problem: null });

@@ -134,12 +134,12 @@ test("an attachment that no container needs is released, even if the managers we
   await containers.release("a");
   expect(held.size).toBe(1);
   setProblem(null);
-  await clock.pass(attachmentRetryMs);
+  await clock.advance(attachmentRetryMs);
   expect(held.size).toBe(0);
   // This attachment's container exited while the daemon was down.
   held.set("t9", { taskId: "t9", containerId: "gone", networkId: "front" });
   tell();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(held.size).toBe(0);
   node.stop();
 });
@@ -151,7 +151,7 @@ test("unresponsive managers do not block a container's exit", async () => {
   await containers.connect(container("a"));
   fallSilent();
   const released = containers.release("a");
-  await clock.pass(attachmentReleaseTimeoutMs);
+  await clock.advance(attachmentReleaseTimeoutMs);
   await released;
   node.stop();
 });
@@ -171,17 +171,17 @@ test("an adopted container keeps its attachment, and regains it if the managers 
   held.set("t0", { taskId: "t0", containerId: "a", networkId: "front" });
   start();
   tell();
-  await clock.pass(0);
+  await clock.advance(0);
   expect([...held.keys()]).toEqual(["t0"]);
   held.clear();
   tell();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(asked.map(({ address }) => address)).toEqual(["10.0.0.7"]);
   expect(held.size).toBe(1);
   held.clear();
   setProblem(failure("failed-precondition", "Address already in use"));
   tell();
-  await clock.pass(0);
+  await clock.advance(0);
   expect(node.attachedIds("front")).toEqual([]);
   node.stop();
 });

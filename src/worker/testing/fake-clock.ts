@@ -1,4 +1,4 @@
-/** A clock that a test moves by hand. */
+/** A clock that tests advance manually. */
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 
 export class FakeClock implements Clock {
@@ -17,8 +17,11 @@ export class FakeClock implements Clock {
     };
   }
 
-  /** Lets `ms` pass; what is due runs in order, and what it starts gets its turn. */
-  async pass(ms: number): Promise<void> {
+  /**
+   * Advances the clock by `ms`. Runs the due timers in order, and lets pending promises settle
+   * after each one.
+   */
+  async advance(ms: number): Promise<void> {
     const end = this.#now + ms;
     await settle();
     for (;;) {
@@ -33,7 +36,7 @@ export class FakeClock implements Clock {
   }
 }
 
-/** Lets every promise that is ready go on. */
+/** Yields to the event loop so that pending promise callbacks can run. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < 5; turn++) {
     await new Promise((resolve) => setImmediate(resolve));

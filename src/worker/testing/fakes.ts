@@ -1,4 +1,7 @@
-/** An executor, networks and a database in memory, which a test can make fail. */
+/**
+ * In-memory fakes of the executor, the networks, the worker database and a manager. Tests can
+ * inject failures into them.
+ */
 
 import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -25,7 +28,7 @@ import type { ExecutedTask, Executor, TaskExit } from "../executor.ts";
 import type { AgentChannel } from "../session.ts";
 import type { WorkerDb, WorkerState } from "../worker-db.ts";
 
-export function anAssigned(id: string, over: Partial<AssignedTask> = {}): AssignedTask {
+export function anAssignedTask(id: string, overrides: Partial<AssignedTask> = {}): AssignedTask {
   return {
     id,
     serviceId: "service",
@@ -38,18 +41,18 @@ export function anAssigned(id: string, over: Partial<AssignedTask> = {}): Assign
     serviceLabels: {},
     hostPorts: [],
     genericResources: [],
-    ...over,
+    ...overrides,
   };
 }
 
-export function anExit(exitCode: number, over: Partial<TaskExit> = {}): TaskExit {
+export function anExit(exitCode: number, overrides: Partial<TaskExit> = {}): TaskExit {
   return {
     exitCode,
     known: true,
     oomKilled: false,
     finishedAt: 0 as InstantMs,
     error: "",
-    ...over,
+    ...overrides,
   };
 }
 
@@ -62,12 +65,12 @@ export interface FakeContainer {
 export class FakeExecutor implements Executor {
   readonly calls: string[] = [];
   readonly containers: Map<string, FakeContainer> = new Map();
-  /** Errors that a step fails with, once for each entry. */
+  /** The errors to throw, by step name. Each call of the step consumes one error. */
   readonly failures: Map<string, Error[]> = new Map();
-  /** Steps that wait until they are let go. */
-  readonly held: Map<string, Promise<void>> = new Map();
+  /** The promises that block steps, by step name. A step waits until its promise resolves. */
+  readonly blockedSteps: Map<string, Promise<void>> = new Map();
 
-  /** Tasks whose health check says no. */
+  /** The IDs of the tasks whose health check fails. */
   readonly unhealthy: Set<string> = new Set();
 
   readonly #availableListeners = new Set<() => void>();
@@ -77,14 +80,14 @@ export class FakeExecutor implements Executor {
     return () => this.#availableListeners.delete(listener);
   }
 
-  /** Tells listeners that the executor is available again. */
-  available(): void {
+  /** Notifies listeners that the executor is available again. */
+  notifyAvailable(): void {
     for (const listener of this.#availableListeners) listener();
   }
 
-  async #step(name: string, taskId: string): Promise<void> {
+  async #runStep(name: string, taskId: string): Promise<void> {
     this.calls.push(`${name} ${taskId}`);
-    await this.held.get(name);
+    await this.blockedSteps.get(name);
     const error = this.failures.get(name)?.shift();
     if (error !== undefined) throw error;
   }
@@ -92,39 +95,39 @@ export class FakeExecutor implements Executor {
   async fetch(): Promise<void> {}
 
   async prepare(task: AssignedTask, signal: AbortSignal): Promise<void> {
-    await this.#step("prepare", task.id);
+    await this.#runStep("prepare", task.id);
     signal.throwIfAborted();
   }
 
   async create(
     task: AssignedTask,
   ): Promise<{ readonly containerId: string; readonly hasEnded: boolean }> {
-    await this.#step("create", task.id);
+    await this.#runStep("create", task.id);
     if (!this.containers.has(task.id)) {
       this.containers.set(task.id, { state: "created", exit: null, waiters: [] });
     }
     return {
       containerId: taskContainerId(task.id),
-      hasEnded: this.#of(task.id).state === "exited",
+      hasEnded: this.#requireContainer(task.id).state === "exited",
     };
   }
 
   async start(taskId: string): Promise<{ readonly containerId: string; readonly pid: number }> {
-    await this.#step("start", taskId);
-    const container = this.#of(taskId);
+    await this.#runStep("start", taskId);
+    const container = this.#requireContainer(taskId);
     if (container.state === "created") container.state = "running";
     return { containerId: taskContainerId(taskId), pid: 42 };
   }
 
   async waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean> {
-    await this.held.get("works");
+    await this.blockedSteps.get("works");
     signal.throwIfAborted();
     return !this.unhealthy.has(taskId);
   }
 
   async wait(taskId: string, signal: AbortSignal): Promise<TaskExit> {
-    await this.#step("wait", taskId);
-    const container = this.#of(taskId);
+    await this.#runStep("wait", taskId);
+    const container = this.#requireContainer(taskId);
     if (container.exit !== null) return container.exit;
     return await new Promise((resolve, reject) => {
       container.waiters.push(resolve);
@@ -133,7 +136,7 @@ export class FakeExecutor implements Executor {
   }
 
   async shutdown(taskId: string): Promise<TaskExit | null> {
-    await this.#step("shutdown", taskId);
+    await this.#runStep("shutdown", taskId);
     const container = this.containers.get(taskId);
     if (container?.state !== "running") return container?.exit ?? null;
     this.end(taskId, anExit(143));
@@ -141,7 +144,7 @@ export class FakeExecutor implements Executor {
   }
 
   async remove(taskId: string): Promise<void> {
-    await this.#step("remove", taskId);
+    await this.#runStep("remove", taskId);
     this.containers.delete(taskId);
   }
 
@@ -156,15 +159,15 @@ export class FakeExecutor implements Executor {
     );
   }
 
-  /** The task's process ends. */
+  /** Simulates the exit of the task's process. */
   end(taskId: string, exit: TaskExit): void {
-    const container = this.#of(taskId);
+    const container = this.#requireContainer(taskId);
     container.state = "exited";
     container.exit = exit;
     for (const waiter of container.waiters.splice(0)) waiter(exit);
   }
 
-  #of(taskId: string): FakeContainer {
+  #requireContainer(taskId: string): FakeContainer {
     const container = this.containers.get(taskId);
     if (container === undefined) throw failure("not-found", `No such container: ${taskId}`);
     return container;
@@ -174,9 +177,9 @@ export class FakeExecutor implements Executor {
 export class FakeNetworks implements Networks {
   readonly calls: string[] = [];
   assignment: NetworkAssignment | null = null;
-  /** How every task is connected. */
+  /** The network configuration that `connect` returns for every task. */
   networking: Networking = unconnected;
-  /** An assignment is in force only when the test calls `finish`. */
+  /** If true, an assignment is applied only when the test calls `finish`. */
   isSlow = false;
   #listener: (revision: number) => void = () => {};
 
@@ -265,48 +268,48 @@ export class MemoryWorkerDb implements WorkerDb {
   }
 }
 
-/** The manager's end of one session. */
+/** The manager side of one session. */
 export class FakeManager {
-  readonly heard: ToManager[] = [];
-  closedFor: string | null = null;
+  readonly received: ToManager[] = [];
+  closeReason: string | null = null;
   answersHeartbeats = true;
   #receive: (message: ToAgent) => void = () => {};
-  #closed: (reason: string) => void = () => {};
+  #onClosed: (reason: string) => void = () => {};
 
   readonly channel: AgentChannel = {
     send: (message) => {
-      this.heard.push(message);
+      this.received.push(message);
       if (message.kind === "heartbeat" && this.answersHeartbeats) {
-        this.say({ kind: "heartbeat-reply", sequence: message.sequence });
+        this.sendToAgent({ kind: "heartbeat-reply", sequence: message.sequence });
       }
     },
     onMessage: (receive) => {
       this.#receive = receive;
     },
     onClose: (closed) => {
-      this.#closed = closed;
-      if (this.closedFor !== null) closed(this.closedFor);
+      this.#onClosed = closed;
+      if (this.closeReason !== null) closed(this.closeReason);
     },
-    close: (reason) => this.hangUp(reason),
+    close: (reason) => this.close(reason),
   };
 
-  say(message: ToAgent): void {
-    if (this.closedFor === null) this.#receive(message);
+  sendToAgent(message: ToAgent): void {
+    if (this.closeReason === null) this.#receive(message);
   }
 
   welcome(): void {
-    this.say({ kind: "welcome", session: "s", heartbeatMs: 1_000 });
+    this.sendToAgent({ kind: "welcome", session: "s", heartbeatMs: 1_000 });
   }
 
-  hangUp(reason: string): void {
-    if (this.closedFor !== null) return;
-    this.closedFor = reason;
-    this.#closed(reason);
+  close(reason: string): void {
+    if (this.closeReason !== null) return;
+    this.closeReason = reason;
+    this.#onClosed(reason);
   }
 
-  /** All statuses heard, hello's too, as `task state`. */
+  /** All received statuses, including those in hello messages, formatted as `<task ID> <state>`. */
   get statuses(): readonly string[] {
-    return this.heard.flatMap((message) =>
+    return this.received.flatMap((message) =>
       message.kind === "hello"
         ? message.statuses.map((item) => `${item.taskId} ${item.status.state}`)
         : message.kind === "status"
@@ -316,7 +319,7 @@ export class FakeManager {
   }
 }
 
-/** The managers of a node that is in no swarm. */
+/** An attachment client for a node that is not part of a swarm. */
 export const noManagers: AttachmentClient = {
   find: (reference) => Promise.reject(failure("not-found", `network ${reference} not found`)),
   attach: (_, name) => Promise.reject(failure("not-found", `network ${name} not found`)),
