@@ -50,7 +50,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
       if (now <= opened + 5) return true;
       throw new Error(`${now} instead of ${opened}`);
     });
-    expect(node.output).not.toContain("met a bug");
+    expect(node.output).not.toContain("request failed unexpectedly");
     await node.docker("rm", "-f", "talks", "done");
     await nothingIsLeft();
   });

@@ -244,7 +244,7 @@ test("docker run, commit and their like on a full disk: refused with the reason,
   }
   // Its swarm may be writing a file at any moment.
   await until("nothing to be left", async () => ((await files()) === before ? true : null));
-  expect(worker.output).not.toContain("met a bug");
+  expect(worker.output).not.toContain("request failed unexpectedly");
   // A log that does not fit has a gap; its program goes on, and can be asked, stopped and removed.
   expect(await worker.docker("exec", "talks", "echo", "on")).toBe("on");
   await worker.docker("stop", "-t", "0", "talks");

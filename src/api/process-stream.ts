@@ -32,20 +32,20 @@ export function withoutFrames(output: Writable): Writable {
   let remaining = 0;
   const reader = new Transform({
     transform(chunk: Buffer, _encoding, done) {
-      for (let at = 0; at < chunk.byteLength; ) {
+      for (let offset = 0; offset < chunk.byteLength; ) {
         if (remaining === 0) {
-          const piece = chunk.subarray(at, at + headerBytes - header.byteLength);
+          const piece = chunk.subarray(offset, offset + headerBytes - header.byteLength);
           header = Buffer.concat([header, piece]);
-          at += piece.byteLength;
+          offset += piece.byteLength;
           if (header.byteLength < headerBytes) break;
           remaining = header.readUInt32BE(4);
           header = Buffer.alloc(0);
           continue;
         }
-        const piece = chunk.subarray(at, at + remaining);
+        const piece = chunk.subarray(offset, offset + remaining);
         this.push(piece);
         remaining -= piece.byteLength;
-        at += piece.byteLength;
+        offset += piece.byteLength;
       }
       done();
     },

@@ -1,4 +1,7 @@
-/** Goal: what we answer is what the API's document says. How: every answer is validated against the schema of its operation, null allowed for lists and objects. */
+/**
+ * Validates every response against the schema of its operation in the Engine API specification.
+ * Lists and objects may be null.
+ */
 import { Ajv } from "ajv";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { parse } from "yaml";
@@ -28,7 +31,7 @@ beforeAll(async () => {
 });
 afterAll(() => served.close());
 
-/** Fields that dockerd answers and its own document leaves out. */
+/** Fields that dockerd returns although its specification omits them. */
 const undocumented = new Set([
   "ContainerConfig",
   "NetworksAttachments",
@@ -76,12 +79,12 @@ test.skipIf(!hasEngineApi).each(reads)(
     expect(schema, `${path} has a schema`).toBeDefined();
     const ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true });
     const validate = ajv.compile({
-      ...relaxed(schema),
-      definitions: relaxed(swagger.definitions),
+      ...allowNulls(schema),
+      definitions: allowNulls(swagger.definitions),
     } as Schema);
     validate(answer.json());
     expect(validate.errors ?? []).toEqual([]);
-    expect(strangers(answer.json(), schema as Schema, "")).toEqual([]);
+    expect(findUnknownFields(answer.json(), schema as Schema, "")).toEqual([]);
   },
 );
 
@@ -100,23 +103,23 @@ test.skipIf(!hasEngineApi).each(writes)(
     const schema = swagger.paths[path]?.["post"]?.responses[String(status)]?.schema;
     const ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true });
     const validate = ajv.compile({
-      ...relaxed(schema),
-      definitions: relaxed(swagger.definitions),
+      ...allowNulls(schema),
+      definitions: allowNulls(swagger.definitions),
     } as Schema);
     validate(answer.json());
     expect(validate.errors ?? []).toEqual([]);
   },
 );
 
-/** The schema with null allowed where Go sends it. */
-function relaxed(schema: unknown): Schema {
+/** Returns a copy of the schema that allows null wherever Go sends it. */
+function allowNulls(schema: unknown): Schema {
   const copy = (node: unknown): unknown => {
     if (Array.isArray(node)) return node.map(copy);
     if (node === null || typeof node !== "object") return node;
     const result: Schema = {};
     for (const [key, value] of Object.entries(node)) {
       if (key !== "example" && key !== "examples") result[key] = copy(value);
-      // dockerd answers null here against its own document.
+      // dockerd returns null here, contrary to its specification.
       if (key === "MemorySwappiness") result[key] = { type: ["integer", "null"] };
     }
     const { type } = result;
@@ -132,17 +135,21 @@ function relaxed(schema: unknown): Schema {
   return copy(schema) as Schema;
 }
 
-/** Fields of ours that the document does not know: misspelt ones. */
-function strangers(value: unknown, schema: Schema | undefined, path: string): readonly string[] {
+/** Returns the response fields that are not in the specification, which are probably misspelled. */
+function findUnknownFields(
+  value: unknown,
+  schema: Schema | undefined,
+  path: string,
+): readonly string[] {
   if (schema === undefined || value === null || typeof value !== "object") return [];
   const reference = schema["$ref"];
   if (typeof reference === "string") {
     const name = reference.replace("#/definitions/", "");
-    return strangers(value, swagger.definitions[name] as Schema, path);
+    return findUnknownFields(value, swagger.definitions[name] as Schema, path);
   }
   if (Array.isArray(value)) {
     return value.flatMap((one, index) =>
-      strangers(one, schema["items"] as Schema, `${path}[${index}]`),
+      findUnknownFields(one, schema["items"] as Schema, `${path}[${index}]`),
     );
   }
   const parts = [schema, ...((schema["allOf"] as Schema[] | undefined) ?? [])].map((part) =>
@@ -156,7 +163,7 @@ function strangers(value: unknown, schema: Schema | undefined, path: string): re
   return Object.entries(value).flatMap(([key, held]) => {
     const known = (properties[key] as Schema | undefined) ?? open;
     if (known === undefined) return undocumented.has(key) ? [] : [`${path}.${key}`];
-    return strangers(held, known, `${path}.${key}`);
+    return findUnknownFields(held, known, `${path}.${key}`);
   });
 }
 

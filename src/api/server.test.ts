@@ -1,4 +1,7 @@
-/** Goal: the traps that the docker command falls into stay shut. How: raw bytes over a real unix socket. */
+/**
+ * Tests the protocol details on which the Docker CLI depends. Sends raw bytes over a real Unix
+ * socket.
+ */
 import { once } from "node:events";
 import { linkSync, statSync } from "node:fs";
 import { createServer } from "node:http";
@@ -20,14 +23,14 @@ afterEach(() => served.close());
 
 const close = "Host: x\r\nConnection: close\r\n\r\n";
 
-test("an error has exactly the content type application/json and docker's form", async () => {
+test("an error has Docker's format and the exact content type application/json", async () => {
   const bytes = await served.raw(`GET /v1.50/services/zzz HTTP/1.1\r\n${close}`);
   expect(bytes).toMatch(/^HTTP\/1\.1 404 Not Found\r\n/);
   expect(bytes).toMatch(/\r\ncontent-type: application\/json\r\n/i);
   expect(answerOf(bytes).text).toBe('{"message":"service zzz not found"}\n');
 });
 
-test("HEAD /_ping tells version, system and swarm, with no body", async () => {
+test("HEAD /_ping returns the version, OS and swarm headers without a body", async () => {
   const bytes = await served.raw(`HEAD /_ping HTTP/1.1\r\n${close}`);
   const { status, headers, text } = answerOf(bytes);
   expect({ status, text }).toEqual({ status: 200, text: "" });
@@ -44,7 +47,7 @@ test("HEAD /_ping tells version, system and swarm, with no body", async () => {
   });
 });
 
-test("GET /_ping answers OK", async () => {
+test("GET /_ping returns OK", async () => {
   const answer = await served.call("GET", "/v1.24/_ping");
   expect({ status: answer.status, text: answer.text }).toEqual({ status: 200, text: "OK" });
 });
@@ -57,10 +60,13 @@ const pings = [
   ["active", false, "active/worker"],
   ["active", true, "active/manager"],
 ] as const;
-test.each(pings)("the Swarm header of %s, control %s, is %s", async (state, control, header) => {
-  served.world.swarm = { ...served.world.swarm, state, controlAvailable: control };
-  expect((await served.call("HEAD", "/_ping")).headers.get("swarm")).toBe(header);
-});
+test.each(pings)(
+  "in state %s with control available %s, the Swarm header is %s",
+  async (state, control, header) => {
+    served.world.swarm = { ...served.world.swarm, state, controlAvailable: control };
+    expect((await served.call("HEAD", "/_ping")).headers.get("swarm")).toBe(header);
+  },
+);
 
 const versions = [
   ["/v1.24/version", 200, ""],
@@ -77,14 +83,14 @@ const versions = [
   ["/nothing", 404, "page not found"],
   ["/%zz", 400, "'/%zz' is not a valid url component"],
 ] as const;
-test.each(versions)("%s answers %s", async (path, status, message) => {
+test.each(versions)("%s returns %s", async (path, status, message) => {
   const answer = await served.call("GET", path);
   expect(answer.status).toBe(status);
   expect(answer.headers.get("content-type")).toBe("application/json");
   if (message !== "") expect(answer.json()).toEqual({ message });
 });
 
-test("a task always carries its container spec", async () => {
+test("a task always includes its container spec", async () => {
   const tasks = (await served.call("GET", "/v1.50/tasks")).json() as {
     Spec: { ContainerSpec: object };
   }[];
@@ -133,23 +139,26 @@ const notFound = [
   ["/secrets/zzz", "secret zzz not found"],
   ["/configs/zzz", "config zzz not found"],
 ] as const;
-test.each(notFound)("docker inspect goes on past %s: 404", async (path, message) => {
-  const answer = await served.call("GET", `/v1.50${path}`);
-  expect(answer.status).toBe(404);
-  expect(answer.json()).toEqual({ message });
-});
+test.each(notFound)(
+  "returns 404 for %s, so that docker inspect tries the next object type",
+  async (path, message) => {
+    const answer = await served.call("GET", `/v1.50${path}`);
+    expect(answer.status).toBe(404);
+    expect(answer.json()).toEqual({ message });
+  },
+);
 
 const refused = [
   ["POST", "/plugins/pull", "plugins/pull is not supported by this version of shoal"],
   ["DELETE", "/plugins/x", "DELETE plugins/{name} is not supported by this version of shoal"],
 ] as const;
-test.each(refused)("%s %s is refused by name", async (method, path, message) => {
+test.each(refused)("rejects %s %s with an error that names it", async (method, path, message) => {
   const answer = await served.call(method, `/v1.50${path}`);
   expect(answer.status).toBe(501);
   expect(answer.text).toContain(message);
 });
 
-test("an options refusal leaves nothing done", async () => {
+test("a request with a rejected option has no effect", async () => {
   const answer = await served.call("POST", "/services/create", {
     Name: "web",
     TaskTemplate: { ContainerSpec: { Image: "a" }, LogDriver: { Name: "syslog" } },
@@ -174,14 +183,14 @@ const bodies = [
     "cannot unmarshal number -1 into Go struct field ServiceSpec.Mode.Replicated.Replicas of type uint64",
   ],
 ] as const;
-test.each(bodies)("the body %s is a 400", async (body, message) => {
+test.each(bodies)("rejects the body %s with status 400", async (body, message) => {
   const answer = await served.call("POST", "/services/create", body);
   expect(answer.status).toBe(400);
   expect(answer.text).toContain(message);
   expect(served.world.calls).toEqual([]);
 });
 
-test("a body that is not said to be JSON is refused as docker does", async () => {
+test("rejects a body without a JSON content type, as Docker does", async () => {
   const bytes = await served.raw(
     "POST /swarm/unlock HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\n{}",
   );
@@ -190,7 +199,7 @@ test("a body that is not said to be JSON is refused as docker does", async () =>
   });
 });
 
-test("a body beyond the limit is refused", async () => {
+test("rejects a body that exceeds the size limit", async () => {
   const answer = await served.call("POST", "/networks/create", { Name: "x".repeat(2 ** 21) });
   expect(answer.status).toBe(400);
   expect(answer.text).toContain("longer than 2097152 bytes");
@@ -206,7 +215,7 @@ const wrongFilters = [
   ],
   ["/tasks?filters=%7B%22service%22%3A%5B%22up%22%5D%7D", "service up not found"],
 ] as const;
-test.each(wrongFilters)("%s is refused", async (path, message) => {
+test.each(wrongFilters)("rejects %s", async (path, message) => {
   const answer = await served.call("GET", path);
   expect([400, 404]).toContain(answer.status);
   expect(answer.json()).toEqual({ message });
@@ -243,7 +252,7 @@ test.each(namedFilters)("%s with %j lists %j", async (path, filters, expected) =
   expect(found.map((row) => row.Name)).toEqual(expected);
 });
 
-test("containers: running ones, all of them, by status, by label, a few", async () => {
+test("lists running containers by default, and supports all, status, label and limit", async () => {
   const states = async (query: string) =>
     ((await served.call("GET", `/containers/json${query}`)).json() as { Status: string }[]).map(
       ({ Status }) => Status,
@@ -258,7 +267,7 @@ test("containers: running ones, all of them, by status, by label, a few", async 
   expect(await states("?limit=1")).toEqual(["Up 6 seconds"]);
 });
 
-test("service create converts, keeps and answers 201", async () => {
+test("service create converts and stores the spec, and returns 201", async () => {
   const answer = await served.call("POST", "/v1.50/services/create", {
     Name: "web",
     TaskTemplate: { ContainerSpec: { Image: "a" } },
@@ -270,7 +279,7 @@ test("service create converts, keeps and answers 201", async () => {
   ]);
 });
 
-test("a rollback needs no spec, an update a version", async () => {
+test("a rollback needs no spec, and an update needs a version", async () => {
   await served.call("POST", "/services/web/update?version=12&rollback=previous", { Bad: 1 });
   expect(served.world.calls).toEqual([
     {
@@ -289,7 +298,7 @@ test("a rollback needs no spec, an update a version", async () => {
   });
 });
 
-test("?status=true adds the counts, nothing else does", async () => {
+test("includes the task counts only with ?status=true", async () => {
   const status = async (path: string) =>
     ((await served.call("GET", path)).json() as { ServiceStatus?: object }[])[0]?.ServiceStatus;
   expect(await status("/services?status=true")).toEqual({
@@ -300,7 +309,7 @@ test("?status=true adds the counts, nothing else does", async () => {
   expect(await status("/services")).toBeUndefined();
 });
 
-test("swarm init answers a JSON string, and the defaults are docker's", async () => {
+test("swarm init returns a JSON string and uses Docker's defaults", async () => {
   const answer = await served.call("POST", "/swarm/init", { AdvertiseAddr: "10.99.0.1" });
   expect(answer.text).toBe(`"${ids.node}"\n`);
   expect(served.world.calls[0]?.value).toEqual({
@@ -317,7 +326,7 @@ test("swarm init answers a JSON string, and the defaults are docker's", async ()
   });
 });
 
-test("swarm update keeps what it does not name and reads the rotations", async () => {
+test("swarm update keeps omitted fields and reads the rotation flags", async () => {
   const path = "/swarm/update?version=12&rotateWorkerToken=true&rotateManagerToken=false";
   await served.call("POST", path, { Dispatcher: { HeartbeatPeriod: 7e9 } });
   expect(served.world.calls[0]?.value).toEqual({
@@ -338,7 +347,7 @@ describe("a heartbeat period of 5 s", () => {
     return (served.world.calls.at(-1) as { value: { spec: unknown } }).value.spec;
   };
 
-  test("is set by an update that names it, and by no update that sends back what it read", async () => {
+  test("is set by an explicit update, but not by an update that sends back the inspected spec", async () => {
     const spec = await read();
     const { spec: before } = served.world.cluster;
     const heartbeat = { heartbeatPeriodNs: 5e9 };
@@ -356,7 +365,7 @@ describe("a heartbeat period of 5 s", () => {
     });
   });
 
-  test("is answered as it is once it is set, and docker info always says 5 s", async () => {
+  test("is reported exactly once it has been set, and docker info always reports 5 s", async () => {
     const { cluster } = served.world;
     const shown = async (): Promise<unknown> =>
       JSON.parse((await served.call("GET", "/info")).text).Swarm.Cluster.Spec.Dispatcher;
@@ -367,7 +376,7 @@ describe("a heartbeat period of 5 s", () => {
   });
 });
 
-test("Raft's times are fixed: others are refused, and taken as they are", async () => {
+test("rejects changes to Raft timing and accepts the current values", async () => {
   const { electionTick } = served.world.cluster.spec;
   const update = async (ElectionTick: number) =>
     await served.call("POST", "/swarm/update?version=12", { Raft: { ElectionTick } });
@@ -379,14 +388,14 @@ test("Raft's times are fixed: others are refused, and taken as they are", async 
   expect(init.status).toBe(501);
 });
 
-test("secrets of a node that is no manager are docker's 503", async () => {
+test("secret routes return Docker's 503 on a node that is not a manager", async () => {
   served.world.swarm = { ...served.world.swarm, state: "inactive", controlAvailable: false };
   const answer = await served.call("GET", "/secrets");
   expect(answer.status).toBe(503);
   expect(answer.text).toContain("This node is not a swarm manager.");
 });
 
-test("images load streams a line an image, and says a failure in the stream", async () => {
+test("image load streams one line per image and reports errors in the stream", async () => {
   const load = (body: string) =>
     served.raw(
       `POST /images/load?quiet=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: application/x-tar\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
@@ -405,7 +414,7 @@ test("images load streams a line an image, and says a failure in the stream", as
   expect(broken.json()).toMatchObject({ error: "invalid tar header" });
 });
 
-test("import takes repo, tag, changes and message", async () => {
+test("import accepts repo, tag, changes and message", async () => {
   const answer = await served.call(
     "POST",
     "/images/create?fromSrc=-&repo=x/y&tag=1&changes=CMD%20a&changes=ENV%20b%3Dc&message=hi&platform=",
@@ -440,7 +449,7 @@ test("info shows the proxies without their credentials", async () => {
   });
 });
 
-test("images are saved, and pruned by docker's filters", async () => {
+test("saves images, and prunes them according to Docker's filters", async () => {
   const saved = await served.call("GET", "/images/get?names=busybox&names=busybox:latest");
   expect([saved.status, saved.text]).toEqual([200, "busybox,busybox:latest"]);
   expect((await served.call("GET", "/images/zzz/get")).status).toBe(404);
@@ -473,7 +482,7 @@ test("images with slashes in their name are found, tagged and removed", async ()
   ]);
 });
 
-test("events of a name's beginning flush their headers at once and end with their client", async () => {
+test("an event stream filtered by name prefix flushes its headers immediately and ends when the client disconnects", async () => {
   served.world.events = [
     {
       type: "container",
@@ -494,7 +503,7 @@ test("events of a name's beginning flush their headers at once and end with thei
     socket.on("error", reject);
     socket.on("data", (chunk) => {
       seen += chunk.toString();
-      // One event came while the stream stays open; then the client goes.
+      // Disconnect after the first event has arrived on the open stream.
       if (!seen.includes("timeNano")) return;
       socket.destroy();
       resolve(seen);
@@ -507,7 +516,7 @@ test("events of a name's beginning flush their headers at once and end with thei
   await served.world.aborted;
 });
 
-test("a followed log has its headers before any line", async () => {
+test("a followed log sends its headers before the first line", async () => {
   const first = await new Promise<string>((resolve, reject) => {
     const socket = connect({ path: served.socketPath }, () =>
       socket.write("GET /services/web/logs?follow=1&stdout=1 HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -522,17 +531,17 @@ test("a followed log has its headers before any line", async () => {
   await served.world.aborted;
 });
 
-test("explain answers in the API's words", async () => {
+test("explain responds with the API's field names", async () => {
   const answer = await served.call("GET", "/shoal/v1/services/web/explain");
   expect(answer.json()).toMatchObject({
     Tasks: [{ TaskID: ids.pending, Reason: "no node has 8 CPUs free", Nodes: [{ Fits: false }] }],
   });
 });
 
-test("the socket has its mode, and a dead socket file is replaced", async () => {
+test("the socket has the configured mode, and a stale socket file is replaced", async () => {
   expect(statSync(served.socketPath).mode & 0o777).toBe(0o660);
   const path = join(served.folder, "old.sock");
-  // Closing a server removes the path that it bound, but not another name of the socket.
+  // Closing a server removes the path that it bound, but not a second link to the socket.
   const dead = createServer().listen(`${path}.bound`);
   await once(dead, "listening");
   linkSync(`${path}.bound`, path);
@@ -546,12 +555,12 @@ test("the socket has its mode, and a dead socket file is replaced", async () => 
   await server.listen({ path, mode: 0o600 });
   expect(statSync(path).mode & 0o777).toBe(0o600);
   await expect(server.listen({ path: served.socketPath, mode: 0o600 })).rejects.toThrow(
-    "another daemon answers there",
+    "another daemon is listening there",
   );
   await server.close();
 });
 
-test("a secret is shown without its data, a config with it", async () => {
+test("a secret is returned without its data, and a config with its data", async () => {
   const [secret] = (await served.call("GET", "/secrets")).json() as { Spec: object }[];
   expect(secret?.Spec).toEqual({ Name: "s1", Labels: { a: "b" } });
   const config = (await served.call("GET", "/configs/c2")).json() as { Spec: object };
@@ -569,7 +578,7 @@ test.each([
     'expanding config a failed: template: expansion:1: function "x" not defined',
   ],
   ["/configs/c1/update", { Name: "a" }, "invalid config version ''"],
-])("%s with %o is refused: %s", async (path, body, words) => {
+])("rejects %s with %o: %s", async (path, body, words) => {
   const answer = await served.call("POST", path, body);
   expect(answer.status).toBeGreaterThanOrEqual(400);
   expect((answer.json() as { message: string }).message).toContain(words);
@@ -581,14 +590,17 @@ const filters = [
   ["nodes", { role: { Manager: true } }, 1],
   ["nodes", { membership: { Accepted: true } }, null],
 ] as const;
-test.each(filters)("%s filtered by %j, the word that is printed", async (path, filter, count) => {
-  const query = `filters=${encodeURIComponent(JSON.stringify(filter))}`;
-  const found = (await served.call("GET", `/v1.50/${path}?${query}`)).json() as unknown[];
-  const all = (await served.call("GET", `/v1.50/${path}`)).json() as unknown[];
-  expect(found).toHaveLength(count ?? all.length);
-});
+test.each(filters)(
+  "filters %s by %j, spelled as the CLI prints it",
+  async (path, filter, count) => {
+    const query = `filters=${encodeURIComponent(JSON.stringify(filter))}`;
+    const found = (await served.call("GET", `/v1.50/${path}?${query}`)).json() as unknown[];
+    const all = (await served.call("GET", `/v1.50/${path}`)).json() as unknown[];
+    expect(found).toHaveLength(count ?? all.length);
+  },
+);
 
-test("OPTIONS is answered for any path", async () => {
+test("responds to OPTIONS for any path", async () => {
   const answer = await served.call("OPTIONS", "/v1.50/containers/json");
   expect({ status: answer.status, text: answer.text }).toEqual({ status: 200, text: "" });
 });

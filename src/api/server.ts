@@ -1,4 +1,4 @@
-/** The Engine API: one fastify application, answered on any number of sockets. */
+/** The Engine API server: one Fastify application that is served on any number of sockets. */
 
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -70,41 +70,44 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
 ];
 
 export interface ApiServer {
-  /** Opens one more socket. Throws ShoalError("unavailable") when the address cannot be had. `limitConnections` gets its server before the first connection. */
+  /**
+   * Adds a listener. Throws ShoalError("unavailable") if the address cannot be bound.
+   * `limitConnections` is called with the server before it accepts connections.
+   */
   listen(
-    where: UnixSocket | TcpSocket | OpenSocket,
+    endpoint: UnixSocket | TcpSocket | OpenSocket,
     limitConnections?: (server: Server) => void,
   ): Promise<void>;
   /** Serves a connection that another manager opened to forward requests. */
-  takeManager(connection: Duplex, nodeId: string): void;
+  serveManagerConnection(connection: Duplex, nodeId: string): void;
   /** Handles a request whose caller another server has authenticated. */
   handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
   /** Rejects unless `caller` may perform an operation that has no API route. */
   admit(caller: Caller, operation: Operation): Promise<void>;
   readonly routes: Pick<RouteTable, "list" | "match">;
-  /** Ends streams, lets running requests finish for a moment, closes every socket. */
+  /** Ends open streams, gives in-flight requests a short grace period, and closes all sockets. */
   close(): Promise<void>;
 }
 
-/** `route` is the pattern of the path; empty where there is none. */
-export type OnAnswered = (request: {
+/** A callback for completed requests. `route` is the path pattern, or empty if no route matched. */
+export type OnResponse = (request: {
   readonly method: string;
   readonly route: string;
   readonly status: number;
   readonly seconds: number;
 }) => void;
 
-/** The server of the API over `backend`; it listens nowhere yet. */
+/** Creates the API server for `backend`. It has no listeners until `listen` is called. */
 export function createApiServer(options: {
   readonly backend: Backend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
   readonly clock?: Pick<Clock, "now">;
-  /** Told of each request once its answer has left. */
-  readonly onAnswered?: OnAnswered | null;
+  /** Called for each request after its response has been sent. */
+  readonly onAnswered?: OnResponse | null;
 }): ApiServer {
   const closing = new AbortController();
-  // Every client that waits for something listens.
+  // Every streaming request adds a listener, so disable the leak warning.
   setMaxListeners(0, closing.signal);
   const { backend, log, acceptWebSocket } = options;
   const clock = options.clock ?? { now: () => Date.now() as InstantMs };
@@ -134,15 +137,15 @@ export function createApiServer(options: {
       void app.ready().then(() => entry.handle(request, response, caller)),
     admit: (caller, operation) => entry.admit(caller, operation),
     routes,
-    async listen(where, limitConnections = () => {}) {
+    async listen(endpoint, limitConnections = () => {}) {
       await app.ready();
       const prepare = (server: Server): void => {
         entry.attach(server, identifyClient);
         limitConnections(server);
       };
-      servers.push(await openListener(where, prepare, log));
+      servers.push(await openListener(endpoint, prepare, log));
     },
-    takeManager(connection, nodeId) {
+    serveManagerConnection(connection, nodeId) {
       // This server only parses one connection. Archives can take any amount of time to upload.
       const server = createServer({ requestTimeout: 0 });
       entry.attach(server, () => ({ kind: "manager", nodeId }));
@@ -174,9 +177,9 @@ function identifyClient(socket: Socket): Caller {
 
 function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
-    const cut = setTimeout(() => server.closeAllConnections(), closeGraceMs);
+    const forceCloseTimer = setTimeout(() => server.closeAllConnections(), closeGraceMs);
     server.close(() => {
-      clearTimeout(cut);
+      clearTimeout(forceCloseTimer);
       resolve();
     });
     server.closeIdleConnections();
@@ -190,12 +193,13 @@ function refuseSchema(): never {
 function createApplication(log: Log): FastifyInstance {
   const app = fastify({
     exposeHeadRoutes: false,
-    // Bodies are read by the handlers, with their own limits: archives have none.
+    // Handlers read the bodies and apply their own limits. Archives have no limit.
     bodyLimit: Number.MAX_SAFE_INTEGER,
     routerOptions: routerOptions,
     rewriteUrl: (request) => withoutVersion(request.url ?? "/"),
     frameworkErrors: (error, _request, reply) => sendFailure(reply, error, log),
-    // Compilers of schemas take a tenth of the daemon's start to load, and no route has a schema.
+    // No route has a schema, and loading the schema compilers would take a tenth of the daemon's
+    // startup time.
     schemaController: {
       compilersFactory: { buildValidator: refuseSchema, buildSerializer: refuseSchema },
     },
@@ -209,7 +213,7 @@ function createApplication(log: Log): FastifyInstance {
       .header("docker-experimental", "false")
       .header("ostype", "linux")
       .header("server", `Shoal/${productVersion} (linux)`);
-    // A body that nobody read to its end would block the next request of this connection.
+    // Drain any unread body, which would otherwise block the next request on this connection.
     reply.raw.once("finish", () => {
       if (!request.raw.readableEnded) request.raw.resume();
     });

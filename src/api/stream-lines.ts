@@ -1,11 +1,14 @@
-/** Work that is told line by line: a failure before the first line has its own status, a later one is the last line. */
+/**
+ * Streams the progress of an operation as JSON lines. An error before the first line sets the HTTP
+ * status. A later error is sent as the last line.
+ */
 
 import type { FastifyReply } from "fastify";
 import { failure, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import { openStream } from "./reply.ts";
 
-/** Streams `lines` as they come; `write` makes JSON of each, with its end. */
+/** Streams `lines` as they arrive. `write` serializes each one to JSON, including the newline. */
 export async function sendLines<T>(
   lines: AsyncIterable<T>,
   write: (line: T) => string,
@@ -14,9 +17,9 @@ export async function sendLines<T>(
 ): Promise<FastifyReply> {
   const reader = lines[Symbol.asyncIterator]();
   let next = await reader.next().catch((error: unknown) => {
-    // At a 401 docker's command asks for a password; dockerd does not send it that way.
-    const refused = error instanceof ShoalError && error.code === "unauthorized";
-    throw refused ? failure("internal", error.message, error) : error;
+    // Respond with 500 as dockerd does. A 401 would make the Docker CLI prompt for a password.
+    const isUnauthorized = error instanceof ShoalError && error.code === "unauthorized";
+    throw isUnauthorized ? failure("internal", error.message, error) : error;
   });
   const stream = openStream(reply, "application/json", signal);
   try {

@@ -90,7 +90,7 @@ export async function serveUpgrade(
     });
   } catch (error) {
     const known = error instanceof ShoalError;
-    if (!known) log.error({ error, url }, "a request met a bug");
+    if (!known) log.error({ error, url }, "an API request failed unexpectedly");
     // A refused handshake has its answer, which still has to leave.
     if (answered) return void (socket.writableEnded || socket.destroy());
     const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;

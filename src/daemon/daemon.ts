@@ -76,7 +76,7 @@ export async function startDaemon(
 
   const node = await openNode(
     environment,
-    (connection, peer) => api.takeManager(connection, peer.nodeId),
+    (connection, peer) => api.serveManagerConnection(connection, peer.nodeId),
     onFatal,
   );
   const { parts, swarm, registries, metrics, joiner, shutdown, dashboard } = node;

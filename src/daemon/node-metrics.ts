@@ -1,6 +1,6 @@
 /** The figures of this node for Prometheus, when its settings ask for them. */
 
-import type { OnAnswered } from "../api/server.ts";
+import type { OnResponse } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { BuildBackend } from "../backend/builds.ts";
 import type { Engine } from "../engine/engine.ts";
@@ -51,7 +51,7 @@ export class NodeMetrics {
     this.#options = options;
   }
 
-  readonly onAnswered: OnAnswered = (request) => this.#recorder.answered(request);
+  readonly onAnswered: OnResponse = (request) => this.#recorder.answered(request);
 
   /** Follows one manager at a time; null stops. */
   follow(manager: Manager | null): void {

@@ -62,10 +62,10 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const listed = limit > 0 ? shown.slice(0, limit) : shown;
       const summaries: unknown[] = [];
       const slices = new TimeSlices();
-      for (let at = 0; at < listed.length; at += summaryBatchSize) {
+      for (let offset = 0; offset < listed.length; offset += summaryBatchSize) {
         if (slices.isOver()) await slices.next();
         summaries.push(
-          ...(await Promise.all(listed.slice(at, at + summaryBatchSize).map(summarize))),
+          ...(await Promise.all(listed.slice(offset, offset + summaryBatchSize).map(summarize))),
         );
       }
       return sendJsonList(reply, summaries, (summary) => summary);

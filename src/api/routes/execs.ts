@@ -1,4 +1,4 @@
-/** Further programs in running containers: `docker exec`. */
+/** Routes for `docker exec`, which runs additional processes in a container. */
 
 import type { Exec, ExecRequest, TerminalSize } from "../../backend/containers.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
@@ -34,26 +34,27 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     { action: "exec", resource: "exec", forwarded: true },
     async (request) => {
       const { detach, size, expectsTerminal } = readStart(await request.json());
-      const { id, request: asked } = await execs.get(request.part("id"));
+      const { id, request: execRequest } = await execs.get(request.part("id"));
       if (detach) {
         await execs.start(id, null);
         return request.empty(200);
       }
-      // As in dockerd, the output of a terminal comes in frames for a client that does not say here that it has one.
-      const isRaw = asked.terminal && expectsTerminal;
+      // As in dockerd, terminal output is framed unless the start request also sets `Tty`.
+      const isRaw = execRequest.terminal && expectsTerminal;
       const client = request.open(streamContentType(isRaw, request.version));
       try {
-        const program = await execs.start(id, { size });
-        if (program === null) return void client.output.end();
-        const left = await connectStreams(
-          program,
+        const processStream = await execs.start(id, { size });
+        if (processStream === null) return void client.output.end();
+        const hasDetached = await connectStreams(
+          processStream,
           client,
-          parseDetachKeys(asked.detachKeys),
-          asked.terminal && !isRaw,
+          parseDetachKeys(execRequest.detachKeys),
+          execRequest.terminal && !isRaw,
         );
-        if (left) execs.detached(id);
+        if (hasDetached) execs.detached(id);
       } catch (error) {
-        // The answer has begun: docker's command prints what comes on the stream.
+        // The response has already started, so write the error to the stream, where the Docker CLI
+        // prints it.
         const text = Buffer.from(`${clientMessage(error)}\r\n`);
         client.output.end(isRaw ? text : frame(1, text));
       }
@@ -82,7 +83,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
 
 function readExec(body: unknown): ExecRequest {
   const fields = GoJsonReader.root(body, "container exec", "ExecOptions");
-  const read: ExecRequest = {
+  const parsed: ExecRequest = {
     command: fields.texts("Cmd"),
     terminal: fields.flag("Tty"),
     size: readConsoleSize(fields),
@@ -95,10 +96,11 @@ function readExec(body: unknown): ExecRequest {
     stdout: fields.flag("AttachStdout"),
     stderr: fields.flag("AttachStderr"),
   };
-  // Older clients say here what they say again at the start.
+  // Older clients send these fields here, but they are redundant with the path and the start
+  // request.
   fields.ignore("Detach", "Container");
   fields.done();
-  return read;
+  return parsed;
 }
 
 function readStart(body: unknown): {
@@ -107,18 +109,18 @@ function readStart(body: unknown): {
   readonly expectsTerminal: boolean;
 } {
   const fields = GoJsonReader.root(body, "exec start", "ExecStartOptions");
-  const read = {
+  const parsed = {
     detach: fields.flag("Detach"),
     size: readConsoleSize(fields),
     expectsTerminal: fields.flag("Tty"),
   };
   fields.done();
-  return read;
+  return parsed;
 }
 
 function writeExec(exec: Exec, version: string): object {
   const { id, containerId, request, state, pid } = exec;
-  // Clients of docker 20.10's API know one code for every program that could not be started.
+  // Up to API 1.41 (Docker 20.10), every failure to start the process has exit code 126.
   const exitCode = exec.startFailed && compareVersions(version, "1.41") <= 0 ? 126 : exec.exitCode;
   const [entrypoint = "", ...args] = request.command;
   return {

@@ -1,4 +1,4 @@
-/** Images of this node. */
+/** Routes for this node's images. */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { RemovedImage } from "../../backend/images.ts";
@@ -38,12 +38,14 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post("/images/load", { action: "import", resource: "image" }, async (request, reply) => {
     const signal = clientSignal(request, reply, context.closing);
-    const platform = platformsOf(request);
+    const platform = getPlatforms(request);
     const loaded = backend.images.load(bodyStream(request), platform)[Symbol.asyncIterator]();
     const first = loaded.next();
-    // A client that is answered earlier may stop sending.
+    // Wait for the first result before responding, because a client may stop uploading once it
+    // receives a response.
     await first.catch(() => {});
-    // Every failure stands in the stream, as in docker: clients look for it there alone.
+    // As in Docker, all errors are reported in the stream, which is the only place where clients
+    // look for them.
     const stream = openStream(reply, "application/json", signal);
     try {
       for (let next = await first; next.done !== true; next = await loaded.next()) {
@@ -75,7 +77,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
   });
 
   routes.get("/images/get", { action: "export", resource: "image" }, async (request, reply) => {
-    return sendSaved(getQuery(request).all("names"), request, reply, context);
+    return sendImageArchive(getQuery(request).all("names"), request, reply, context);
   });
 
   routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
@@ -87,10 +89,11 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     });
   });
 
-  // An image's name may hold slashes, so what is asked of it stands at the end of a wildcard.
+  // An image name may contain slashes, so match a wildcard and take the operation from its last
+  // segment.
   routes.get("/images/*", { action: "export", resource: "image" }, async (request, reply) => {
-    const { name, verb } = nameAndVerb(request);
-    const platform = platformOf(getQuery(request));
+    const { name, verb } = splitNameAndVerb(request);
+    const platform = getPlatform(getQuery(request));
     if (verb === "json") {
       const image = await backend.images.get(name, platform);
       const inspected = writeImage(image, (await backend.system.info()).storageDriver);
@@ -99,12 +102,12 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     if (verb === "history") {
       return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
     }
-    if (verb === "get") return sendSaved([name], request, reply, context);
+    if (verb === "get") return sendImageArchive([name], request, reply, context);
     return reply.callNotFound();
   });
 
   routes.post("/images/*", { action: "update", resource: "image" }, async (request, reply) => {
-    const { name, verb } = nameAndVerb(request);
+    const { name, verb } = splitNameAndVerb(request);
     if (verb === "push") {
       await requirePlatform(name, getQuery(request), context);
       return await pushRoute(name, request, reply, context);
@@ -122,24 +125,25 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     const removed = await backend.images.remove(pathParameter(request, "*"), {
       force: query.flag("force"),
       prune: !query.flag("noprune"),
-      platform: platformOf(query),
+      platform: getPlatform(query),
     });
     return sendJson(reply, removed.map(writeRemoved));
   });
 }
 
-/** Streams what `docker save` writes to a file. */
-async function sendSaved(
+/** Streams the archive for `docker save`. */
+async function sendImageArchive(
   names: readonly string[],
   request: FastifyRequest,
   reply: FastifyReply,
   { backend, closing, log }: ApiContext,
 ): Promise<FastifyReply> {
-  if (names.length === 0) throw failure("invalid", "no image was named");
+  if (names.length === 0) throw failure("invalid", "no image specified");
   const signal = clientSignal(request, reply, closing);
-  const platform = platformsOf(request);
+  const platform = getPlatforms(request);
   const archive = backend.images.save(names, platform)[Symbol.asyncIterator]();
-  // Until the first bytes are there, a failure still has its own status.
+  // Read the first chunk before sending the headers, so that an early error can still set the HTTP
+  // status.
   let next = await archive.next();
   const stream = openStream(reply, "application/x-tar", signal);
   try {
@@ -149,7 +153,7 @@ async function sendSaved(
     }
     stream.end();
   } catch (error) {
-    // A cut connection is the only way to say that the archive is not whole.
+    // Aborting the connection is the only way to signal that the archive is incomplete.
     log.warn({ error, names }, "saving images failed");
     reply.raw.destroy();
   } finally {
@@ -158,30 +162,35 @@ async function sendSaved(
   return reply;
 }
 
-/** A name stands for the image of one platform, so a push for another platform finds nothing. */
+/**
+ * Throws if the tagged image does not match the requested platform. Each tag refers to an image for
+ * a single platform.
+ */
 async function requirePlatform(name: string, query: Query, { backend }: ApiContext): Promise<void> {
-  const platform = platformOf(query);
+  const platform = getPlatform(query);
   if (platform === null) return;
   const tag = query.get("tag");
   if (tag === "") throw failure("invalid", "platform cannot be combined with a push of all tags");
   await backend.images.get(`${name}:${tag}`, platform);
 }
 
-function writeRemoved(one: RemovedImage): object {
-  return "untagged" in one ? { Untagged: one.untagged } : { Deleted: one.deleted };
+function writeRemoved(entry: RemovedImage): object {
+  return "untagged" in entry ? { Untagged: entry.untagged } : { Deleted: entry.deleted };
 }
 
-/** Returns the one platform that a request names, or null. */
-function platformOf(query: Query): string | null {
+/** Returns the single platform that a request specifies, or null. */
+function getPlatform(query: Query): string | null {
   const [text = "", other] = [...query.all("platform"), ...query.all("platforms")];
   if (other !== undefined) throw failure("invalid", "multiple platform parameters not supported");
   return readPlatform(text) || null;
 }
 
-/** Returns the platforms of a save or a load, separated by commas. API 1.52 allows more than one. */
-function platformsOf(request: FastifyRequest): string | null {
+/**
+ * Returns the platforms of a save or load as a comma-separated list. API 1.52 allows more than one.
+ */
+function getPlatforms(request: FastifyRequest): string | null {
   const query = getQuery(request);
-  if (!clientVersion(request.originalUrl).has("1.52")) return platformOf(query);
+  if (!clientVersion(request.originalUrl).has("1.52")) return getPlatform(query);
   return query.all("platform").map(readPlatform).join(",") || null;
 }
 
@@ -200,7 +209,10 @@ function readPlatform(text: string): string {
   }
 }
 
-function nameAndVerb(request: FastifyRequest): { readonly name: string; readonly verb: string } {
+function splitNameAndVerb(request: FastifyRequest): {
+  readonly name: string;
+  readonly verb: string;
+} {
   const path = pathParameter(request, "*");
   const at = path.lastIndexOf("/");
   return { name: path.slice(0, Math.max(at, 0)), verb: path.slice(at + 1) };

@@ -1,4 +1,4 @@
-/** Join tokens that users make. Shoal's own routes. */
+/** Routes for user-created join tokens. These are Shoal extensions to the Docker API. */
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -32,19 +32,19 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
       const fields = GoJsonReader.root(await readJson(request), "join-token create", "JoinToken");
       const role = fields.text("Role");
       if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);
-      const lifeNs = fields.number("ExpiresIn");
+      const ttlNs = fields.number("ExpiresIn");
       const availability = fields.text("Availability");
       const spec = {
         role,
-        expiresAt: lifeNs === 0 ? null : after(now(), lifeNs / nsPerMs),
+        expiresAt: ttlNs === 0 ? null : after(now(), ttlNs / nsPerMs),
         usesMax: fields.number("Uses") || null,
         labels: fields.textMap("Labels"),
         availability: availability === "" ? null : readAvailability(availability),
       } as const;
       fields.done();
-      const made = await backend.swarm.createJoinToken(spec);
-      // Told once, to who makes it.
-      return sendJson(reply, { ...writeToken(made, now()), Token: made.token }, 201);
+      const created = await backend.swarm.createJoinToken(spec);
+      // The token value is revealed only in this response.
+      return sendJson(reply, { ...writeToken(created, now()), Token: created.token }, 201);
     },
   );
 

@@ -1,4 +1,4 @@
-/** Networks of the swarm, and those of this node. */
+/** Routes for swarm networks and node-local networks. */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { NetworkName } from "../../backend/containers.ts";
@@ -38,7 +38,7 @@ import { clientVersion } from "../version.ts";
 const networkFilters = ["driver", "id", "label", "name", "scope", "type", "dangling"];
 
 const pruneFilters = ["until", "label", "label!"];
-/** Predefined networks that services may name. */
+/** The predefined networks that services can use. */
 const nodeNetworks = ["host", "bridge"];
 
 export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiContext): void {
@@ -51,11 +51,11 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     const all = [...swarm, ...local];
     const ids = all.map(({ id }) => id);
     const matchesId = await patternFilter(filters, "id", ids);
-    const matchesName = await patternFilter(filters, "name", all.map(nameOf));
+    const matchesName = await patternFilter(filters, "name", all.map(getNetworkName));
     const found = all.filter(
       (network) =>
         matchesId(network.id) &&
-        matchesName(nameOf(network)) &&
+        matchesName(getNetworkName(network)) &&
         networkMatches(network, filters) &&
         (used === null || (isCustom(network) && !used.has(network.id)) === dangling),
     );
@@ -84,7 +84,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       }
       const containers = await backend.containers.list();
       const status = clientVersion(request.originalUrl).has("1.52")
-        ? await statusOf(backend, network, containers)
+        ? await getNetworkStatus(backend, network, containers)
         : {};
       if (!swarm)
         return sendJson(reply, {
@@ -126,7 +126,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     async (request, reply) => {
       const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
       const { id, warning } = await backend.networks.create(spec);
-      // The docker command does not print the warnings of this route.
+      // Also log the warning, because the Docker CLI does not print it for this route.
       if (warning !== "") log.warn({ network: spec.name }, warning);
       return sendJson(reply, { Id: id, Warning: warning }, 201);
     },
@@ -152,8 +152,13 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
         "ConnectRequest",
       );
       const container = fields.text("Container");
-      const { id, name } = await namesToConnect(backend, pathParameter(request, "id"), container);
-      const settings = fields.object("EndpointConfig") ?? new GoJsonReader(null, noPlace);
+      const { id, name } = await resolveNetworkToConnect(
+        backend,
+        pathParameter(request, "id"),
+        container,
+      );
+      const settings =
+        fields.object("EndpointConfig") ?? new GoJsonReader(null, endpointConfigLocation);
       const endpoint = { ...readEndpoint(name, settings), networkId: id };
       fields.done();
       await backend.containers.control.connect(container, endpoint);
@@ -173,7 +178,11 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       const container = fields.text("Container");
       const force = fields.flag("Force");
       fields.done();
-      const network = await networkToLeave(backend, pathParameter(request, "id"), container);
+      const network = await resolveNetworkToDisconnect(
+        backend,
+        pathParameter(request, "id"),
+        container,
+      );
       await backend.containers.control.disconnect(container, network, force);
       return sendEmpty(reply, 200);
     },
@@ -189,9 +198,15 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
   );
 }
 
-const noPlace = { operation: "network connect", type: "ConnectRequest", path: "EndpointConfig" };
+const endpointConfigLocation = {
+  operation: "network connect",
+  type: "ConnectRequest",
+  path: "EndpointConfig",
+};
 
-/** Containers are on these from their start, or never. */
+/**
+ * Rejects the `host` and `none` networks, which can be selected only when a container is created.
+ */
 function requireConnectable({ driver }: LocalNetwork): void {
   if (driver === "host") {
     throw failure(
@@ -208,7 +223,7 @@ function requireConnectable({ driver }: LocalNetwork): void {
 }
 
 /** Returns the `Status` field. A worker does not know the allocations on a swarm network, so it reports none. */
-async function statusOf(
+async function getNetworkStatus(
   backend: Backend,
   network: Network | LocalNetwork,
   containers: readonly Container[],
@@ -224,10 +239,11 @@ async function statusOf(
 }
 
 /**
- * Returns the network that a container is to join. The id is empty if this node does not know the network: the engine then asks
- * the managers or, for a stopped container, looks for it again at the start.
+ * Resolves the network that a container will join. The ID is empty if this node does not know the
+ * network. In that case the engine queries the managers or, for a stopped container, resolves the
+ * name when the container starts.
  */
-async function namesToConnect(
+async function resolveNetworkToConnect(
   backend: Backend,
   reference: string,
   container: string,
@@ -248,8 +264,11 @@ async function namesToConnect(
   return { id: network.id, name: network.spec.name };
 }
 
-/** The network that a container is to leave; a worker may know it from the container alone. */
-async function networkToLeave(
+/**
+ * Resolves the network that a container will leave. A worker may know the network only from the
+ * container's endpoints.
+ */
+async function resolveNetworkToDisconnect(
   backend: Backend,
   reference: string,
   container: string,
@@ -259,15 +278,15 @@ async function networkToLeave(
     return { id: network.id, name: isSwarmNetwork(network) ? network.spec.name : network.name };
   } catch (error) {
     const { host } = await backend.containers.get(container).catch(() => ({ host: undefined }));
-    const left = host?.endpoints.find(
+    const endpoint = host?.endpoints.find(
       ({ networkId, networkName }) => networkId === reference || networkName === reference,
     );
-    if (left === undefined) throw error;
-    return { id: left.networkId, name: left.networkName };
+    if (endpoint === undefined) throw error;
+    return { id: endpoint.networkId, name: endpoint.networkName };
   }
 }
 
-/** Removes networks that nothing uses, of this node and of the swarm; answers their names. */
+/** Removes unused local and swarm networks, and returns their names. */
 async function prune(
   backend: Backend,
   filters: Filters,
@@ -275,51 +294,51 @@ async function prune(
 ): Promise<readonly string[]> {
   const untilNs = parseTimestamp("until", pruneUntil(filters), now);
   const deleted: string[] = [];
-  const own = (await backend.networks.local()).flatMap(({ asked, createdAtMs, id }) =>
+  const localCandidates = (await backend.networks.local()).flatMap(({ asked, createdAtMs, id }) =>
     asked === undefined ? [] : [{ id, createdAtMs, labels: asked.labels, name: asked.name }],
   );
-  // Workers know some of the swarm's networks, and may remove none.
+  // Only managers can remove swarm networks, although workers know some of them.
   const swarm = backend.system.swarm().controlAvailable ? await backend.networks.list() : [];
-  const theirs = swarm.flatMap(({ id, meta, spec: { ingress, labels, name } }) =>
+  const swarmCandidates = swarm.flatMap(({ id, meta, spec: { ingress, labels, name } }) =>
     ingress ? [] : [{ id, createdAtMs: meta.createdAt, labels, name }],
   );
-  for (const { createdAtMs, id, labels, name } of [...own, ...theirs]) {
+  for (const { createdAtMs, id, labels, name } of [...localCandidates, ...swarmCandidates]) {
     const isTooNew = untilNs !== null && BigInt(createdAtMs) * 1_000_000n >= untilNs;
-    const isSpared = filters.has("label!") && matchesLabels(filters, "label!", labels);
-    if (isTooNew || isSpared || !matchesLabels(filters, "label", labels)) continue;
+    const isExcluded = filters.has("label!") && matchesLabels(filters, "label!", labels);
+    if (isTooNew || isExcluded || !matchesLabels(filters, "label", labels)) continue;
     try {
       await backend.networks.remove(id);
       deleted.push(name);
     } catch (error) {
-      // In use, or removed by somebody else meanwhile.
-      const stays = error instanceof ShoalError && expectedRefusals.has(error.code);
-      if (!stays) throw error;
+      // Skip networks that are in use or were removed concurrently.
+      const isExpected = error instanceof ShoalError && expectedErrorCodes.has(error.code);
+      if (!isExpected) throw error;
     }
   }
   return deleted;
 }
-const expectedRefusals: ReadonlySet<ErrorCode> = new Set([
+const expectedErrorCodes: ReadonlySet<ErrorCode> = new Set([
   "failed-precondition",
   "forbidden",
   "not-found",
 ]);
 
-/** Made by a user: docker's own networks are never dangling. */
+/** Returns whether a user created the network. Predefined networks never count as dangling. */
 function isCustom(network: Network | LocalNetwork): boolean {
   return isSwarmNetwork(network) ? !network.spec.ingress : network.asked !== undefined;
 }
 
-function nameOf(network: Network | LocalNetwork): string {
+function getNetworkName(network: Network | LocalNetwork): string {
   return isSwarmNetwork(network) ? network.spec.name : network.name;
 }
 
 function networkMatches(network: Network | LocalNetwork, filters: Filters): boolean {
   if (filters.size === 0) return true;
   const swarm = isSwarmNetwork(network);
-  const asked = swarm ? network.spec : network.asked;
+  const spec = swarm ? network.spec : network.asked;
   return (
     matchesExactly(filters, "driver", swarm ? network.spec.driver : network.driver) &&
-    matchesLabels(filters, "label", asked?.labels ?? {}) &&
+    matchesLabels(filters, "label", spec?.labels ?? {}) &&
     matchesExactly(filters, "scope", swarm ? "swarm" : "local") &&
     matchesExactly(filters, "type", isCustom(network) ? "custom" : "builtin")
   );

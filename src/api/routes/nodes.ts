@@ -1,4 +1,4 @@
-/** The nodes of the swarm. */
+/** Routes for swarm nodes. */
 
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { nodeLoadsPath } from "../../backend/nodes.ts";
@@ -23,7 +23,7 @@ import type { RouteTable } from "../route-table.ts";
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
 export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
-  const writer = (managers: readonly ManagerStatus[]) => {
+  const createNodeWriter = (managers: readonly ManagerStatus[]) => {
     const { cluster } = backend.system.swarm();
     return (node: Node) =>
       writeNode(
@@ -34,13 +34,13 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   };
 
   routes.get("/nodes", { action: "list", resource: "node" }, async (request, reply) => {
-    const given = parseFilters(getQuery(request).get("filters"), nodeFilters);
-    const filters = lowercaseFilter(lowercaseFilter(given, "role"), "membership");
+    const rawFilters = parseFilters(getQuery(request).get("filters"), nodeFilters);
+    const filters = lowercaseFilter(lowercaseFilter(rawFilters, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
     const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
     const found = nodes.filter((node) => nodeMatches(node, filters));
-    return sendJsonList(reply, found, writer(managers));
+    return sendJsonList(reply, found, createNodeWriter(managers));
   });
 
   routes.get(nodeLoadsPath, { action: "stats", resource: "node" }, async (_request, reply) => {
@@ -55,10 +55,11 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     "/shoal/v1/nodes/forecast",
     { action: "simulate", resource: "node" },
     async (request, reply) => {
-      const lost = getQuery(request).all("without");
-      if (lost.length === 0) throw failure("invalid", "without: name the nodes to do without");
+      const lostNodes = getQuery(request).all("without");
+      if (lostNodes.length === 0)
+        throw failure("invalid", "without: specify the nodes whose loss to simulate");
       const { keepsMajority, tasks } = await backend.nodes.forecast(
-        lost,
+        lostNodes,
         clientSignal(request, reply, closing),
       );
       const write = (task: (typeof tasks)[number]) => ({
@@ -78,7 +79,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
 
   routes.get("/nodes/:id", { action: "inspect", resource: "node" }, async (request, reply) => {
     const node = await backend.nodes.get(pathParameter(request, "id"));
-    return sendJson(reply, writer(await backend.nodes.managers())(node));
+    return sendJson(reply, createNodeWriter(await backend.nodes.managers())(node));
   });
 
   routes.post(
@@ -98,7 +99,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   });
 }
 
-/** `label` asks for the labels of the engine, `node.label` for those of the node, as in docker. */
+/** As in Docker, `label` matches engine labels and `node.label` matches node labels. */
 function nodeMatches(node: Node, filters: Filters): boolean {
   return (
     matchesPrefix(filters, "id", node.id) &&
@@ -106,7 +107,7 @@ function nodeMatches(node: Node, filters: Filters): boolean {
     matchesLabels(filters, "label", node.description?.engineLabels ?? {}) &&
     matchesLabels(filters, "node.label", node.spec.labels) &&
     matchesExactly(filters, "role", node.role) &&
-    // Every node with a valid token is accepted: there are no pending members.
+    // Every node with a valid token is accepted, so there are no pending members.
     matchesExactly(filters, "membership", "accepted")
   );
 }

@@ -1,4 +1,7 @@
-/** Shoal's own paths about placement: where tasks would go, which would move to level the nodes, and the order to move them. */
+/**
+ * Shoal's placement extensions to the Docker API: simulate the placement of a service, plan a
+ * rebalance, and start a rebalance.
+ */
 
 import type { RebalanceView } from "../../backend/services.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
@@ -24,14 +27,20 @@ export function placementRoutes(routes: RouteTable, { backend }: ApiContext): vo
   );
   const path = "/shoal/v1/placement/rebalance";
   routes.get(path, { action: "simulate", resource: "service" }, async (request, reply) =>
-    sendJson(reply, write(await backend.placement.rebalancePlan(getQuery(request).all("service")))),
+    sendJson(
+      reply,
+      writeRebalance(await backend.placement.rebalancePlan(getQuery(request).all("service"))),
+    ),
   );
   routes.post(path, { action: "rebalance", resource: "service" }, async (request, reply) =>
-    sendJson(reply, write(await backend.placement.rebalance(getQuery(request).all("service")))),
+    sendJson(
+      reply,
+      writeRebalance(await backend.placement.rebalance(getQuery(request).all("service"))),
+    ),
   );
 }
 
-function write({ moves, moving, isAsked }: RebalanceView): object {
+function writeRebalance({ moves, moving, isAsked }: RebalanceView): object {
   return {
     Moves: moves.map((move) => ({
       TaskID: move.taskId,

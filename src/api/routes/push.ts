@@ -1,4 +1,4 @@
-/** POST /images/{name}/push. */
+/** Handles `POST /images/{name}/push`. */
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { PullProgress, PushedTag } from "../../model/registry.ts";
 import type { ApiContext } from "../context.ts";
@@ -6,7 +6,7 @@ import { writeProgress } from "../convert/progress.ts";
 import { clientSignal } from "../reply.ts";
 import { getQuery } from "../request.ts";
 import { sendLines } from "../stream-lines.ts";
-import { credentialsOf } from "./registry.ts";
+import { getCredentials } from "./registry.ts";
 
 export async function pushRoute(
   name: string,
@@ -18,7 +18,7 @@ export async function pushRoute(
   const lines = backend.registry.push({
     name,
     tag: getQuery(request).get("tag") || null,
-    credentials: credentialsOf(request),
+    credentials: getCredentials(request),
     signal,
   });
   return await sendLines(lines, writeLine, signal, reply);
@@ -26,7 +26,7 @@ export async function pushRoute(
 
 function writeLine(line: PullProgress | PushedTag): string {
   if (!("digest" in line)) return writeProgress(line);
-  // Read by commands that sign what they have pushed.
+  // Clients read these fields to sign the pushed image.
   const aux = { Tag: line.tag, Digest: line.digest, Size: line.size };
   return `${JSON.stringify({ progressDetail: {}, aux })}\n`;
 }

@@ -1,4 +1,7 @@
-/** Goal: docker pull, login, search and the pinning of services find what they read. How: requests over a real socket. */
+/**
+ * Tests the responses for pull, push, login, search and digest pinning of services. Sends requests
+ * over a real socket.
+ */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type Served, serve } from "../testing/serve.ts";
 
@@ -22,7 +25,7 @@ const ask = (method: string, path: string, authorization: string) =>
     `${method} ${path} HTTP/1.1\r\nHost: x\r\nX-Registry-Auth: ${authorization}\r\nConnection: close\r\n\r\n`,
   );
 
-test("a pull tells its lines as docker's command reads them", async () => {
+test("a pull streams progress in the format that the Docker CLI expects", async () => {
   const answer = await ask("POST", "/v1.50/images/create?fromImage=x&tag=latest", header);
   expect(answer).toContain('{"status":"Pulling from library/x","progressDetail":{},"id":"latest"}');
   expect(answer).toContain('"progressDetail":{"current":500000,"total":2000000}');
@@ -32,7 +35,7 @@ test("a pull tells its lines as docker's command reads them", async () => {
   expect(served.world.calls).toEqual([{ name: "registry.pull", value: request }]);
 });
 
-test("a refusal before the first line has its status, a later one is a line", async () => {
+test("an error before any output sets the HTTP status, and a later one is sent in the stream", async () => {
   const refused = await served.call("POST", "/images/create?fromImage=unknown&tag=1");
   expect(refused.status).toBe(404);
   expect(refused.json()).toEqual({ message: "pull access denied for unknown" });
@@ -43,12 +46,12 @@ test("a refusal before the first line has its status, a later one is a line", as
   );
 });
 
-test.each(["e30=", "rubbish!", "bnVsbA"])("%s names nobody", async (authorization) => {
+test.each(["e30=", "rubbish!", "bnVsbA"])("%s contains no credentials", async (authorization) => {
   await ask("POST", "/images/create?fromImage=x&tag=latest", authorization);
   expect(served.world.calls).toMatchObject([{ value: { credentials: null } }]);
 });
 
-test("what a name stands for, for the pinning of services", async () => {
+test("resolves an image name to its digest, so that a service can be pinned", async () => {
   const answer = await served.call("GET", "/v1.50/distribution/127.0.0.1:5000/a/web:1/json");
   expect(answer.json()).toEqual({
     Descriptor: {
@@ -64,14 +67,14 @@ test("what a name stands for, for the pinning of services", async () => {
   expect((await served.call("GET", "/distribution/unknown/json")).status).toBe(404);
 });
 
-test("a login", async () => {
+test("logs in to a registry", async () => {
   const answer = await served.call("POST", "/auth", auth);
   expect(answer.json()).toEqual({ IdentityToken: "", Status: "Login Succeeded" });
   expect(served.world.calls).toEqual([{ name: "registry.login", value: credentials }]);
   expect((await served.call("POST", "/auth", {})).status).toBe(400);
 });
 
-test("a search with its filters", async () => {
+test("applies the filters of a search", async () => {
   const filters = encodeURIComponent(JSON.stringify({ stars: ["3"], "is-official": ["true"] }));
   const answer = await served.call("GET", `/images/search?term=redis&filters=${filters}`);
   expect(answer.json()).toEqual([
@@ -89,7 +92,7 @@ test("a search with its filters", async () => {
   expect((await served.call("GET", "/images/search?term=redis&limit=101")).status).toBe(400);
 });
 
-test("a service keeps what its nodes show the registry, and nobody reads it", async () => {
+test("a service stores its registry credentials but never returns them", async () => {
   const body = JSON.stringify({
     Name: "web",
     TaskTemplate: { ContainerSpec: { Image: "reg:5000/a" } },
@@ -115,7 +118,7 @@ test("a service keeps what its nodes show the registry, and nobody reads it", as
   expect(refused.text).toContain("unsupported registryAuthFrom value");
 });
 
-test("a push tells its lines, and the digest for who signs it", async () => {
+test("a push streams progress and reports the digest for signing", async () => {
   const answer = await ask("POST", "/v1.50/images/reg:5000/a/b/push?tag=v1", header);
   expect(answer).toContain('{"status":"The push refers to repository [reg:5000/a/b]"}');
   expect(answer).toContain(`"aux":{"Tag":"v1","Digest":"sha256:${"5".repeat(64)}","Size":528}`);
@@ -125,7 +128,7 @@ test("a push tells its lines, and the digest for who signs it", async () => {
   expect(refused.text).toContain('"error":"An image does not exist locally with the tag: none"');
 });
 
-test("a push for one platform needs one tag", async () => {
+test("a push for a specific platform requires a tag", async () => {
   const answer = await served.call("POST", "/images/a/push?platform=linux/arm64");
   expect([answer.status, answer.text]).toEqual([400, expect.stringContaining("all tags")]);
 });

@@ -1,4 +1,4 @@
-/** Routes that use registries: pull, login, search, and resolving a name. */
+/** Routes that access registries: pull, login, search, and image name resolution. */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { failure } from "../../lib/errors.ts";
@@ -26,7 +26,7 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
     return sendJson(reply, { IdentityToken: identityToken, Status: "Login Succeeded" });
   });
 
-  // Asked before every service create and update, which then pins the image to the digest.
+  // The Docker CLI calls this before it creates or updates a service, to pin the image to a digest.
   routes.get(
     "/distribution/*",
     { action: "resolve", resource: "registry" },
@@ -35,7 +35,7 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
       if (!path.endsWith("/json")) return reply.callNotFound();
       const name = path.slice(0, -"/json".length);
       const signal = clientSignal(request, reply, context.closing);
-      const found = await registry.distribution(name, credentialsOf(request), signal);
+      const found = await registry.distribution(name, getCredentials(request), signal);
       return sendJson(reply, {
         Descriptor: found.descriptor,
         Platforms: found.platforms.map(writePlatform),
@@ -55,31 +55,31 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
     const filters = parseFilters(query.get("filters"), ["is-automated", "is-official", "stars"]);
     const official = booleanFilter(filters, "is-official");
     const automated = booleanFilter(filters, "is-automated");
-    const stars = Math.max(0, ...(filters.get("stars") ?? []).map(starsOf));
+    const stars = Math.max(0, ...(filters.get("stars") ?? []).map(parseStars));
     const signal = clientSignal(request, reply, context.closing);
     const term = query.get("term");
-    const found = await registry.search(term, limit, credentialsOf(request), signal);
-    const fitting = found.filter(
-      (one) =>
-        (official === null || one.official === official) &&
-        // Docker Hub builds nothing by itself any more.
+    const found = await registry.search(term, limit, getCredentials(request), signal);
+    const matching = found.filter(
+      (result) =>
+        (official === null || result.official === official) &&
+        // Docker Hub no longer reports automated builds, so this filter matches nothing.
         automated !== true &&
-        one.stars >= stars,
+        result.stars >= stars,
     );
     return sendJson(
       reply,
-      fitting.map((one) => ({
-        star_count: one.stars,
-        is_official: one.official,
-        name: one.name,
+      matching.map((result) => ({
+        star_count: result.stars,
+        is_official: result.official,
+        name: result.name,
         is_automated: false,
-        description: one.description,
+        description: result.description,
       })),
     );
   });
 }
 
-/** POST /images/create?fromImage=. */
+/** Handles `POST /images/create` with `fromImage`, which pulls an image. */
 export async function pullRoute(
   request: FastifyRequest,
   reply: FastifyReply,
@@ -91,14 +91,14 @@ export async function pullRoute(
     name: query.get("fromImage"),
     tag: query.get("tag") || null,
     platform: query.get("platform") || null,
-    credentials: credentialsOf(request),
+    credentials: getCredentials(request),
     signal,
   });
   return await sendLines(lines, writeProgress, signal, reply);
 }
 
-/** The credentials of X-Registry-Auth; null where nobody is named. */
-export function credentialsOf(request: FastifyRequest): RegistryCredentials | null {
+/** Returns the credentials from X-Registry-Auth, or null for an anonymous request. */
+export function getCredentials(request: FastifyRequest): RegistryCredentials | null {
   return readRegistryAuth(getRegistryAuth(request));
 }
 
@@ -106,7 +106,7 @@ function writePlatform({ os, architecture, variant }: Platform): object {
   return { architecture, os, ...(variant === "" ? {} : { variant }) };
 }
 
-function starsOf(text: string): number {
+function parseStars(text: string): number {
   if (!/^\d+$/.test(text)) throw failure("invalid", `invalid filter 'stars=${text}'`);
   return Number(text);
 }

@@ -1,4 +1,7 @@
-/** Secrets and configs: files of the swarm. The two differ in their words, and in that a secret's data is never shown. */
+/**
+ * Routes for secrets and configs. They behave identically, except that the data of a secret is
+ * never returned.
+ */
 
 import type { Secret } from "../../model/secret.ts";
 import { type ApiContext, requireManager } from "../context.ts";
@@ -69,7 +72,7 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
   }
 }
 
-/** `name` is the beginning of a name, `names` a whole one (moby daemon/cluster/filters.go). */
+/** `name` matches a prefix, and `names` matches exactly. See daemon/cluster/filters.go in moby. */
 function fileMatches(row: Secret, filters: Filters): boolean {
   return (
     matchesPrefix(filters, "id", row.id) &&

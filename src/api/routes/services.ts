@@ -1,4 +1,4 @@
-/** Services, and why their tasks are where they are. */
+/** Routes for services, including the explanation of their task placement. */
 
 import type { FastifyRequest } from "fastify";
 import type { TaskExplanation } from "../../backend/services.ts";
@@ -40,15 +40,17 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), serviceFilters);
     const all = await backend.services.list();
-    const services = await runInSlices(filterInSteps(all, (one) => serviceMatches(one, filters)));
+    const services = await runInSlices(
+      filterInSteps(all, (service) => serviceMatches(service, filters)),
+    );
     const counts = query.flag("status")
       ? await backend.services.counts(services.map(({ id }) => id))
       : null;
-    const none = { running: 0, desired: 0, completed: 0 };
+    const zeroCounts = { running: 0, desired: 0, completed: 0 };
     const defaults = query.flag("insertDefaults");
     return sendJsonList(reply, services, (service) =>
       writeService(service, {
-        counts: counts === null ? null : (counts.get(service.id) ?? none),
+        counts: counts === null ? null : (counts.get(service.id) ?? zeroCounts),
         defaults,
       }),
     );
@@ -83,18 +85,18 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
       const body = await readJson(request);
       const version = versionParameter(query, "service");
       const rollback = readRollback(query.get("rollback"));
-      // With a rollback docker's command sends the present spec along; it counts for nothing.
+      // For a rollback, the Docker CLI also sends the current spec, which is ignored.
       const spec = rollback ? null : readServiceSpec(body, "service update");
       if (spec !== null && getLogPatterns(spec.task.logDriver).length > 0) {
         const stored = await backend.services.get(pathParameter(request, "id"));
         await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
       }
-      const wanted = spec === null ? null : withRegistryAuth(spec, request);
-      const answer = await backend.services.update(pathParameter(request, "id"), version, wanted, {
+      const newSpec = spec === null ? null : withRegistryAuth(spec, request);
+      const result = await backend.services.update(pathParameter(request, "id"), version, newSpec, {
         rollback,
         registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
       });
-      return sendJson(reply, { Warnings: answer.warnings });
+      return sendJson(reply, { Warnings: result.warnings });
     },
   );
 
@@ -143,7 +145,7 @@ function serviceMatches(service: Service, filters: Filters): boolean {
   );
 }
 
-/** The nodes that pull the image ask its registry with what the client sent along. */
+/** Stores the client's registry credentials in the spec, so that nodes can pull the image. */
 function withRegistryAuth(spec: ServiceSpec, request: FastifyRequest): ServiceSpec {
   const registryAuth = getRegistryAuth(request);
   const { task } = spec;

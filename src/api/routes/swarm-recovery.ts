@@ -1,4 +1,7 @@
-/** After a disaster: a preview of a swarm with one manager, and the swarm's backup and its way back. Shoal's own routes. */
+/**
+ * Shoal's disaster recovery extensions to the Docker API: preview a recovery with a single manager,
+ * back up the swarm, and restore it.
+ */
 
 import type { RecoveryPreview } from "../../backend/swarm.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -16,7 +19,8 @@ export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext)
       sendJson(reply, writeRecovery(await backend.swarm.recoveryPreview())),
   );
 
-  // Secrets leave here: a proxy that lets everybody read lets GET through.
+  // This route uses POST because a backup contains secrets, and read-only API proxies allow GET
+  // requests.
   routes.post(
     "/shoal/v1/swarm/backup",
     { action: "administer", resource: "swarm" },

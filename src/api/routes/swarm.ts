@@ -1,4 +1,4 @@
-/** The swarm: init, join, leave, inspect, update, unlock. */
+/** Routes for swarm init, join, leave, inspect, update and unlock. */
 
 import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
@@ -79,7 +79,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
   );
 }
 
-/** As Go's strconv.ParseBool reads it. */
+/** Parses a boolean like Go's strconv.ParseBool. An empty value is false. */
 function strictFlag(query: Query, name: string): boolean {
   const text = query.get(name);
   if (["", "0", "f", "F", "false", "FALSE", "False"].includes(text)) return false;

@@ -8,7 +8,7 @@ beforeEach(async () => {
 });
 afterEach(() => served.close());
 
-test("system df tells what containers keep, also when one is removed meanwhile", async () => {
+test("system df reports container sizes, even if a container is removed concurrently", async () => {
   const [container] = served.world.containers;
   if (container !== undefined) served.world.containers.push({ ...container, id: removedMeanwhile });
   const { Containers } = (await served.call("GET", "/system/df")).json() as {
@@ -17,7 +17,7 @@ test("system df tells what containers keep, also when one is removed meanwhile",
   expect(Containers.map(({ SizeRw }) => SizeRw)).toEqual([5, 5, undefined]);
 });
 
-test("system df tells of the kinds that are asked for", async () => {
+test("system df reports only the requested object types", async () => {
   const kinds = async (query: string) => {
     const answer = (await served.call("GET", `/system/df${query}`)).json() as object;
     return Object.entries(answer).flatMap(([name, value]) => (Array.isArray(value) ? [name] : []));
@@ -29,7 +29,7 @@ test("system df tells of the kinds that are asked for", async () => {
   });
 });
 
-test("events are found by the beginning of those that say more", async () => {
+test("the event filter matches actions with details by prefix", async () => {
   const event = { type: "container", scope: "local", attributes: {}, timeNs: 1n } as const;
   const actions = ["health_status: healthy", "exec_create: sh", "exec_die", "die"];
   served.world.events.push(...actions.map((action) => ({ ...event, actorId: "1", action })));

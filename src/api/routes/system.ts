@@ -1,4 +1,4 @@
-/** Ping, version, info, events. */
+/** Routes for ping, version, info, events and dashboard sign-in. */
 
 import type { FastifyReply } from "fastify";
 import { failure } from "../../lib/errors.ts";
@@ -21,7 +21,7 @@ import { getQuery } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
-/** Filters that name an object of their type, by id or name. */
+/** The filters that select an object of a specific type by ID or name. */
 const objectFilters = [
   "config",
   "container",
@@ -35,7 +35,7 @@ const objectFilters = [
   "volume",
 ] as const;
 const eventFilters = ["event", "label", "scope", "type", ...objectFilters];
-/** Events that say more behind a colon: `health_status: healthy`. */
+/** The actions that have details after a colon, such as `health_status: healthy`. */
 const detailedEvents = ["exec_create", "exec_start", "health_status"];
 
 /** The formats in which a client may request events with the Accept header. */
@@ -98,8 +98,8 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
       stopped: containers.length - active.length,
       images: images.filter((image) => !isBuildCache(image)).length,
     };
-    const written = writeInfo(info, backend.system.swarm(), counts, clock.now());
-    return sendJson(reply, infoForVersion(written, clientVersion(request.originalUrl)));
+    const json = writeInfo(info, backend.system.swarm(), counts, clock.now());
+    return sendJson(reply, infoForVersion(json, clientVersion(request.originalUrl)));
   });
 
   routes.get("/events", { action: "watch", resource: "event" }, async (request, reply) => {
@@ -127,8 +127,9 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
     const stream = openStream(reply, format, signal);
     try {
       for await (const event of events) {
-        const isKnown = version.has("1.46") || event.type !== "image" || event.action !== "create";
-        if (isKnown && eventMatches(event, filters)) {
+        const isSupportedByClient =
+          version.has("1.46") || event.type !== "image" || event.action !== "create";
+        if (isSupportedByClient && eventMatches(event, filters)) {
           await stream.write(separator + eventLine(event, version.keeps("1.52")));
         }
         if (signal.aborted) break;
@@ -142,15 +143,20 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   });
 }
 
-/** A name with or without its tag means the image (moby daemon/events/filter.go). */
-function isImage(image: string, name: string): boolean {
+/** Matches an image name with or without its tag. See daemon/events/filter.go in moby. */
+function matchesImage(image: string, name: string): boolean {
   return image === name || image.replace(/@.*$/, "").replace(/:[^:/]*$/, "") === name;
 }
 
-/** One event that is asked for without its details makes beginnings of names match, as in docker. */
+/**
+ * As in Docker, if the filter names one of `detailedEvents` without details, all of its values
+ * match by prefix.
+ */
 function matchesAction(filters: Filters, action: string): boolean {
-  const isShort = (filters.get("event") ?? []).some((name) => detailedEvents.includes(name));
-  return (isShort ? matchesPrefix : matchesExactly)(filters, "event", action);
+  const matchesByPrefix = (filters.get("event") ?? []).some((name) =>
+    detailedEvents.includes(name),
+  );
+  return (matchesByPrefix ? matchesPrefix : matchesExactly)(filters, "event", action);
 }
 
 function eventMatches(event: EngineEvent, filters: Filters): boolean {
@@ -166,7 +172,7 @@ function eventMatches(event: EngineEvent, filters: Filters): boolean {
       if (wanted === undefined || wanted.length === 0) return true;
       if (type === "image" && event.type !== type) {
         const image = attributes["image"] ?? "";
-        return event.type === "container" && wanted.some((name) => isImage(image, name));
+        return event.type === "container" && wanted.some((name) => matchesImage(image, name));
       }
       const { name = "" } = attributes;
       return (

@@ -1,4 +1,7 @@
-/** Tasks. A waiting `docker service create` asks for them five times a second. */
+/**
+ * Routes for tasks. `docker service create` polls the task list five times per second while it
+ * waits.
+ */
 
 import type { Backend } from "../../backend/backend.ts";
 import { filterInSteps } from "../../lib/steps.ts";
@@ -39,31 +42,31 @@ const taskFilters = [
 
 export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
   routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
-    const given = parseFilters(getQuery(request).get("filters"), taskFilters);
-    const filters = lowercaseFilter(given, "desired-state");
+    const rawFilters = parseFilters(getQuery(request).get("filters"), taskFilters);
+    const filters = lowercaseFilter(rawFilters, "desired-state");
     requireValues(filters, "desired-state", taskStates);
     const [serviceIds, nodeIds] = await Promise.all([
-      idsOf(filters, "service", async (name) => (await backend.services.get(name)).id),
-      idsOf(filters, "node", async (name) => (await nodeNamed(backend, name)).id),
+      resolveFilterIds(filters, "service", async (name) => (await backend.services.get(name)).id),
+      resolveFilterIds(filters, "node", async (name) => (await resolveNode(backend, name)).id),
     ]);
-    const isWanted = (task: Task) =>
+    const isSelected = (task: Task) =>
       (serviceIds === null || serviceIds.has(task.serviceId)) &&
       (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
       taskMatches(task, filters);
     const [onlyService] = serviceIds?.size === 1 ? serviceIds : [];
     const listed = await backend.tasks.list(onlyService);
-    const matching = await runInSlices(filterInSteps(listed, isWanted));
+    const matching = await runInSlices(filterInSteps(listed, isSelected));
     const tasks =
       booleanFilter(filters, "_up-to-date") === true
         ? await backend.tasks.upToDate(matching)
         : matching;
-    const networks = await networksOf(backend, tasks);
+    const networks = await loadNetworks(backend, tasks);
     return sendJsonTexts(reply, tasks, (task) => serializeTask(task, networks));
   });
 
   routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
     const task = await backend.tasks.get(pathParameter(request, "id"));
-    return sendJsonText(reply, serializeTask(task, await networksOf(backend, [task])));
+    return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
   });
 
   routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
@@ -90,8 +93,11 @@ function taskMatches(task: Task, filters: Filters): boolean {
   );
 }
 
-/** The ids that a filter's names and ids stand for; null where it was not given. An unknown one is an error, as in docker. */
-async function idsOf(
+/**
+ * Resolves the names and IDs in a filter to IDs. Returns null if the filter is absent. As in
+ * Docker, an unknown reference is an error.
+ */
+async function resolveFilterIds(
   filters: Filters,
   name: string,
   resolve: (reference: string) => Promise<string>,
@@ -101,15 +107,16 @@ async function idsOf(
   return new Set(await Promise.all(wanted.map(resolve)));
 }
 
-function nodeNamed(backend: Backend, name: string) {
+function resolveNode(backend: Backend, name: string) {
   return backend.nodes.get(name === "self" ? backend.system.swarm().nodeId : name);
 }
 
-async function networksOf(
+async function loadNetworks(
   backend: Backend,
   tasks: readonly Task[],
 ): Promise<ReadonlyMap<string, Network>> {
-  // The networks are skipped only where that is quicker to find out than to list them.
+  // Skip listing the networks if no task has any. For many tasks, this check would cost more than
+  // the listing.
   if (tasks.length <= 1_000 && tasks.every((task) => task.attachments.length === 0))
     return new Map();
   const networks = await backend.networks.list();

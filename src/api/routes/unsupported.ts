@@ -1,9 +1,12 @@
-/** The operations of the API that do not exist yet: each is refused by its name, none is a silent 404. */
+/**
+ * Routes for unsupported API operations. Each returns an error that names the operation instead of
+ * a generic 404.
+ */
 
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Method, RouteTable } from "../route-table.ts";
 
-/** Method and path as the API's document has them; images' own are in routes/images.ts. */
+/** The methods and paths as they appear in the Engine API reference. */
 const operations: readonly (readonly [Method, string])[] = [
   ["PUT", "/volumes/{name}"],
   ["GET", "/plugins/privileges"],
@@ -27,7 +30,10 @@ export function unsupportedRoutes(routes: RouteTable): void {
   }
 }
 
-/** ShoalError("not-implemented") for an operation of the API: "containers/create is not supported by this version of shoal". */
+/**
+ * Creates a "not-implemented" error such as "plugins/pull is not supported by this version of
+ * shoal".
+ */
 export function unsupported(method: Method, path: string): ShoalError {
   const verb = method === "POST" ? "" : `${method} `;
   return failure(

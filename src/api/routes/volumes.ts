@@ -1,4 +1,4 @@
-/** Volumes of this node. */
+/** Routes for this node's volumes. */
 
 import type { Container } from "../../model/container.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
@@ -27,7 +27,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
     const filters = parseFilters(getQuery(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
-    const used = dangling === null ? null : volumesOf(await containers.list());
+    const used = dangling === null ? null : volumesInUse(await containers.list());
     const all = await volumes.list();
     const names = all.map(({ name }) => name);
     const matchesName = await patternFilter(filters, "name", names);
@@ -58,16 +58,17 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
 
   routes.post("/volumes/prune", { action: "prune", resource: "volume" }, async (request, reply) => {
     const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
-    // Before API 1.42 the request removed named volumes too, and the docker command of that time warns of it.
+    // Before API 1.42, a prune also removed named volumes. The Docker CLI of those versions warns
+    // about this.
     const all =
       (booleanFilter(filters, "all") ?? false) || !clientVersion(request.originalUrl).has("1.42");
-    const unwanted = (await volumes.list()).filter(
+    const prunable = (await volumes.list()).filter(
       ({ labels }) =>
         (all || Object.hasOwn(labels, anonymousLabel)) &&
         matchesLabels(filters, "label", labels) &&
         !(filters.has("label!") && matchesLabels(filters, "label!", labels)),
     );
-    const { removed, bytes } = await volumes.prune(unwanted.map(({ name }) => name));
+    const { removed, bytes } = await volumes.prune(prunable.map(({ name }) => name));
     return sendJson(reply, { VolumesDeleted: removed, SpaceReclaimed: bytes });
   });
 
@@ -85,8 +86,8 @@ function volumeMatches({ labels }: Volume, filters: Filters): boolean {
   return matchesExactly(filters, "driver", "local") && matchesLabels(filters, "label", labels);
 }
 
-/** Names of the volumes that containers have, ended ones too. */
-function volumesOf(containers: readonly Container[]): ReadonlySet<string> {
+/** Returns the names of the volumes that are mounted by any container, including stopped ones. */
+function volumesInUse(containers: readonly Container[]): ReadonlySet<string> {
   return new Set(
     containers.flatMap(({ mounts }) =>
       mounts.flatMap(({ kind, source }) => (kind === "volume" && source !== null ? [source] : [])),
