@@ -303,7 +303,11 @@ test("a manager's certificate is good for its own Raft id only", async () => {
   expect(answer.text).toContain(`is raft peer ${own}, not xxx`);
   expect(answer.opcode).toBe(8);
   await until("the manager's warning", async () =>
-    manager.output.includes("raft connection refused: it is not who it says") ? true : null,
+    manager.output.includes(
+      "raft connection refused: its certificate does not match the claimed peer",
+    )
+      ? true
+      : null,
   );
   expect((await greetAs(own)).opcode).toBe(2);
   await manager.docker("node", "demote", "id-w");

@@ -30,7 +30,7 @@ import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
-import type { NodePlace } from "../membership/advertised-addresses.ts";
+import type { NodeNetworkContext } from "../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { defaultAppArmorProfile } from "../model/apparmor.ts";
 import { nsPerSecond } from "../model/defaults.ts";
@@ -229,7 +229,7 @@ async function openImages(
 export async function describeNode(
   config: Config,
   host: HostInfo,
-  { dataPathAddress, peers, isAlone }: NodePlace,
+  { dataPathAddress, peers, isAlone }: NodeNetworkContext,
   encryptionProblem: () => Promise<string | null>,
   ownNetworks: Pick<LocalNetworkStore, "bridgeNames">,
 ): Promise<NodeDescription> {

@@ -1,4 +1,7 @@
-/** Goal: the address that others should use is found where docker finds it. How: machines as lists of interfaces. */
+/**
+ * Tests that the advertised address is selected as Docker selects it. Each host is described by a
+ * list of interfaces.
+ */
 import { expect, test } from "vitest";
 import type { HostInterface } from "../io/host/info.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
@@ -32,7 +35,7 @@ test.each([
   expect(advertise(...interfaces)).toBe(address);
 });
 
-test("docker's command adds how to choose, so the message does not", () => {
+test("the error omits the hint on how to choose, because the Docker CLI adds it", () => {
   expect(() => advertise(eth0, on("eth1", "device", "198.51.100.1"))).toThrow(
     /^could not choose an IP address to advertise since this system has multiple addresses on different interfaces \(192.0.2.9 on eth0 and 198.51.100.1 on eth1\)$/,
   );
@@ -42,7 +45,7 @@ test("docker's command adds how to choose, so the message does not", () => {
   expect(() => advertise()).toThrow(/^could not find the system's IP address$/);
 });
 
-test("an interface stands for its address, a port may follow", () => {
+test("an interface name resolves to its address and may be followed by a port", () => {
   const listen = resolveListen("eth0:2400", [eth0]);
   expect(listen).toEqual({ host: "192.0.2.9", port: 2400 });
   expect(resolveAdvertise("docker0", listen, [docker0])).toEqual({

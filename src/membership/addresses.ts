@@ -1,4 +1,7 @@
-/** Which of this machine's addresses others should use, in docker's words where it cannot be told (moby daemon/cluster/listen_addr.go). */
+/**
+ * Resolves the listen, advertise and data path addresses of a node, with Docker's error messages
+ * (moby daemon/cluster/listen_addr.go).
+ */
 
 import { isIPv4 } from "node:net";
 import type { HostInterface } from "../io/host/info.ts";
@@ -11,29 +14,38 @@ export interface ListenAddress {
   readonly port: number;
 }
 
-/** `--listen-addr`: HOST, INTERFACE, HOST:PORT or INTERFACE:PORT; empty is 0.0.0.0:2377. */
+/**
+ * Resolves `--listen-addr`, which is HOST, INTERFACE, HOST:PORT or INTERFACE:PORT. The default is
+ * 0.0.0.0:2377.
+ */
 export function resolveListen(text: string, interfaces: readonly HostInterface[]): ListenAddress {
   if (text === "") return { host: "0.0.0.0", port: defaultClusterPort };
-  const { host, port } = split(text, defaultClusterPort);
+  const { host, port } = parseHostPort(text, defaultClusterPort);
   const address = host === "0.0.0.0" ? host : toAddress(host, "listen", interfaces);
   return { host: address, port };
 }
 
-/** `--advertise-addr`: as above; empty is the one address that there is. */
+/**
+ * Resolves `--advertise-addr`, which has the same format. The default is a specific listen address,
+ * or else the host's only address.
+ */
 export function resolveAdvertise(
   text: string,
   listen: ListenAddress,
   interfaces: readonly HostInterface[],
 ): ListenAddress {
   if (text !== "") {
-    const { host, port } = split(text, listen.port);
+    const { host, port } = parseHostPort(text, listen.port);
     return { host: toAddress(host, "advertise", interfaces), port };
   }
   if (listen.host !== "0.0.0.0") return { host: listen.host, port: listen.port };
   return { host: chooseAddress(interfaces), port: listen.port };
 }
 
-/** `--data-path-addr`: an interface or address; empty is the advertised one. */
+/**
+ * Resolves `--data-path-addr`, which is an interface or an address. The default is the advertised
+ * address.
+ */
 export function resolveDataPath(
   text: string,
   advertise: Pick<ListenAddress, "host">,
@@ -42,7 +54,7 @@ export function resolveDataPath(
   return text === "" ? advertise.host : toAddress(text, "data path", interfaces);
 }
 
-function split(text: string, defaultPort: number): ListenAddress {
+function parseHostPort(text: string, defaultPort: number): ListenAddress {
   const match = /^([^:]*)(?::(\d{1,5}))?$/.exec(text);
   const port = match?.[2] === undefined ? defaultPort : Number(match[2]);
   if (match === null || !match[1] || port < 1 || port > 65_535) {
@@ -54,12 +66,16 @@ function split(text: string, defaultPort: number): ListenAddress {
   return { host: match[1], port };
 }
 
-function toAddress(text: string, what: string, interfaces: readonly HostInterface[]): string {
+function toAddress(
+  text: string,
+  addressKind: string,
+  interfaces: readonly HostInterface[],
+): string {
   if (isIPv4(text)) {
     if (text === "0.0.0.0")
       throw failure(
         "invalid",
-        `${what} address must be a non-zero IP address or network interface (with optional port number)`,
+        `${addressKind} address must be a non-zero IP address or network interface (with optional port number)`,
       );
     return text;
   }
@@ -67,7 +83,7 @@ function toAddress(text: string, what: string, interfaces: readonly HostInterfac
   if (found.length === 0) {
     throw failure(
       "invalid",
-      `${what} address must be a non-zero IP address or network interface (with optional port number): "${text}" is neither, or has no IPv4 address`,
+      `${addressKind} address must be a non-zero IP address or network interface (with optional port number): "${text}" is neither, or has no IPv4 address`,
     );
   }
   if (found.length > 1) {
@@ -80,43 +96,47 @@ function toAddress(text: string, what: string, interfaces: readonly HostInterfac
 }
 
 /**
- * Docker looks at network cards alone. Where there is none with an address, other interfaces count: first those that lead
- * outside in a container or a virtual machine, then bridges. What containers are reached by is never meant.
+ * The interface types to consider, in order of preference. Docker considers only network cards. If
+ * none has an address, Shoal tries all other types except bridges (null), such as the uplink of a
+ * container or virtual machine, and then bridges. Shoal's own interfaces are never candidates.
  */
-const tiers: readonly (readonly string[] | null)[] = [["device"], null, ["bridge"]];
+const interfaceTiers: readonly (readonly string[] | null)[] = [["device"], null, ["bridge"]];
 
-/** The address that others should use; null when there is none, or several between which only the user can choose. */
+/**
+ * Returns the host's only candidate address. Returns null if there is none, or if there are several
+ * and the user must choose.
+ */
 export function onlyAddress(interfaces: readonly HostInterface[]): string | null {
-  const [first, second] = candidatesOf(interfaces);
+  const [first, second] = findCandidates(interfaces);
   return second === undefined ? (first?.address ?? null) : null;
 }
 
-function candidatesOf(interfaces: readonly HostInterface[]) {
+function findCandidates(interfaces: readonly HostInterface[]) {
   const all = interfaces.flatMap(({ name, kind, addresses }) =>
     addresses
       .filter((address) => kind !== "shoal" && !address.startsWith("169.254."))
       .map((address) => ({ name, kind, address })),
   );
-  const ofTier = (kinds: readonly string[] | null) =>
+  const inTier = (kinds: readonly string[] | null) =>
     all.filter(({ kind }) =>
       kinds === null ? kind !== "device" && kind !== "bridge" : kinds.includes(kind),
     );
-  return tiers.map(ofTier).find((tier) => tier.length > 0) ?? [];
+  return interfaceTiers.map(inTier).find((tier) => tier.length > 0) ?? [];
 }
 
 function chooseAddress(interfaces: readonly HostInterface[]): string {
-  const [first, second] = candidatesOf(interfaces);
+  const [first, second] = findCandidates(interfaces);
   if (first === undefined) {
     throw failure("invalid", "could not find the system's IP address");
   }
   if (second !== undefined) {
-    const how =
+    const detail =
       first.name === second.name
         ? `multiple addresses on interface ${first.name} (${first.address} and ${second.address})`
         : `multiple addresses on different interfaces (${first.address} on ${first.name} and ${second.address} on ${second.name})`;
     throw failure(
       "invalid",
-      `could not choose an IP address to advertise since this system has ${how}`,
+      `could not choose an IP address to advertise since this system has ${detail}`,
     );
   }
   return first.address;

@@ -1,4 +1,7 @@
-/** Goal: a node's addresses follow its machine, unless its user fixed them. How: machines before and after as lists of interfaces. */
+/**
+ * Tests that a node's addresses follow changes on its host, unless the user specified them. Each
+ * case lists the host's interfaces before and after.
+ */
 import { expect, test } from "vitest";
 import type { HostInterface } from "../io/host/info.ts";
 import { ownAddresses } from "./advertised-addresses.ts";
@@ -27,7 +30,7 @@ const card = (...addresses: string[]): HostInterface => ({
 function look(of: Partial<SwarmState>, interfaces: HostInterface[], towards: string | null) {
   return ownAddresses(
     { ...state, ...of },
-    { interfaces: async () => interfaces, towards: async () => towards },
+    { interfaces: async () => interfaces, sourceAddressFor: async () => towards },
   );
 }
 const gone = expect.stringContaining("the address 10.0.0.5 is no longer on this machine");

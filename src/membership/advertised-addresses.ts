@@ -1,4 +1,7 @@
-/** Where others reach this node, worked out anew for each session: machines get other addresses while they are in a swarm. */
+/**
+ * Determines the addresses at which other nodes reach this one. They are recomputed for each
+ * session, because a host's addresses can change while it is in a swarm.
+ */
 import { isIPv4 } from "node:net";
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import { findSourceAddress, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
@@ -6,43 +9,52 @@ import { onlyAddress } from "./addresses.ts";
 import type { AskedAddresses, SwarmState } from "./swarm-state.ts";
 
 export interface OwnAddresses {
-  /** `host:port` for managers. */
+  /** The `host:port` at which managers reach this node. */
   readonly clusterAddress: string;
-  /** IPv4 for VXLAN frames. */
+  /** The IPv4 address for VXLAN traffic. */
   readonly dataPathAddress: string;
-  /** Why others cannot reach this node; null when they can as far as can be known here. */
+  /** The reason why other nodes cannot reach this one, or null if no problem is known. */
   readonly problem: string | null;
 }
-/** A node's position in the swarm, which its description depends on. */
-export interface NodePlace {
+/** The network context that a node's description depends on. */
+export interface NodeNetworkContext {
   readonly dataPathAddress: string;
-  /** The data path addresses of the other nodes that share a network with it. */
+  /** The data path addresses of the other nodes that share a network with this one. */
   readonly peers: readonly string[];
-  /** The swarm has no other node. */
+  /** True if the swarm has no other node. */
   readonly isAlone: boolean;
 }
 export interface HostAddresses {
   interfaces(): Promise<readonly HostInterface[]>;
-  /** The own address from which another host is reached; null when there is no way to it. */
-  towards(host: string): Promise<string | null>;
+  /** Returns the source address of the route to a host, or null if there is no route. */
+  sourceAddressFor(host: string): Promise<string | null>;
 }
 
-export const thisHost: HostAddresses = { interfaces: ipv4Interfaces, towards: findSourceAddress };
+export const thisHost: HostAddresses = {
+  interfaces: ipv4Interfaces,
+  sourceAddressFor: findSourceAddress,
+};
 
-/** The addresses that `docker swarm init` or `join` named; `here`: the advertised one is one of this machine. */
-export function askedOf(
+/**
+ * Returns the addresses that were specified in `docker swarm init` or `join`. `isLocal` says
+ * whether the advertised address belongs to this host.
+ */
+export function toRequestedAddresses(
   {
     advertiseAddress,
     dataPathAddress,
   }: Pick<AdvertisedAddresses, "advertiseAddress" | "dataPathAddress">,
-  here: boolean,
+  isLocal: boolean,
 ): AskedAddresses {
-  return { advertise: advertiseAddress, dataPath: dataPathAddress, here };
+  return { advertise: advertiseAddress, dataPath: dataPathAddress, here: isLocal };
 }
 
-/** True for an address of this machine. */
-export function isHere(address: string, interfaces: readonly HostInterface[]): boolean {
-  return address.startsWith("127.") || interfaces.some((one) => one.addresses.includes(address));
+/** Returns true if the address belongs to this host. */
+export function isLocalAddress(address: string, interfaces: readonly HostInterface[]): boolean {
+  return (
+    address.startsWith("127.") ||
+    interfaces.some((hostInterface) => hostInterface.addresses.includes(address))
+  );
 }
 
 /** Returns the `host:port` to connect to. A node reaches itself on its listener, because its advertised address may work only from outside. */
@@ -52,7 +64,10 @@ export function dialAddress(state: SwarmState | null, address: string): string {
   return `${host}:${state.listenPort}`;
 }
 
-/** The addresses as they are now. An address that is still here stays, so that a node with several does not change about. */
+/**
+ * Returns the node's current addresses. An address that the host still has is kept, so that a node
+ * with several addresses does not switch between them.
+ */
 export async function ownAddresses(
   state: SwarmState,
   host: HostAddresses = thisHost,
@@ -60,9 +75,9 @@ export async function ownAddresses(
   const { asked, clusterAddress, dataPathAddress } = state;
   if (asked === undefined || !asked.here) return { clusterAddress, dataPathAddress, problem: null };
   const interfaces = await host.interfaces();
-  const { address, port } = split(clusterAddress);
-  const advertised = await currentAddress(address, nameOf(asked.advertise), interfaces, () =>
-    lookForAddress(state, interfaces, host),
+  const { address, port } = splitHostPort(clusterAddress);
+  const advertised = await currentAddress(address, stripPort(asked.advertise), interfaces, () =>
+    discoverAddress(state, interfaces, host),
   );
   const found = advertised.address;
   const dataPath =
@@ -77,27 +92,30 @@ export async function ownAddresses(
 }
 
 async function currentAddress(
-  before: string,
-  asked: string,
+  previous: string,
+  requested: string,
   interfaces: readonly HostInterface[],
-  look: () => Promise<string | null>,
+  discover: () => Promise<string | null>,
 ): Promise<{ readonly address: string; readonly problem: string | null }> {
-  if (isHere(before, interfaces)) return { address: before, problem: null };
+  if (isLocalAddress(previous, interfaces)) return { address: previous, problem: null };
   const found =
-    asked === ""
-      ? await look()
-      : isIPv4(asked)
+    requested === ""
+      ? await discover()
+      : isIPv4(requested)
         ? null
-        : (interfaces.find(({ name }) => name === asked)?.addresses[0] ?? null);
+        : (interfaces.find(({ name }) => name === requested)?.addresses[0] ?? null);
   if (found !== null) return { address: found, problem: null };
   return {
-    address: before,
-    problem: `the address ${before} is no longer on this machine, so other nodes cannot reach it: bring it back, or leave the swarm and join again with another --advertise-addr`,
+    address: previous,
+    problem: `the address ${previous} is no longer on this machine, so other nodes cannot reach it: restore the address, or leave the swarm and join again with another --advertise-addr`,
   };
 }
 
-/** As a manager would see it; where there is no other manager, the one address that the machine has. */
-async function lookForAddress(
+/**
+ * Finds the address that a manager would see. If no other manager is routable, returns the host's
+ * only address.
+ */
+async function discoverAddress(
   { managers, clusterAddress, listenHost }: SwarmState,
   interfaces: readonly HostInterface[],
   host: HostAddresses,
@@ -105,18 +123,18 @@ async function lookForAddress(
   if (listenHost !== "0.0.0.0") return null;
   for (const manager of managers) {
     if (manager === clusterAddress) continue;
-    const found = await host.towards(split(manager).address);
+    const found = await host.sourceAddressFor(splitHostPort(manager).address);
     if (found !== null && !found.startsWith("127.")) return found;
   }
   return onlyAddress(interfaces);
 }
 
-function split(address: string): { readonly address: string; readonly port: string } {
+function splitHostPort(address: string): { readonly address: string; readonly port: string } {
   const colon = address.lastIndexOf(":");
   return { address: address.slice(0, colon), port: address.slice(colon + 1) };
 }
 
-/** An interface's name or an address without the port behind it. */
-function nameOf(text: string): string {
+/** Removes the port from an interface name or address. */
+function stripPort(text: string): string {
   return text.replace(/:\d+$/, "");
 }

@@ -1,37 +1,40 @@
-/** The contract between the swarm side of a node and its worker side. */
+/** The interface between a node's swarm membership and its agent. */
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
 import type { Agent } from "../worker/agent.ts";
 
-/** The worker side as the swarm side uses it. */
+/** The operations that the membership code performs on the agent. */
 export interface AgentHandle {
-  /** Takes up what ran before, then looks for a manager. */
+  /** Adopts the existing tasks and then connects to a manager. */
   start(): Promise<void>;
-  /** Resolves once the cluster has on record that this node is ready. */
+  /** Resolves once the cluster has recorded this node as ready. */
   readonly connected: Promise<void>;
-  /** Why no manager can be reached; null while one can. */
+  /** Returns the reason why no manager is reachable, or null if one is. */
   problem(): string | null;
-  /** Tells the managers what this node is now. */
+  /** Sends this node's current description to the managers. */
   describe(): void;
-  /** Tells the leader that this daemon stops, so that its tasks stay in service. */
+  /** Notifies the leader that this daemon is stopping, so that its tasks stay in service. */
   announceStop(): Promise<void>;
-  /** Hands the tasks over and stops them when the host shuts down. */
+  /** Hands over and stops the tasks when the host shuts down. */
   readonly hostShutdown: Agent["hostShutdown"];
-  /** The process ends; containers go on. */
+  /** Stops the agent when the daemon exits. Containers keep running. */
   stop(): Promise<void>;
-  /** The node leaves the swarm: its tasks are ended and removed first. */
+  /** Stops and removes all tasks when the node leaves the swarm. */
   leave(): Promise<void>;
 }
 export interface AgentOptions {
   readonly nodeId: string;
-  /** `host:port` where others reach this node, as it is now. */
+  /** Returns the current `host:port` at which other nodes reach this one. */
   readonly clusterAddress: () => string;
-  /** Also checks this node's addresses. `peers` are the data path addresses of the other nodes. */
+  /**
+   * Returns this node's description, and also rechecks its addresses. `peers` lists the data path
+   * addresses of the other nodes.
+   */
   readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
   readonly databaseDirectory: string;
-  /** Where managers may be, best first. */
+  /** The known manager addresses, in order of preference. */
   readonly managers: readonly string[];
   readonly connect: (
     address: string,
@@ -39,8 +42,8 @@ export interface AgentOptions {
   ) => Promise<Channel<ToManager, ToAgent>>;
   readonly timeouts: Timeouts;
   readonly onMembership: (message: Extract<ToAgent, { kind: "membership" }>) => void;
-  /** The cluster does not know this node any more, or has another machine in its place. */
+  /** Called if the cluster has removed this node, or if another host is using its identity. */
   readonly onRefused: (reason: "removed" | "duplicate") => void;
-  /** The cluster has on record that this node is ready. */
+  /** Called when the cluster has recorded this node as ready. */
   readonly onRegistered: () => void;
 }

@@ -1,4 +1,7 @@
-/** A daemon joins by its settings: it waits for token and manager, and uses a token once. */
+/**
+ * Tests that a daemon joins a swarm based on its settings, waits for the token and a manager, and
+ * uses each token only once.
+ */
 import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -45,7 +48,7 @@ function daemon() {
   return { world, clock, joiner };
 }
 
-test("it waits for the token and for a manager, then joins and removes the token", async () => {
+test("waits for the token and for a manager, then joins and removes the token", async () => {
   const { world, clock, joiner } = daemon();
   await joiner.run();
   expect(joiner.warnings()).toEqual([expect.stringContaining(`a token in ${tokenFile}`)]);
@@ -78,17 +81,20 @@ test.each([
   expect(world.isInSwarm).toBe(true);
 });
 
-test.each([false, true])("a node stays out after it left (joined by hand: %s)", async (byHand) => {
-  await writeFile(tokenFile, tokenOf("b"));
-  const first = daemon();
-  first.world.isInSwarm = byHand;
-  await first.joiner.run();
-  expect(existsSync(tokenFile)).toBe(byHand);
-  await writeFile(tokenFile, tokenOf("b"));
-  const { world, clock, joiner } = daemon();
-  await joiner.run();
-  expect([world.tried, joiner.warnings(), clock.pending]).toEqual([[], [], 0]);
-});
+test.each([false, true])(
+  "a node does not rejoin after it has left (joined manually: %s)",
+  async (byHand) => {
+    await writeFile(tokenFile, tokenOf("b"));
+    const first = daemon();
+    first.world.isInSwarm = byHand;
+    await first.joiner.run();
+    expect(existsSync(tokenFile)).toBe(byHand);
+    await writeFile(tokenFile, tokenOf("b"));
+    const { world, clock, joiner } = daemon();
+    await joiner.run();
+    expect([world.tried, joiner.warnings(), clock.pending]).toEqual([[], [], 0]);
+  },
+);
 
 test.each([
   [["--join", "m1"], "must be given together"],

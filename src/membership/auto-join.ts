@@ -1,4 +1,4 @@
-/** Joins a swarm without a command, from the settings `join` and `join-token-file`. */
+/** Joins a swarm automatically, based on the settings `join` and `join-token-file`. */
 import { createHash } from "node:crypto";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,17 +10,20 @@ import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { firstManager } from "./join.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
-/** The wait after a failed attempt doubles from the first value up to the second. */
+/** The delay after a failed attempt doubles from the minimum up to the maximum. */
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
 
 export interface AutoJoinSettings {
-  /** Addresses or names of managers, with an optional port. Names are resolved at each attempt. */
+  /**
+   * The addresses or hostnames of managers, each with an optional port. Hostnames are resolved at
+   * each attempt.
+   */
   readonly managers: readonly string[];
   readonly tokenFile: string;
 }
 
-export interface AutoJoinParts extends AutoJoinSettings {
+export interface AutoJoinOptions extends AutoJoinSettings {
   readonly dataRoot: string;
   readonly swarm: Pick<SwarmNode, "state" | "join">;
   readonly clock: Clock;
@@ -30,22 +33,25 @@ export interface AutoJoinParts extends AutoJoinSettings {
 }
 
 export class AutoJoin {
-  readonly #parts: AutoJoinParts;
-  /** Holds the digest of the token that must not be used again, so that a node stays out after `docker swarm leave`. */
+  readonly #options: AutoJoinOptions;
+  /**
+   * The file with the digest of the token that must not be used again, so that a node does not
+   * rejoin after `docker swarm leave`.
+   */
   readonly #usedPath: string;
   #refusedToken: string | null = null;
   #problem: string | null = null;
   #isStopped = false;
   #cancelRetry: () => void = () => {};
 
-  constructor(parts: AutoJoinParts) {
-    this.#parts = parts;
-    this.#usedPath = join(parts.dataRoot, "used-join-token.json");
+  constructor(options: AutoJoinOptions) {
+    this.#options = options;
+    this.#usedPath = join(options.dataRoot, "used-join-token.json");
   }
 
   /** Makes the first attempt, and schedules more until the node is in a swarm. Never rejects. */
   async run(retryMs: number = retryMsMin): Promise<void> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#options;
     const problem = await this.#attempt().catch(errorMessage);
     if (problem !== null && problem !== this.#problem) log.warn({}, `joining a swarm: ${problem}`);
     this.#problem = problem;
@@ -63,13 +69,16 @@ export class AutoJoin {
 
   /** Returns the warning for `docker info` while the node has not joined. */
   warnings(): readonly string[] {
-    if (this.#problem === null || this.#parts.swarm.state() !== null) return [];
+    if (this.#problem === null || this.#options.swarm.state() !== null) return [];
     return [`WARNING: this node has not joined its swarm yet: ${this.#problem}`];
   }
 
-  /** Returns why the node has not joined, or null if nothing is left to do. */
+  /**
+   * Tries to join. Returns the reason why the node has not joined, or null if there is nothing left
+   * to do.
+   */
   async #attempt(): Promise<string | null> {
-    const { swarm, tokenFile, managers, log, findManager = firstManager } = this.#parts;
+    const { swarm, tokenFile, managers, log, findManager = firstManager } = this.#options;
     const token = await readToken(tokenFile);
     const used = (await readChecked(this.#usedPath)) as { readonly digest?: string } | null;
     const digest = createHash("sha256").update(token).digest("hex");

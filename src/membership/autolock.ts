@@ -1,6 +1,7 @@
 /**
- * Autolock on one manager: its key file is locked as the cluster's row says. With each new unlock key the log gets a
- * new data key and the node a new key of its own, for those of before may be known to who has the file and its old key.
+ * Implements autolock on one manager by keeping its key file locked with the cluster's unlock key.
+ * Each new unlock key also rotates the log's data key and the node's private key, because the old
+ * ones can be read from an old copy of the file.
  */
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
@@ -9,59 +10,65 @@ import { SerialQueue } from "../lib/serial-queue.ts";
 import type { OpenedManager } from "./open-manager.ts";
 import type { SwarmFiles } from "./swarm-state.ts";
 
-/** Pause before a failed change is tried again, in ms. */
-const againMs = 5_000;
-/** Pause before the data key is changed again, in ms: its last change ends only when a snapshot covers what the old key sealed. */
-const rotateAgainMs = 60_000;
+/** The delay before a failed update is retried. */
+const retryMs = 5_000;
+/**
+ * The delay before a data key rotation is retried. The previous rotation finishes only when a
+ * snapshot covers the entries of the old key.
+ */
+const rotationRetryMs = 60_000;
 
 export interface ManagerLockOptions {
   readonly keyFile: SwarmFiles["keyFile"];
   readonly opened: OpenedManager;
-  /** Has this node get another certificate, for a new key. */
+  /** Requests a new certificate and private key for this node. */
   readonly renew: () => void;
   readonly clock: Clock;
   readonly log: Log;
 }
 
-/** Follows the cluster's row until the returned function is called. */
+/** Watches the cluster's row and applies its unlock key, until the returned function is called. */
 export function keepManagerLock(options: ManagerLockOptions): () => Promise<void> {
   const { keyFile, opened, renew, clock, log } = options;
   const { store } = opened.manager;
-  const work = new SerialQueue();
+  const queue = new SerialQueue();
   let isOpen = true;
   let cancelRetry = (): void => {};
 
-  async function settle(): Promise<void> {
+  async function reconcile(): Promise<void> {
     const [cluster] = store.view().table("clusters").all();
     if (!isOpen || cluster === undefined) return;
     const changed = await keyFile.lockWith(cluster.unlockKey ?? null);
     if (changed)
-      log.info({ locked: cluster.unlockKey != null }, "this manager's keys have another lock");
+      log.info(
+        { locked: cluster.unlockKey != null },
+        "the lock on this manager's keys has changed",
+      );
     if (!(await keyFile.isExposed())) return;
     if (changed) renew();
     await opened.rotateDataKey();
   }
 
-  function settleSoon(): void {
+  function scheduleReconcile(): void {
     cancelRetry();
-    work.run(settle).catch((error: unknown) => {
+    queue.run(reconcile).catch((error: unknown) => {
       const mustWait = error instanceof ShoalError && error.code === "failed-precondition";
       if (!mustWait) {
-        log.warn({ error: errorMessage(error) }, "locking this manager's keys is tried again");
+        log.warn({ error: errorMessage(error) }, "failed to lock this manager's keys; retrying");
       }
-      const pauseMs = mustWait ? rotateAgainMs : againMs;
-      if (isOpen) cancelRetry = clock.wakeAt(after(clock.now(), pauseMs), settleSoon);
+      const delayMs = mustWait ? rotationRetryMs : retryMs;
+      if (isOpen) cancelRetry = clock.wakeAt(after(clock.now(), delayMs), scheduleReconcile);
     });
   }
 
   const unwatch = store.watch(({ changes }) => {
-    if (changes.some(({ table }) => table === "clusters")) settleSoon();
+    if (changes.some(({ table }) => table === "clusters")) scheduleReconcile();
   });
-  settleSoon();
+  scheduleReconcile();
   return async () => {
     isOpen = false;
     unwatch();
     cancelRetry();
-    await work.run(async () => {});
+    await queue.run(async () => {});
   };
 }

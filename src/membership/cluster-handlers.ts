@@ -1,4 +1,7 @@
-/** This node's answers on the cluster's port: as a manager where it is one, its tasks' logs always. */
+/**
+ * Handles requests on the cluster port. Manager requests are served only while this node is a
+ * manager. Other requests, such as task logs, are always served.
+ */
 
 import type { ImageNameServer } from "../image/store/content/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
@@ -10,11 +13,11 @@ import type { NodeRightsReply } from "../wire/node-rights.ts";
 import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/session.ts";
 import type { OpenedManager } from "./open-manager.ts";
 
-/** Handlers over whatever this node is when it is asked. */
-export function clusterHandlers(parts: {
+/** Creates the handlers. Each one checks the node's role at the time of the request. */
+export function clusterHandlers(options: {
   readonly caPem: () => string;
-  readonly parts: () => OpenedManager | null;
-  /** `host:port` of another manager that this node knows. */
+  readonly options: () => OpenedManager | null;
+  /** Returns the `host:port` of another known manager. */
   readonly anyManager: () => string | null;
   readonly taskLogs: ClusterHandlers["logs"];
   readonly blobs: ClusterHandlers["blobs"];
@@ -22,8 +25,8 @@ export function clusterHandlers(parts: {
   readonly engine: ClusterHandlers["engine"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
 }): Omit<ClusterHandlers, "access"> {
-  function managerHere(): Manager {
-    const manager = parts.parts()?.manager;
+  function requireManager(): Manager {
+    const manager = options.options()?.manager;
     if (manager === undefined)
       throw failure("unavailable", "this node is not a manager; ask another one");
     return manager;
@@ -31,47 +34,49 @@ export function clusterHandlers(parts: {
 
   return {
     ca() {
-      // A manager knows of a new root before its own node trusts it, and tokens pin the new one at once.
-      const [cluster] = parts.parts()?.manager.store.view().table("clusters").all() ?? [];
-      return { certificatePem: cluster?.rootCa.certificatePem ?? parts.caPem() };
+      // Prefer the root from the store. A manager learns of a new root before its own node trusts
+      // it, and tokens pin the new root immediately.
+      const [cluster] = options.options()?.manager.store.view().table("clusters").all() ?? [];
+      return { certificatePem: cluster?.rootCa.certificatePem ?? options.caPem() };
     },
-    join: (body: unknown, seen: string) => managerHere().join(body as JoinRequest, seen),
+    join: (body: unknown, seenAddress: string) =>
+      requireManager().join(body as JoinRequest, seenAddress),
     renew: (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
-      managerHere().renew(body as RenewRequest, peer),
+      requireManager().renew(body as RenewRequest, peer),
     attachments: async (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
-      await managerHere().attachment(body, peer),
+      await requireManager().attachment(body, peer),
     session(
       socket: Parameters<typeof createWebSocketChannel>[0],
       peer: Parameters<Manager["renew"]>[1],
       address: string,
     ) {
       const channel = createWebSocketChannel<ToAgent, ToManager>(socket);
-      const manager = parts.parts()?.manager;
+      const manager = options.options()?.manager;
       if (manager === undefined) {
-        channel.send({ kind: "goodbye", reason: "not-leader", leader: parts.anyManager() });
+        channel.send({ kind: "goodbye", reason: "not-leader", leader: options.anyManager() });
         channel.close("not a manager");
-      } else manager.acceptSession(parts.imageNames.wrapChannel(channel), peer, address);
+      } else manager.acceptSession(options.imageNames.wrapChannel(channel), peer, address);
     },
     relay(socket, peer) {
-      const manager = parts.parts()?.manager;
+      const manager = options.options()?.manager;
       if (manager === undefined) socket.close(1013, "not a manager");
       else manager.acceptRelay(createWebSocketChannel(socket), peer);
     },
     raft(socket: Parameters<typeof createWebSocketChannel>[0]) {
-      const transport = parts.parts()?.transport;
+      const transport = options.options()?.transport;
       if (transport === undefined) socket.close(1013, "not a manager");
       else transport.accept(socket);
     },
-    logs: parts.taskLogs,
-    blobs: parts.blobs,
+    logs: options.taskLogs,
+    blobs: options.blobs,
     isLastKnownKey(nodeId: string, key: string) {
-      const node = parts.parts()?.manager.store.view().table("nodes").get(nodeId);
+      const node = options.options()?.manager.store.view().table("nodes").get(nodeId);
       return node?.description?.certificate?.key === key;
     },
-    engine: parts.engine,
-    networkCheck: parts.networkCheck,
+    engine: options.engine,
+    networkCheck: options.networkCheck,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
-      const { raft, store } = managerHere();
+      const { raft, store } = requireManager();
       await raft.linearize();
       return { rights: getNodeRights(store.view(), nodeId) };
     },

@@ -1,4 +1,7 @@
-/** Founding: the certificates, the state and the first rows of a cluster whose first manager is this node. */
+/**
+ * Prepares the certificates, state and initial rows of a new cluster whose first manager is this
+ * node.
+ */
 import type { AdvertisedAddresses, InitRequest } from "../backend/swarm.ts";
 import { certificateAuthority, createNodeKey } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
@@ -17,35 +20,40 @@ import {
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
-import { askedOf, isHere, type NodePlace, thisHost } from "./advertised-addresses.ts";
+import {
+  isLocalAddress,
+  type NodeNetworkContext,
+  thisHost,
+  toRequestedAddresses,
+} from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
-export interface FoundedCluster {
+export interface NewCluster {
   readonly state: SwarmState;
   readonly identity: TlsIdentity;
-  /** The first write: the cluster, this node and the ingress network. */
+  /** The initial rows: the cluster, this node and the ingress network. */
   readonly rows: ActionGroup;
 }
 
-/** Decides everything about the new cluster; nothing is written or started. */
-export async function foundCluster(
+/** Computes everything that the new cluster needs, without writing or starting anything. */
+export async function prepareNewCluster(
   request: InitRequest,
-  parts: {
+  options: {
     readonly clock: Clock;
     readonly random: Random;
-    readonly describe: (place: NodePlace) => Promise<NodeDescription>;
+    readonly describe: (context: NodeNetworkContext) => Promise<NodeDescription>;
   },
-): Promise<FoundedCluster> {
+): Promise<NewCluster> {
   if (request.spec.externalCas !== undefined && request.spec.externalCas.length > 0) {
     throw failure(
       "invalid",
-      "swarm init: a new swarm has a root certificate of its own, which no external CA can sign for. Leave --external-ca out, then hand over with `docker swarm ca --rotate --ca-cert FILE --external-ca ...`",
+      "swarm init: a new swarm creates its own root certificate, which no external CA can sign for. Omit --external-ca, then switch to the external CA with `docker swarm ca --rotate --ca-cert FILE --external-ca ...`",
     );
   }
-  const { clock, random } = parts;
-  const state = await foundingState(request, random);
+  const { clock, random } = options;
+  const state = await firstManagerState(request, random);
   const { dataPathAddress } = state;
-  const { routes } = await parts.describe({ dataPathAddress, peers: [], isAlone: true });
+  const { routes } = await options.describe({ dataPathAddress, peers: [], isAlone: true });
   const pools = request.addressPools.length > 0 ? request.addressPools : [defaultAddressPool];
   const subnetSize = request.subnetSize || defaultSubnetSize;
   validatePools(request.addressPools, subnetSize, routes);
@@ -76,8 +84,8 @@ export async function foundCluster(
   return { state, identity, rows };
 }
 
-/** The state of a node that leads a swarm of its own. */
-export async function foundingState(
+/** Returns the state of the first manager of a new swarm. */
+export async function firstManagerState(
   request: AdvertisedAddresses & { readonly dataPathPort: number },
   random: Random,
 ): Promise<SwarmState & { readonly raftId: string }> {
@@ -98,11 +106,11 @@ export async function foundingState(
     clusterAddress,
     dataPathAddress: resolveDataPath(request.dataPathAddress, advertise, interfaces),
     dataPathPort: request.dataPathPort || defaultDataPathPort,
-    asked: askedOf(request, isHere(advertise.host, interfaces)),
+    asked: toRequestedAddresses(request, isLocalAddress(advertise.host, interfaces)),
   };
 }
 
-/** A manager's certificate, signed by the new root. */
+/** Creates the first manager's key and certificate, signed by the new root. */
 async function firstIdentity(
   root: RootCa,
   { nodeId, clusterId }: SwarmState,

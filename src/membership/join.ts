@@ -1,4 +1,6 @@
-/** Joining a cluster: its root certificate is pinned by the token before anything secret is sent. */
+/**
+ * Joins a cluster. Its root certificate is verified against the token before any secret is sent.
+ */
 
 import type { JoinSwarmRequest } from "../backend/swarm.ts";
 import { createNodeKey } from "../io/cluster/certificates.ts";
@@ -11,7 +13,7 @@ import { defaultDataPathPort } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { JoinReply, JoinRequest } from "../wire/session.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
-import { askedOf, isHere, thisHost } from "./advertised-addresses.ts";
+import { isLocalAddress, thisHost, toRequestedAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 export interface JoinedCluster {
@@ -19,7 +21,7 @@ export interface JoinedCluster {
   readonly identity: TlsIdentity;
 }
 
-/** Has a manager take this node in; nothing is written or started here. */
+/** Asks a manager to admit this node. Nothing is written or started locally. */
 export async function joinCluster(
   request: JoinSwarmRequest,
   timeouts: Timeouts,
@@ -61,12 +63,15 @@ export async function joinCluster(
     clusterAddress: `${host}:${advertised.port}`,
     dataPathAddress: resolveDataPath(request.dataPathAddress, { host }, interfaces),
     dataPathPort: defaultDataPathPort,
-    asked: askedOf(request, isHere(host, interfaces)),
+    asked: toRequestedAddresses(request, isLocalAddress(host, interfaces)),
   };
   return { state, identity: { caPem: reply.caPem, certificatePem: reply.certificatePem, keyPem } };
 }
 
-/** Joins through the first of `addresses` that is up; a refusal of the token ends the search. */
+/**
+ * Joins through the first of `addresses` that is available. If a manager rejects the token, no
+ * other address is tried.
+ */
 async function joinThroughAny(
   addresses: readonly string[],
   digest: string,
@@ -86,7 +91,7 @@ async function joinThroughAny(
   throw failure("unavailable", `could not join the swarm: ${failures.join("; ")}`);
 }
 
-/** The first of `addresses` where a manager of the swarm with this root answers. */
+/** Returns the first of `addresses` that responds with the root certificate that `digest` pins. */
 export async function firstManager(addresses: readonly string[], digest: string): Promise<string> {
   const failures: string[] = [];
   for (const address of addresses) {

@@ -1,4 +1,7 @@
-/** Goal: a node renews its certificate in time, whatever its clock does. How: a real authority, a clock that the test moves, and managers that answer, fail or are gone. */
+/**
+ * Tests that a node renews its certificate in time, even if its clock jumps. The tests use a real
+ * CA, a fake clock, and managers that respond, fail or are unreachable.
+ */
 import { expect, test } from "vitest";
 import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
@@ -14,7 +17,10 @@ const hour = 3_600_000;
 const day = 24 * hour;
 const subject = { nodeId: "n", clusterId: "c", role: "worker" } as const;
 
-/** A node with a certificate for `lifeMs`, and what it was given since. */
+/**
+ * Creates a node whose certificate is valid for `lifeMs`, and records the certificates that it
+ * receives.
+ */
 async function node(lifeMs: number, options: { readonly isManager?: boolean } = {}) {
   const clock = createTestClock();
   const root = await certificateAuthority.createRoot(clock.now());
@@ -37,10 +43,10 @@ async function node(lifeMs: number, options: { readonly isManager?: boolean } = 
       if (!state.answers) throw failure("unavailable", "nobody is there");
       return { certificatePem: await sign(csr), role: "worker", raftId: null };
     },
-    certifyHere: async (csr) => (options.isManager ? await sign(csr) : null),
+    certifyLocally: async (csr) => (options.isManager ? await sign(csr) : null),
     onChange: (identity) => given.push(identity),
   });
-  /** Lets time pass, and what it woke come to its end. */
+  /** Advances the clock, and waits for the work that this triggers. */
   async function pass(ms: number, step = 30_000): Promise<void> {
     for (let left = ms; left > 0; left -= step) {
       await clock.advance(Math.min(step, left));
@@ -50,7 +56,7 @@ async function node(lifeMs: number, options: { readonly isManager?: boolean } = 
   return { certificate, clock, given, state, pass };
 }
 
-test("renewalAt is between 50 and 80 % of what was given, and spread", () => {
+test("renewalAt is spread between 50% and 80% of the validity period", () => {
   const from = 1_000 * day;
   const life = 90 * day;
   const at = (part: number) =>
@@ -63,7 +69,7 @@ test("renewalAt is between 50 and 80 % of what was given, and spread", () => {
   expect(at(1)).toBeLessThanOrEqual(from + life * 0.8);
 });
 
-test("a short certificate is renewed once each time, before it ends", async () => {
+test("a short-lived certificate is renewed exactly once before each expiry", async () => {
   const { certificate, given, pass, clock } = await node(hour);
   certificate.keep();
   await pass(0.6 * hour);
@@ -76,7 +82,7 @@ test("a short certificate is renewed once each time, before it ends", async () =
   expect(parseValidity(certificate.identity.certificatePem).until).toBeGreaterThan(clock.now());
 });
 
-test("a certificate that is wanted at once is not put off by the plan for its age", async () => {
+test("an immediate renewal is not postponed by the regular schedule", async () => {
   const { certificate, given, state, pass } = await node(90 * day);
   state.answers = false;
   certificate.renewSoon();
@@ -90,7 +96,7 @@ test("a certificate that is wanted at once is not put off by the plan for its ag
   expect(given).toHaveLength(1);
 });
 
-test("while no manager answers it is tried again; expired is told, and undone by one that answers", async () => {
+test("renewal is retried while no manager responds, and expiry is reported until one does", async () => {
   const { certificate, given, state, pass } = await node(hour);
   state.answers = false;
   certificate.keep();
@@ -103,18 +109,18 @@ test("while no manager answers it is tried again; expired is told, and undone by
   expect(certificate.isExpired).toBe(false);
 });
 
-test("after an absence or a jump of the clock a due certificate is renewed at the next look", async () => {
+test("after downtime or a clock jump, a certificate that is due is renewed at the next check", async () => {
   const { certificate, given, pass, clock } = await node(90 * day);
   certificate.keep();
   await pass(60_000);
-  // Timers do not see the jump: one minute passes for them.
+  // Timers are not affected by the jump, so only one minute passes for them.
   const now = clock.now;
   clock.now = () => (now() + 80 * day) as InstantMs;
   await pass(60_000);
   expect(given).toHaveLength(1);
 });
 
-test("a manager whose certificate has expired certifies itself, without any other", async () => {
+test("a manager whose certificate has expired issues its own, without another manager", async () => {
   const { certificate, given, state, pass } = await node(hour, { isManager: true });
   state.answers = false;
   await pass(2 * hour, hour);

@@ -1,4 +1,7 @@
-/** This node's certificate: renewed in time from any manager, on a clock that may jump. */
+/**
+ * Holds this node's certificate and renews it through any manager before it expires, even if the
+ * clock jumps.
+ */
 import {
   computeCertificateDigests,
   createNodeKey,
@@ -17,11 +20,14 @@ import type { SerialQueue } from "../lib/serial-queue.ts";
 import { renewalAt } from "../manager/ca/renewal.ts";
 import type { CertificateDigests, NodeRole } from "../model/node.ts";
 import type { TrustedRoot } from "../wire/session.ts";
-import { lockedText, strangerText } from "./docker-messages.ts";
+import { lockedText, unknownRootText } from "./docker-messages.ts";
 import type { SwarmFiles } from "./swarm-state.ts";
 
-/** How often the clock is compared with the time of renewal, in ms: a machine may sleep, and clocks are set. */
-const lookMs = 30_000;
+/**
+ * The interval for comparing the clock with the renewal time. Polling is needed because a host can
+ * sleep and its clock can be set.
+ */
+const checkIntervalMs = 30_000;
 
 export interface CertificateOptions {
   readonly files: Pick<SwarmFiles, "saveIdentity">;
@@ -29,11 +35,14 @@ export interface CertificateOptions {
   readonly random: Random;
   readonly log: Log;
   readonly changes: SerialQueue;
-  /** Managers as this node reaches them. */
+  /** Returns the addresses at which this node reaches the managers. */
   readonly managers: () => readonly string[];
   readonly request: typeof requestRenewal;
-  /** Has this node's own manager certify its key, from what it knows; null where there is none. */
-  readonly certifyHere: (csrPem: string) => Promise<string | null>;
+  /**
+   * Signs a certificate with this node's own manager, using its local state. Returns null if the
+   * node is not a manager.
+   */
+  readonly certifyLocally: (csrPem: string) => Promise<string | null>;
   readonly onChange: (identity: TlsIdentity) => void;
 }
 
@@ -42,14 +51,14 @@ export class NodeCertificate {
   #identity: TlsIdentity | null;
   #validity: { readonly from: InstantMs; readonly until: InstantMs } | null;
   #renewAt: InstantMs = 0 as InstantMs;
-  /** Another certificate is wanted at once, whatever the age of this one. */
-  #isWanted = false;
-  #cancelLook: () => void = () => {};
-  #held: CertificateDigests | null = null;
-  /** The root that managers told last. */
+  /** Whether an immediate renewal was requested, regardless of the certificate's age. */
+  #isRenewalRequested = false;
+  #cancelCheck: () => void = () => {};
+  #digests: CertificateDigests | null = null;
+  /** The latest root that the managers sent. */
   #root: TrustedRoot | null = null;
 
-  /** `identity`: null while the node's key is locked. */
+  /** `identity` is null while the node's key is locked. */
   constructor(identity: TlsIdentity | null, options: CertificateOptions) {
     this.#identity = identity;
     this.#validity = identity && parseValidity(identity.certificatePem);
@@ -60,7 +69,7 @@ export class NodeCertificate {
     return this.#identity === null;
   }
 
-  /** Throws docker's words while the key is locked. */
+  /** The node's TLS identity. Throws Docker's error while the key is locked. */
   get identity(): TlsIdentity {
     if (this.#identity === null) throw failure("unavailable", lockedText);
     return this.#identity;
@@ -74,61 +83,64 @@ export class NodeCertificate {
     return parseIdentity(this.identity.certificatePem)?.role === role;
   }
 
-  /** The certificate as managers know it. */
-  get held(): CertificateDigests {
+  /** The digests by which managers identify this certificate. */
+  get digests(): CertificateDigests {
     const { caPem, certificatePem } = this.identity;
-    this.#held ??= computeCertificateDigests(caPem, certificatePem);
-    return this.#held;
+    this.#digests ??= computeCertificateDigests(caPem, certificatePem);
+    return this.#digests;
   }
 
-  /** Trusts the cluster's root, and gets a certificate of whoever signs now. */
+  /**
+   * Adopts the cluster's root, and renews the certificate if the current issuer did not sign it.
+   */
   async follow(root: TrustedRoot): Promise<void> {
     this.#root = root;
-    if (this.held.issuerKey === root.issuerKey) await this.#trustRoot();
+    if (this.digests.issuerKey === root.issuerKey) await this.#trustRoot();
     else this.renewSoon();
   }
 
-  /** Gets a certificate for a new key, from any manager that answers. */
+  /** Generates a new key and gets a certificate for it from any manager that responds. */
   async renew(): Promise<void> {
     const key = await createNodeKey();
     const certificatePem = await this.#certify(key.csrPem);
     const identity = { ...this.identity, certificatePem, keyPem: key.keyPem };
     if (!isValidChain(identity.caPem, certificatePem, key.keyPem)) {
-      throw failure("unavailable", strangerText);
+      throw failure("unavailable", unknownRootText);
     }
     await this.#replace(identity);
-    this.#isWanted = false;
-    this.#plan();
-    // A manager of an earlier release signs with the root that it knows: another one is asked later.
-    if ((this.#root?.issuerKey ?? this.held.issuerKey) !== this.held.issuerKey) {
+    this.#isRenewalRequested = false;
+    this.#planRenewal();
+    // A manager of an earlier release signs with the old root, so the renewal is repeated later.
+    if ((this.#root?.issuerKey ?? this.digests.issuerKey) !== this.digests.issuerKey) {
       this.#renewAt = this.#options.clock.now();
     }
     await this.#trustRoot();
-    // Never at once: on a clock that is far ahead of the managers' every new certificate is an old one.
-    this.#lookAt(this.#nextLook());
+    // Never renew again immediately. If this clock is far ahead of the managers', every new
+    // certificate already appears to be due.
+    this.#scheduleCheck(this.#nextCheckTime());
   }
 
-  /** Renews the certificate from now on whenever it is time. */
+  /** Starts renewing the certificate automatically whenever it is due. */
   keep(): void {
     const { clock } = this.#options;
-    if (this.#isWanted) return;
-    this.#plan();
-    this.#lookAt(clock.now() < this.#renewAt ? this.#nextLook() : clock.now());
+    if (this.#isRenewalRequested) return;
+    this.#planRenewal();
+    this.#scheduleCheck(clock.now() < this.#renewAt ? this.#nextCheckTime() : clock.now());
   }
 
-  /** Renews the certificate now, and again and again until that succeeds. */
+  /** Renews the certificate now, and retries until that succeeds. */
   renewSoon(): void {
-    if (this.#isWanted) return;
-    this.#isWanted = true;
+    if (this.#isRenewalRequested) return;
+    this.#isRenewalRequested = true;
     this.#renewAt = this.#options.clock.now();
-    this.#lookAt(this.#renewAt);
+    this.#scheduleCheck(this.#renewAt);
   }
 
   close(): void {
-    this.#cancelLook();
+    this.#cancelCheck();
   }
 
-  /** Trusts the cluster's root as soon as this node's own certificate is good under it. */
+  /** Switches to the cluster's root once this node's certificate is valid under it. */
   async #trustRoot(): Promise<void> {
     const caPem = this.#root?.certificatePem ?? this.identity.caPem;
     const { certificatePem, keyPem } = this.identity;
@@ -140,32 +152,32 @@ export class NodeCertificate {
   async #replace(identity: TlsIdentity): Promise<void> {
     await this.#options.files.saveIdentity(identity);
     this.#identity = identity;
-    this.#held = null;
+    this.#digests = null;
     this.#validity = parseValidity(identity.certificatePem);
     this.#options.onChange(identity);
   }
 
-  #plan(): void {
+  #planRenewal(): void {
     const { from, until } = present(this.#validity, "a certificate that can be read");
     this.#renewAt = renewalAt(from, until, this.#options.random);
   }
 
-  #nextLook(): InstantMs {
+  #nextCheckTime(): InstantMs {
     const now = this.#options.clock.now();
-    const next = after(now, lookMs);
+    const next = after(now, checkIntervalMs);
     return this.#renewAt > now && this.#renewAt < next ? this.#renewAt : next;
   }
 
-  #lookAt(at: InstantMs): void {
+  #scheduleCheck(checkTime: InstantMs): void {
     const { clock, changes, log } = this.#options;
-    this.#cancelLook();
-    this.#cancelLook = clock.wakeAt(at, () => {
+    this.#cancelCheck();
+    this.#cancelCheck = clock.wakeAt(checkTime, () => {
       if (clock.now() < this.#renewAt) {
-        this.#lookAt(this.#nextLook());
+        this.#scheduleCheck(this.#nextCheckTime());
         return;
       }
       let isOpen = true;
-      this.#cancelLook = () => {
+      this.#cancelCheck = () => {
         isOpen = false;
       };
       changes
@@ -174,19 +186,20 @@ export class NodeCertificate {
         })
         .catch((error: unknown) => {
           log.warn({ error: errorMessage(error) }, "renewing this node's certificate failed");
-          if (isOpen) this.#lookAt(this.#nextLook());
+          if (isOpen) this.#scheduleCheck(this.#nextCheckTime());
         });
     });
   }
 
   async #certify(csrPem: string): Promise<string> {
-    const { managers, request, certifyHere, log } = this.#options;
+    const { managers, request, certifyLocally: certifyHere, log } = this.#options;
     if (this.isExpired) {
-      // Other nodes refuse an expired certificate, so a manager signs a new one with the root's key, which it has.
-      const own = await certifyHere(csrPem);
-      if (own !== null) {
+      // Other nodes reject an expired certificate, so a manager signs a new one itself with the
+      // root's key.
+      const selfIssued = await certifyHere(csrPem);
+      if (selfIssued !== null) {
         log.warn({}, "this manager's certificate had expired; it certified itself");
-        return own;
+        return selfIssued;
       }
     }
     const failures: string[] = [];

@@ -1,4 +1,4 @@
-/** Opens what a manager is made of on this machine: its log, its Raft, its transport, its store. */
+/** Opens and wires the components of a manager: its log, Raft node, transport and store. */
 import { mkdir, readdir } from "node:fs/promises";
 import { createManagerAuthority } from "../io/cluster/external-authority.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
@@ -31,24 +31,29 @@ import { createRaft } from "../raft/core.ts";
 import { RAFT_DEFAULTS } from "../raft/limits.ts";
 import { createStore } from "../store/store.ts";
 
-/** Entries between snapshots while the log holds some that are under an old data key, or were written before encryption. */
-const coverIntervalEntries = 100;
+/**
+ * The snapshot interval, in entries, while the log has entries that use an old data key or are not
+ * encrypted.
+ */
+const rekeySnapshotInterval = 100;
 
 export interface OpenedManager {
   readonly manager: Manager;
   readonly transport: RaftTransport;
-  /** Gives the log a new data key. Rejects while the change before this one is not finished. */
+  /** Rotates the log's data key. Rejects if the previous rotation has not finished. */
   rotateDataKey(): Promise<void>;
   stop(): Promise<void>;
 }
 export interface OpenManagerOptions {
   readonly directory: string;
-  /** Holds the data keys that the log is encrypted with. */
+  /** The file with the data keys that encrypt the log. */
   readonly keyFile: NodeKeyFile;
   readonly raftId: string;
-  /** Found a cluster of one: only with an empty directory. */
+  /**
+   * Whether to bootstrap a new single-manager cluster. This takes effect only if the log is empty.
+   */
   readonly founding: boolean;
-  /** The log was made before: its files must be there. */
+  /** Whether the log was created earlier, in which case its files must exist. */
   readonly begun: boolean;
   readonly dial: Dial;
   readonly dialRelay: ManagerContext["dialRelay"];
@@ -60,22 +65,25 @@ export interface OpenManagerOptions {
   readonly timeouts: Timeouts;
 }
 
-/** Opens the log and wires the manager; `manager.start()` sets it going. Throws naming the file when the log is damaged. */
+/**
+ * Opens the log and creates the manager, which runs after `manager.start()`. Throws an error that
+ * names the file if the log is corrupt.
+ */
 export async function openManager(options: OpenManagerOptions): Promise<OpenedManager> {
   const { directory, raftId, clock, random, log, timeouts } = options;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if (options.begun && !options.founding) await refuseLostLog(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
   const store = createStore();
-  const specOf = (): ClusterSpec => {
+  const currentSpec = (): ClusterSpec => {
     const [cluster] = store.view().table("clusters").all();
     return cluster?.spec ?? defaultClusterSpec;
   };
-  const oldSnapshotsMax = (): number => specOf().keepOldSnapshots;
+  const oldSnapshotsMax = (): number => currentSpec().keepOldSnapshots;
   const storage = await openRaftLog({ directory, log, cipher, oldSnapshotsMax });
-  /** A leader keeps this manager's rows up to date. */
+  /** Whether there is a leader, which keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
-  const mayNotBe = checkByCertificate((nodeId, peer) =>
+  const validatePeer = checkByCertificate((nodeId, peer) =>
     peerRejectionReason(store.view(), hasLeader(), nodeId, peer),
   );
   const transport = createRaftTransport(
@@ -83,7 +91,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
     options.dial,
     log,
     scaledLimits(timeouts),
-    mayNotBe,
+    validatePeer,
   );
   try {
     let saved = await storage.load();
@@ -105,7 +113,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
     );
     hasLeader = () => {
       const { leader, id, membership } = core.status();
-      // Only a voter notices in time that its leader is one no more.
+      // Only voters detect a lost leader promptly. Learners do not.
       return leader !== null && membership.voters.includes(id);
     };
     const raft = createRaftNode({
@@ -118,16 +126,16 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       random,
       log,
       timeouts,
-      // Once all sockets were read, and all timers and finished syncs served.
+      // setImmediate runs after all socket reads, timers and completed syncs of this turn.
       endOfTurn: setImmediate,
       snapshotPolicy: () => {
-        const spec = specOf();
-        // Entries under an old data key keep that key alive: they are covered soon.
+        const spec = currentSpec();
+        // Entries that use an old data key prevent its removal, so take a snapshot sooner.
         const stale = storage.staleThrough();
         const isDue = stale !== null && stale <= store.view().index;
         return {
           interval: isDue
-            ? Math.min(spec.snapshotInterval, coverIntervalEntries)
+            ? Math.min(spec.snapshotInterval, rekeySnapshotInterval)
             : spec.snapshotInterval,
           keep: spec.logEntriesForSlowFollowers,
         };
@@ -167,12 +175,15 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   }
 }
 
-/** Refuses the directory of a log that was taken away. A log without records is one that was made just before a crash: it never voted. */
+/**
+ * Throws if the log's files have been removed. A log without records is accepted, because it was
+ * created just before a crash and never voted.
+ */
 export async function refuseLostLog(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => [] as string[]);
   if (names.some((name) => /^(segment|snapshot)-/.test(name))) return;
   throw failure(
     "internal",
-    `opening the raft log: ${directory} is empty, though this manager has run before; to go on without its votes and entries could undo what the cluster acknowledged. ${lostLogRemedy}`,
+    `opening the raft log: ${directory} is empty, though this manager has run before; continuing without its votes and entries could undo what the cluster acknowledged. ${lostLogRemedy}`,
   );
 }

@@ -1,4 +1,7 @@
-/** Goal: the root certificate changes under a running swarm; nobody loses a session, and who was away comes back. */
+/**
+ * Tests root certificate rotation in a running swarm: no node loses its session, and nodes that
+ * were offline can return.
+ */
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
@@ -27,7 +30,7 @@ const viewOf = (node: SwarmNode) => node.manager().store.view();
 const clusterOf = (node: SwarmNode) => requireCluster(viewOf(node));
 const noTokens = { workerToken: false, managerToken: false, unlockKey: false };
 
-/** `docker swarm ca --rotate` on `node`, to a new root or a given one. */
+/** Runs `docker swarm ca --rotate` on `node`, with a generated or a specified root. */
 async function rotate(
   node: SwarmNode,
   given = { certificatePem: "", keyPem: "" },
@@ -41,7 +44,7 @@ async function rotate(
   const spec = { ...cluster.spec, forceRotate, externalCas };
   const root = await planRootChange(cluster, spec, given, node.manager().authority, now);
   if (nodeCertExpiryNs !== undefined) {
-    // Shorter than a swarm's settings allow.
+    // This is shorter than the swarm's settings allow.
     const { meta, ...row } = cluster;
     const changed = { ...row, ...root, spec: { ...spec, nodeCertExpiryNs } };
     const put = { table: "clusters", kind: "put", row: changed, expect: meta.version } as const;
@@ -59,7 +62,7 @@ function sessionsOf(node: SwarmNode): readonly string[] {
   return (node.manager().dispatcher()?.sessions() ?? []).map(({ session }) => session).sort();
 }
 
-test("all nodes get certificates of a new root, over the sessions that they have", async () => {
+test("all nodes get certificates from the new root over their existing sessions", async () => {
   const roots = [await nodes.folder(), await nodes.folder(), await nodes.folder()];
   const [first, second, worker] = roots.map((root) => nodes.open(root)) as [
     SwarmNode,
@@ -84,10 +87,10 @@ test("all nodes get certificates of a new root, over the sessions that they have
   await eventually("all trust it", () =>
     [first, second, worker].every((node) => node.identity().caPem === after.rootCa.certificatePem),
   );
-  // On a busy machine a heartbeat may be late; nothing else may end a session.
+  // On a busy host a heartbeat may be late. Nothing else may close a session.
   expect(nodes.ends.filter((reason) => !reason.includes("heartbeat"))).toEqual([]);
 
-  // An old token pins the old root; a new one works, and so do restarts.
+  // An old token pins the old root. A new token works, and so do restarts.
   const late = nodes.open(await nodes.folder());
   await expect(nodes.join(late, before.joinTokens.worker, address)).rejects.toThrow(
     "remote CA does not match fingerprint",
@@ -99,7 +102,7 @@ test("all nodes get certificates of a new root, over the sessions that they have
   await eventually("the worker is back", () => sessionsOf(first).length === 4);
 }, 90_000);
 
-test("who was away during rotations comes back by its own key; others with the old root do not", async () => {
+test("a node that was offline during rotations returns with its own key, but a forged certificate from the old root is rejected", async () => {
   const roots = [await nodes.folder(), await nodes.folder()];
   const [first, worker] = roots.map((root) => nodes.open(root)) as [SwarmNode, SwarmNode];
   const address = await nodes.init(first);
@@ -107,7 +110,7 @@ test("who was away during rotations comes back by its own key; others with the o
   await nodes.join(worker, before.joinTokens.worker, address);
   const saved = { ...worker.state() };
   await worker.stop();
-  // The row as earlier releases wrote it: its root does not say its key.
+  // Write the row as earlier releases did, without the root's key digest.
   const { meta, ...row } = clusterOf(first);
   const { keyDigest: _, ...rootCa } = row.rootCa;
   await first
@@ -131,7 +134,8 @@ test("who was away during rotations comes back by its own key; others with the o
     "node test missed a rotation",
   );
 
-  // A thief of the old root's key can make a certificate in the name of the absent node, but not its key.
+  // An attacker with the old root's key can forge a certificate for the offline node, but does not
+  // have that node's key.
   const { csrPem, keyPem } = await createNodeKey();
   const { nodeId = "", clusterId = "" } = saved;
   const forged = await certificateAuthority.sign(
@@ -153,7 +157,10 @@ test("who was away during rotations comes back by its own key; others with the o
   expect(rotationWarnings(viewOf(first), systemClock.now())).toEqual([]);
 }, 90_000);
 
-/** A server of cfssl's protocol that signs for `root`; answers its URL, and notes the profiles that it was asked for. */
+/**
+ * Starts a CFSSL server that signs for `root`, and returns its URL. The requested profiles are
+ * added to `profiles`.
+ */
 async function cfssl(root: RootCa, profiles: string[]): Promise<string> {
   const { sign, crossSign } = certificateAuthority;
   const { csrPem, keyPem } = await createNodeKey();
@@ -193,7 +200,7 @@ async function cfssl(root: RootCa, profiles: string[]): Promise<string> {
   return `https://localhost:${(server.address() as AddressInfo).port}/api/v1/cfssl/sign`;
 }
 
-test("an external CA signs for the swarm, and hands back to a root whose key the managers have", async () => {
+test("an external CA signs for the swarm, which can then rotate back to a root whose key the managers hold", async () => {
   const first = nodes.open(await nodes.folder());
   const address = await nodes.init(first);
   const outside = await certificateAuthority.createRoot(systemClock.now());
@@ -224,7 +231,7 @@ test("an external CA signs for the swarm, and hands back to a root whose key the
   );
 }, 90_000);
 
-test("after an absence longer than its certificate a manager is back by itself, and a worker says what to do", async () => {
+test("after being offline until its certificate expired, a manager recovers automatically and a worker reports what to do", async () => {
   const roots = [await nodes.folder(), await nodes.folder()];
   const [manager, worker] = roots.map((root) => nodes.open(root)) as [SwarmNode, SwarmNode];
   const address = await nodes.init(manager);

@@ -1,4 +1,7 @@
-/** The addresses of a manager that goes on alone: those that its user names, and for the rest what it had. */
+/**
+ * Determines the addresses of a manager that continues as the only one. Addresses that the user
+ * does not specify are kept.
+ */
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import type { HostInterface } from "../io/host/info.ts";
 import {
@@ -7,31 +10,38 @@ import {
   resolveDataPath,
   resolveListen,
 } from "./addresses.ts";
-import { askedOf, isHere } from "./advertised-addresses.ts";
+import { isLocalAddress, toRequestedAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
-/** `before` with the addresses that `request` asks for. Throws as `swarm init` does when one cannot be found out. */
-export function addressesAlone(
+/**
+ * Returns `before` with the addresses from `request` applied. Throws like `swarm init` if an
+ * address cannot be determined.
+ */
+export function resolveSingleManagerAddresses(
   request: AdvertisedAddresses,
   before: SwarmState,
   interfaces: readonly HostInterface[],
 ): SwarmState {
   const { listenHost, listenPort, clusterAddress, dataPathAddress } = before;
-  const isStillHere = (host: string) => host === "0.0.0.0" || isHere(host, interfaces);
-  const wanted = resolveListen(request.listenAddress, interfaces);
-  // Docker's command always names a listening address, and means its default by 0.0.0.0:2377.
-  const isDefault = wanted.host === "0.0.0.0" && wanted.port === 2377;
+  const isStillLocal = (host: string) => host === "0.0.0.0" || isLocalAddress(host, interfaces);
+  const requestedListen = resolveListen(request.listenAddress, interfaces);
+  // The Docker CLI always sends a listen address, and 0.0.0.0:2377 is its default.
+  const isDefault = requestedListen.host === "0.0.0.0" && requestedListen.port === 2377;
   const listen =
-    isDefault && isStillHere(listenHost) ? { host: listenHost, port: listenPort } : wanted;
-  const old = split(clusterAddress);
-  const isOutside = before.asked?.here === false;
-  const stays =
-    isDefault && request.advertiseAddress === "" && (isOutside || isStillHere(old.host));
-  const advertise = stays ? old : resolveAdvertise(request.advertiseAddress, listen, interfaces);
-  const hasOwnDataPath = dataPathAddress !== old.host && isStillHere(dataPathAddress);
+    isDefault && isStillLocal(listenHost)
+      ? { host: listenHost, port: listenPort }
+      : requestedListen;
+  const old = splitHostPort(clusterAddress);
+  const isExternal = before.asked?.here === false;
+  const keepsAdvertised =
+    isDefault && request.advertiseAddress === "" && (isExternal || isStillLocal(old.host));
+  const advertise = keepsAdvertised
+    ? old
+    : resolveAdvertise(request.advertiseAddress, listen, interfaces);
+  const hasOwnDataPath = dataPathAddress !== old.host && isStillLocal(dataPathAddress);
   const keepsDataPath = request.dataPathAddress === "" && hasOwnDataPath;
   const address = `${advertise.host}:${advertise.port}`;
-  const asked = askedOf(request, isHere(advertise.host, interfaces));
+  const asked = toRequestedAddresses(request, isLocalAddress(advertise.host, interfaces));
   return {
     ...before,
     managers: [address],
@@ -42,13 +52,13 @@ export function addressesAlone(
       ? dataPathAddress
       : resolveDataPath(request.dataPathAddress, advertise, interfaces),
     asked: {
-      ...(stays ? (before.asked ?? asked) : asked),
+      ...(keepsAdvertised ? (before.asked ?? asked) : asked),
       dataPath: keepsDataPath ? (before.asked?.dataPath ?? "") : request.dataPathAddress,
     },
   };
 }
 
-function split(address: string): ListenAddress {
+function splitHostPort(address: string): ListenAddress {
   const colon = address.lastIndexOf(":");
   return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
 }

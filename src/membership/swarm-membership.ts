@@ -25,7 +25,7 @@ import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../wire/session.ts";
-import { dialAddress, type NodePlace, ownAddresses } from "./advertised-addresses.ts";
+import { dialAddress, type NodeNetworkContext, ownAddresses } from "./advertised-addresses.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 import { keepManagerLock } from "./autolock.ts";
 import { clonedText, expiredText, removedText } from "./docker-messages.ts";
@@ -43,7 +43,7 @@ export interface MembershipOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly describe: (place: NodePlace) => Promise<NodeDescription>;
+  readonly describe: (place: NodeNetworkContext) => Promise<NodeDescription>;
   /** Reads the worker's database and does nothing yet. Throws naming it when it is damaged. */
   readonly openAgent: (options: AgentOptions) => Promise<AgentHandle>;
   readonly handlers: Omit<ClusterHandlers, "access">;
@@ -94,7 +94,7 @@ export class SwarmMembership {
         return [...others, ...own].map((address) => dialAddress(this.#state, address));
       },
       request: requestRenewal,
-      certifyHere: async (csrPem) =>
+      certifyLocally: async (csrPem) =>
         (await this.#opened?.manager.certifyOwn(csrPem, this.#state.nodeId)) ?? null,
       onChange: (changed) => {
         this.#listener?.setIdentity(changed);
@@ -333,7 +333,7 @@ export class SwarmMembership {
         const description = await describe({ dataPathAddress, peers, isAlone: this.#isAlone() });
         return this.isLocked
           ? description
-          : { ...description, certificate: this.#certificate.held };
+          : { ...description, certificate: this.#certificate.digests };
       },
       databaseDirectory: files.workerDirectory,
       managers: this.#state.managers,

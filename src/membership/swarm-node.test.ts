@@ -13,7 +13,7 @@ import { systemRandom } from "../io/host/system-random.ts";
 import { silentLog } from "../lib/log.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { AgentOptions } from "./agent-contract.ts";
-import { decodeBackup, summaryOf } from "./recovery/backup-content.ts";
+import { decodeBackup, summarizeBackup } from "./recovery/backup-content.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
 import { copiesAside, swarmFiles } from "./swarm-state.ts";
 
@@ -273,7 +273,7 @@ test("a backup makes the same swarm elsewhere, and is refused where there is one
   const nodeId = node.state()?.nodeId ?? "";
   const content = await takeBackup(node.manager(), nodeId, systemClock.now());
   const [{ id: clusterId } = { id: "" }] = node.manager().store.view().table("clusters").all();
-  expect(summaryOf(content)).toMatchObject({ ClusterID: clusterId, Current: true, Nodes: 3 });
+  expect(summarizeBackup(content)).toMatchObject({ ClusterID: clusterId, Current: true, Nodes: 3 });
   const there = `127.0.0.1:${await freePort()}`;
   const addresses = { listenAddress: there, advertiseAddress: there, dataPathAddress: "" };
   await expect(second.restore(decodeBackup(content), addresses)).rejects.toThrow(

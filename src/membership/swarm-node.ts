@@ -21,18 +21,18 @@ import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { clusterHandlers } from "./cluster-handlers.ts";
 import {
-  alreadyText,
+  alreadyInSwarmText,
   leaveLockedText,
   leaveText,
   lockedText,
   notManagerText,
   workerText,
 } from "./docker-messages.ts";
-import { foundCluster, foundingState } from "./init-cluster.ts";
+import { firstManagerState, prepareNewCluster } from "./init-cluster.ts";
 import { firstManager, joinCluster } from "./join.ts";
 import type { BackupContent } from "./recovery/backup-content.ts";
-import { beginAlone, readManagerLog } from "./recovery/manager-log.ts";
-import { addressesAlone } from "./single-manager-addresses.ts";
+import { initializeAsOnlyManager, readManagerLog } from "./recovery/manager-log.ts";
+import { resolveSingleManagerAddresses } from "./single-manager-addresses.ts";
 import { type MembershipOptions, SwarmMembership } from "./swarm-membership.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
@@ -104,7 +104,7 @@ class NodeInSwarm implements SwarmNode {
       timeouts: new Timeouts(options.clock, options.slowdown),
       handlers: clusterHandlers({
         caPem: () => this.identity().caPem,
-        parts: () => this.#membership?.opened ?? null,
+        options: () => this.#membership?.opened ?? null,
         anyManager: () => {
           const state = this.state();
           return state?.managers.find((address) => address !== state.clusterAddress) ?? null;
@@ -171,10 +171,10 @@ class NodeInSwarm implements SwarmNode {
     return this.#changes.run(async () => {
       const membership = this.#membership;
       if (membership !== null) {
-        if (!request.forceNewCluster) throw failure("unavailable", alreadyText);
+        if (!request.forceNewCluster) throw failure("unavailable", alreadyInSwarmText);
         return await this.#goOnAlone(membership, request);
       }
-      const { state, identity, rows } = await foundCluster(request, this.#options);
+      const { state, identity, rows } = await prepareNewCluster(request, this.#options);
       await this.#begin(state, identity, (membership) => membership.found(rows));
       return state.nodeId;
     });
@@ -186,7 +186,11 @@ class NodeInSwarm implements SwarmNode {
     const { raftId } = before.state;
     if (raftId === null) throw failure("unavailable", workerText);
     if (before.isLocked) throw failure("unavailable", lockedText);
-    const addresses = addressesAlone(request, before.state, await thisHost.interfaces());
+    const addresses = resolveSingleManagerAddresses(
+      request,
+      before.state,
+      await thisHost.interfaces(),
+    );
     const state = { ...addresses, raftId: random.id(), raftBegun: true };
     // Containers go on: the worker's database says which are whose.
     await before.close();
@@ -194,7 +198,7 @@ class NodeInSwarm implements SwarmNode {
       const copy = await files.copyAside(clock.now());
       log.warn({ copy }, "making a cluster of this manager alone; its state was copied before");
       const kept = await readManagerLog(raftId, this.#options);
-      await beginAlone(kept, state, givenSpec(request), this.#options);
+      await initializeAsOnlyManager(kept, state, givenSpec(request), this.#options);
     } finally {
       await this.#resumeSaved();
     }
@@ -204,14 +208,14 @@ class NodeInSwarm implements SwarmNode {
 
   restore(backup: BackupContent, addresses: AdvertisedAddresses): Promise<string> {
     return this.#changes.run(async () => {
-      if (this.#membership !== null) throw failure("unavailable", alreadyText);
+      if (this.#membership !== null) throw failure("unavailable", alreadyInSwarmText);
       const { files, random } = this.#options;
       const { id: clusterId, dataPathPort } = requireCluster(backup.store.view());
-      const founding = await foundingState({ ...addresses, dataPathPort }, random);
+      const founding = await firstManagerState({ ...addresses, dataPathPort }, random);
       const state = { ...founding, nodeId: backup.nodeId, clusterId };
       await files.erase();
       try {
-        await beginAlone(backup, state, {}, this.#options);
+        await initializeAsOnlyManager(backup, state, {}, this.#options);
         const membership = await this.#resumeSaved();
         await membership?.untilReady();
       } catch (error) {
@@ -238,9 +242,10 @@ class NodeInSwarm implements SwarmNode {
 
   /** Joining the swarm that it is in tells a node that has lost its managers where they are: its id, labels and tasks stay. */
   async #findManagers(before: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
-    if (before.isLocked || !before.isAlone) throw failure("unavailable", alreadyText);
+    if (before.isLocked || !before.isAlone) throw failure("unavailable", alreadyInSwarmText);
     const digest = parseTokenDigest(request.joinToken);
-    if (digest !== rootDigest(before.identity.caPem)) throw failure("unavailable", alreadyText);
+    if (digest !== rootDigest(before.identity.caPem))
+      throw failure("unavailable", alreadyInSwarmText);
     const address = await firstManager(request.remoteAddresses, digest);
     await before.close();
     try {

@@ -1,4 +1,7 @@
-/** The worker's database in level, under DATA_ROOT/worker: atomic batches, every record summed, the whole of them too. */
+/**
+ * The worker's LevelDB database in DATA_ROOT/worker. Writes are atomic batches, with a checksum for
+ * each record and one for the whole database.
+ */
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { access, mkdir, open, readFile, statfs } from "node:fs/promises";
@@ -16,20 +19,30 @@ import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/sess
 import type { WorkerDb, WorkerState } from "../../worker/worker-db.ts";
 
 /**
- * Bytes that must be free for a write: room for level's next table. Level must never meet a full disk: after a write that
- * failed by half it loses those that follow when it is opened again.
+ * The free space that a write requires, which is enough for LevelDB's next table. LevelDB must
+ * never run out of space, because after a partial write it loses all later writes when it is
+ * reopened.
  */
 const workerDbReserveBytes: number = 8 * 1024 * 1024;
-/** For how long a look at the disk's room holds, in milliseconds; the reserve is far more than is written meanwhile. */
-const roomLookMs = 100;
-/** Bytes of the sum over all records. */
-const sumBytes = 16;
-/** Key of the last batch's number and of the sum over all other records. */
+/**
+ * How long a successful free space check stays valid. The reserve is far larger than what can be
+ * written in that time.
+ */
+const spaceCheckValidMs = 100;
+/** The size of the checksum over all records. */
+const checksumBytes = 16;
+/**
+ * The key of the record that holds the last batch's sequence number and the checksum over all other
+ * records.
+ */
 const headKey = "head";
 const kinds = ["task", "status", "network", "peer", "endpoint", "setting"] as const;
 type Kind = (typeof kinds)[number];
 
-/** Opens the database in `directory`. Throws ShoalError("internal") naming it and what to do when it is damaged: never starts from half of it. */
+/**
+ * Opens the database in `directory`. If it is corrupt, throws ShoalError("internal") with the path
+ * and a remedy instead of loading partial data.
+ */
 export async function openWorkerDb(directory: string): Promise<WorkerDb> {
   const db = new LevelWorkerDb(directory);
   await db.open();
@@ -38,11 +51,11 @@ export async function openWorkerDb(directory: string): Promise<WorkerDb> {
 
 interface Change {
   readonly key: string;
-  /** Null removes. */
+  /** The new value, or null to delete the record. */
   readonly value: unknown;
 }
 
-/** Changes that are written together; the last value of a key counts. */
+/** Changes that are written together. The last value for each key wins. */
 interface Batch {
   readonly values: Map<string, unknown>;
   sync: boolean;
@@ -52,15 +65,18 @@ interface Batch {
 class LevelWorkerDb implements WorkerDb {
   readonly #directory: string;
   #opened: Level<string, string> | null = null;
-  /** Every record's text, so that the sum can follow a change without reading. */
+  /**
+   * The text of every record, so that the checksum can be updated without reading from the
+   * database.
+   */
   readonly #records = new Map<string, string>();
-  #sum: Buffer = Buffer.alloc(sumBytes);
+  #checksum: Buffer = Buffer.alloc(checksumBytes);
   #sequence = 0;
-  #last: Promise<void> = Promise.resolve();
-  /** The batch that has not begun yet. */
-  #next: Batch | null = null;
-  /** There was room when it was last looked, and that still counts until then (performance.now()). */
-  #roomUntil = 0;
+  #lastWrite: Promise<void> = Promise.resolve();
+  /** The batch that is still collecting changes. */
+  #nextBatch: Batch | null = null;
+  /** The time, from performance.now(), until which the last free space check is valid. */
+  #spaceCheckedUntil = 0;
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -69,13 +85,15 @@ class LevelWorkerDb implements WorkerDb {
   async open(): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const mark = await this.#readMark();
-    const there = await access(join(this.#directory, "db", "CURRENT")).then(
+    const exists = await access(join(this.#directory, "db", "CURRENT")).then(
       () => true,
       () => false,
     );
-    await this.#requireRoom("opening");
-    if (mark !== null && mark.sequence > 0 && !there) throw this.#damaged("its files are missing");
-    // Only now: level opens, and makes, its files as soon as it is constructed.
+    await this.#requireFreeSpace("opening");
+    if (mark !== null && mark.sequence > 0 && !exists)
+      throw this.#corruptionError("its files are missing");
+    // Construct the database only after these checks, because it opens and creates its files
+    // immediately.
     this.#opened = new Level(join(this.#directory, "db"), { valueEncoding: "utf8" });
     try {
       await this.#level.open();
@@ -86,43 +104,47 @@ class LevelWorkerDb implements WorkerDb {
       if ((cause as { code?: unknown } | undefined)?.code === "LEVEL_LOCKED") {
         throw failure(
           "conflict",
-          `opening ${this.#directory}: another shoald uses it; stop that one first`,
+          `opening ${this.#directory}: another shoald is using it; stop that daemon first`,
           error,
         );
       }
       if (error instanceof ShoalError) throw error;
-      throw this.#damaged(cause === undefined ? errorMessage(error) : errorMessage(cause), error);
+      throw this.#corruptionError(
+        cause === undefined ? errorMessage(error) : errorMessage(cause),
+        error,
+      );
     }
     if (mark !== null && mark.sequence > this.#sequence) {
       const missing = mark.sequence - this.#sequence;
-      // A power loss takes the newest unsynced writes; within one boot, or after a clean end, nothing may be missing.
+      // A power loss can drop the newest unsynced writes. Within one boot or after a clean
+      // shutdown, no write may be missing.
       if (mark.clean || mark.boot === (await bootId())) {
         await this.#level.close();
-        throw this.#damaged(`its last ${missing} writes are missing`);
+        throw this.#corruptionError(`its last ${missing} writes are missing`);
       }
     }
     await this.#writeMark(false);
   }
 
   async load(): Promise<WorkerState> {
-    // Earlier writes that still wait are part of it.
-    await this.#last;
-    const of = <T>(kind: Kind): readonly T[] =>
+    // Wait for pending writes, so that they are included.
+    await this.#lastWrite;
+    const recordsOfKind = <T>(kind: Kind): readonly T[] =>
       [...this.#records]
         .filter(([key]) => key.startsWith(`${kind}/`))
         .map(([, text]) => JSON.parse(text) as T);
-    const setting = (name: string, otherwise: number) => {
+    const setting = (name: string, fallback: number) => {
       const text = this.#records.get(`setting/${name}`);
-      return text === undefined ? otherwise : (JSON.parse(text) as number);
+      return text === undefined ? fallback : (JSON.parse(text) as number);
     };
     return {
       revision: setting("revision", 0),
       dataPathPort: setting("dataPathPort", defaultDataPathPort),
-      tasks: of<AssignedTask>("task").map(completeTask),
-      statuses: of<{ readonly taskId: string; readonly status: TaskStatus }>("status"),
-      networks: of<Network>("network"),
-      peers: of<NetworkPeer>("peer").map(completePeer),
-      endpoints: of<ServiceEndpoint>("endpoint"),
+      tasks: recordsOfKind<AssignedTask>("task").map(completeTask),
+      statuses: recordsOfKind<{ readonly taskId: string; readonly status: TaskStatus }>("status"),
+      networks: recordsOfKind<Network>("network"),
+      peers: recordsOfKind<NetworkPeer>("peer").map(completePeer),
+      endpoints: recordsOfKind<ServiceEndpoint>("endpoint"),
     };
   }
 
@@ -155,7 +177,7 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   async close(): Promise<void> {
-    await this.#last;
+    await this.#lastWrite;
     await this.#level.close();
     await this.#writeMark(true);
     await this.#mark?.sync();
@@ -165,36 +187,39 @@ class LevelWorkerDb implements WorkerDb {
 
   #mark: Awaited<ReturnType<typeof open>> | null = null;
 
-  /** Writes that come while a batch is under way share the next one. */
+  /**
+   * Adds the changes to the next batch. Writes that arrive while a batch is in flight share the
+   * next one.
+   */
   #write(changes: readonly Change[], sync: boolean): Promise<void> {
-    if (this.#next === null) {
+    if (this.#nextBatch === null) {
       const batch: Batch = {
         values: new Map(),
         sync: false,
-        done: this.#last.then(() => {
-          this.#next = null;
+        done: this.#lastWrite.then(() => {
+          this.#nextBatch = null;
           return this.#writeBatch(batch);
         }),
       };
-      this.#next = batch;
-      this.#last = batch.done.catch(() => {});
+      this.#nextBatch = batch;
+      this.#lastWrite = batch.done.catch(() => {});
     }
-    for (const { key, value } of changes) this.#next.values.set(key, value);
-    this.#next.sync ||= sync;
-    return this.#next.done;
+    for (const { key, value } of changes) this.#nextBatch.values.set(key, value);
+    this.#nextBatch.sync ||= sync;
+    return this.#nextBatch.done;
   }
 
   async #writeBatch({ values, sync }: Batch): Promise<void> {
-    await this.#requireRoom("writing to");
+    await this.#requireFreeSpace("writing to");
     const before = [...values.keys()].map((key) => [key, this.#records.get(key)] as const);
     const operations = [...values].map(([key, value]) => {
       const text = value === null ? undefined : JSON.stringify(value);
       this.#setRecord(key, text);
       return text === undefined
         ? ({ type: "del", key } as const)
-        : ({ type: "put", key, value: `${shortSum(key, text)}${text}` } as const);
+        : ({ type: "put", key, value: `${shortChecksum(key, text)}${text}` } as const);
     });
-    const head = `${this.#sequence + 1} ${this.#sum.toString("hex")}`;
+    const head = `${this.#sequence + 1} ${this.#checksum.toString("hex")}`;
     try {
       await this.#level.batch([...operations, { type: "put", key: headKey, value: head }], {
         sync,
@@ -211,16 +236,19 @@ class LevelWorkerDb implements WorkerDb {
     await this.#writeMark(false);
   }
 
-  /** Sets or removes a record, and the sum with it: the sum is the XOR of every record's own. */
+  /**
+   * Sets or removes a record and updates the total checksum, which is the XOR of all records'
+   * checksums.
+   */
   #setRecord(key: string, text: string | undefined): void {
     const old = this.#records.get(key);
-    if (old !== undefined) this.#sum = xor(this.#sum, recordSum(key, old));
+    if (old !== undefined) this.#checksum = xor(this.#checksum, recordChecksum(key, old));
     if (text === undefined) {
       this.#records.delete(key);
       return;
     }
     this.#records.set(key, text);
-    this.#sum = xor(this.#sum, recordSum(key, text));
+    this.#checksum = xor(this.#checksum, recordChecksum(key, text));
   }
 
   async #readAll(): Promise<void> {
@@ -230,31 +258,34 @@ class LevelWorkerDb implements WorkerDb {
         head = value;
         continue;
       }
-      const text = value.slice(shortSumDigits);
+      const text = value.slice(shortChecksumDigits);
       const kind = key.slice(0, key.indexOf("/"));
-      if (!kinds.some((known) => known === kind) || value !== `${shortSum(key, text)}${text}`) {
-        throw this.#damaged(`record ${JSON.stringify(key)} does not match its checksum`);
+      if (
+        !kinds.some((known) => known === kind) ||
+        value !== `${shortChecksum(key, text)}${text}`
+      ) {
+        throw this.#corruptionError(`record ${JSON.stringify(key)} does not match its checksum`);
       }
       this.#setRecord(key, text);
     }
     if (head === "" && this.#records.size === 0) return;
     const [sequence = "", sum = ""] = head.split(" ");
-    if (!/^\d+$/.test(sequence) || sum !== this.#sum.toString("hex")) {
-      throw this.#damaged("some of its records are missing or old");
+    if (!/^\d+$/.test(sequence) || sum !== this.#checksum.toString("hex")) {
+      throw this.#corruptionError("some of its records are missing or old");
     }
     this.#sequence = Number(sequence);
   }
 
-  async #requireRoom(doing: string): Promise<void> {
-    if (performance.now() < this.#roomUntil) return;
+  async #requireFreeSpace(operation: string): Promise<void> {
+    if (performance.now() < this.#spaceCheckedUntil) return;
     const { bavail, bsize } = await statfs(this.#directory);
     if (bavail * bsize >= workerDbReserveBytes) {
-      this.#roomUntil = performance.now() + roomLookMs;
+      this.#spaceCheckedUntil = performance.now() + spaceCheckValidMs;
       return;
     }
     throw failure(
       "unavailable",
-      `${doing} ${this.#directory}: no space left on device: ${bavail * bsize} bytes are free, and ${workerDbReserveBytes} are needed; free some space`,
+      `${operation} ${this.#directory}: no space left on device: ${bavail * bsize} bytes are free, and ${workerDbReserveBytes} are needed; free some space`,
     );
   }
 
@@ -266,7 +297,7 @@ class LevelWorkerDb implements WorkerDb {
     return join(this.#directory, "sequence");
   }
 
-  /** How far the database had come when it was last written, told beside it. */
+  /** Reads the file next to the database that records the sequence number of its last write. */
   async #readMark(): Promise<{
     readonly sequence: number;
     readonly boot: string;
@@ -277,25 +308,26 @@ class LevelWorkerDb implements WorkerDb {
       text = await readFile(this.#markPath, "utf8");
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
-      throw this.#damaged(errorMessage(error), error);
+      throw this.#corruptionError(errorMessage(error), error);
     }
     const match = /^(\d{16}) (\S+) (open |clean)\n/.exec(text);
-    // Torn by a power loss: it says nothing.
+    // A power loss has torn the file, so ignore it.
     if (match === null) return null;
     return { sequence: Number(match[1]), boot: match[2] ?? "", clean: match[3] === "clean" };
   }
 
   async #writeMark(clean: boolean): Promise<void> {
     const text = `${String(this.#sequence).padStart(16, "0")} ${await bootId()} ${clean ? "clean" : "open "}\n`;
-    // In place and always of one length, so that it needs no room: a full disk must not keep a node from stopping.
+    // Overwrite the file in place with text of a fixed length. That needs no free space, so a full
+    // disk cannot prevent a node from stopping.
     this.#mark ??= await open(this.#markPath, constants.O_RDWR | constants.O_CREAT, 0o600);
     await this.#mark.write(text, 0);
   }
 
-  #damaged(why: string, cause?: unknown): Error {
+  #corruptionError(reason: string, cause?: unknown): Error {
     return failure(
       "internal",
-      `opening the worker's database ${this.#directory}: it is damaged (${why}); restore the directory from a backup, or move it away: the managers then assign this node's tasks anew, and containers that run are taken up again`,
+      `opening the worker's database ${this.#directory}: it is damaged (${reason}); restore the directory from a backup, or move it away: the managers then assign this node's tasks again, and running containers are adopted`,
       cause,
     );
   }
@@ -305,23 +337,23 @@ function put(kind: Kind, id: string, value: unknown): Change {
   return { key: `${kind}/${id}`, value };
 }
 
-const shortSumDigits = 16;
+const shortChecksumDigits = 16;
 
-function shortSum(key: string, text: string): string {
-  return recordSum(key, text).toString("hex").slice(0, shortSumDigits);
+function shortChecksum(key: string, text: string): string {
+  return recordChecksum(key, text).toString("hex").slice(0, shortChecksumDigits);
 }
 
-function recordSum(key: string, text: string): Buffer {
-  return createHash("sha256").update(`${key}\n${text}`).digest().subarray(0, sumBytes);
+function recordChecksum(key: string, text: string): Buffer {
+  return createHash("sha256").update(`${key}\n${text}`).digest().subarray(0, checksumBytes);
 }
 
 function xor(a: Buffer, b: Buffer): Buffer {
-  return Buffer.from(a.map((byte, at) => byte ^ (b[at] ?? 0)));
+  return Buffer.from(a.map((byte, index) => byte ^ (b[index] ?? 0)));
 }
 
 let boot: string | null = null;
 
-/** The kernel's id of this boot. */
+/** Returns the kernel's ID for the current boot. */
 async function bootId(): Promise<string> {
   boot ??= (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
   return boot;

@@ -1,4 +1,7 @@
-/** The content of a swarm's backup: all rows, which hold its root certificate, keys, secrets and tokens, and who took it. */
+/**
+ * The content of a swarm backup: all rows, including the root certificate, keys, secrets and
+ * tokens, and the ID of the manager that took it.
+ */
 
 import { failure } from "../../lib/errors.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -9,22 +12,22 @@ import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";
 import { decode, decodeStore, encode, encodeStoreInSteps } from "../../wire/codec.ts";
 
-/** Most bytes of a content, as of a snapshot that managers send each other. */
+/** The maximum size of the content, the same as for a Raft snapshot. */
 export const backupBytesMax: number = 512 * 1024 * 1024;
 
 export interface BackupContent {
   readonly store: Store;
-  /** Of the Raft log that the rows are of. */
+  /** The Raft term at the time of the backup. */
   readonly term: number;
-  /** The manager that took it; who restores it takes its place. */
+  /** The manager that took the backup. The node that restores it takes that manager's place. */
   readonly nodeId: string;
   readonly release: string;
   readonly takenAtMs: number;
-  /** False: the swarm had no leader, and the manager may have lacked the newest entries. */
+  /** False if the swarm had no leader, in which case the newest entries may be missing. */
   readonly isCurrent: boolean;
 }
 
-/** Plain facts about a backup, for its user. */
+/** The summary of a backup that is shown to the user. */
 export interface BackupSummary {
   readonly TakenAt: string;
   readonly Release: string;
@@ -42,11 +45,14 @@ export interface BackupSummary {
   readonly Configs: number;
 }
 
-export function* encodeBackup({ store, ...about }: BackupContent): Steps<Uint8Array> {
-  return encode({ ...about, state: yield* encodeStoreInSteps(yield* saveInSteps(store)) });
+export function* encodeBackup({ store, ...metadata }: BackupContent): Steps<Uint8Array> {
+  return encode({ ...metadata, state: yield* encodeStoreInSteps(yield* saveInSteps(store)) });
 }
 
-/** Throws ShoalError("invalid") when the bytes are not what encodeBackup() makes. */
+/**
+ * Decodes a backup's content. Throws ShoalError("invalid") if it was not produced by
+ * `encodeBackup`.
+ */
 export function decodeBackup(bytes: Uint8Array): BackupContent {
   const value = decode(bytes, "a backup") as Partial<Record<string, unknown>> | null;
   const { state, term, nodeId, release, takenAtMs, isCurrent } = value ?? {};
@@ -62,11 +68,11 @@ export function decodeBackup(bytes: Uint8Array): BackupContent {
   return { store, term, nodeId, release, takenAtMs, isCurrent: isCurrent === true };
 }
 
-export function summaryOf(bytes: Uint8Array): BackupSummary {
+export function summarizeBackup(bytes: Uint8Array): BackupSummary {
   const { store, nodeId, release, takenAtMs, isCurrent } = decodeBackup(bytes);
   const view = store.view();
   const { id, rootCa, spec } = requireCluster(view);
-  const nameOf = (nodeId: string) =>
+  const nodeName = (nodeId: string) =>
     view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
   return {
     TakenAt: new Date(takenAtMs).toISOString(),
@@ -76,8 +82,8 @@ export function summaryOf(bytes: Uint8Array): BackupSummary {
     RootDigest: rootCa.digest,
     Autolock: spec.autoLockManagers,
     Index: view.index,
-    Node: nameOf(nodeId),
-    OtherManagers: otherManagers(view, nodeId).map((node) => nameOf(node.id)),
+    Node: nodeName(nodeId),
+    OtherManagers: otherManagers(view, nodeId).map((node) => nodeName(node.id)),
     Nodes: view.table("nodes").size,
     Services: view.table("services").size,
     Networks: view.table("networks").size,

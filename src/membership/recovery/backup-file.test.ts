@@ -1,4 +1,7 @@
-/** Goal: a backup comes back byte by byte, or its file says why not. How: files cut, changed and misnamed in every way that disks and people do. */
+/**
+ * Tests that a backup is restored byte for byte, or fails with a specific error if its file is
+ * truncated, modified or not a backup.
+ */
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
 import { isSealed, packBackup, unpackBackup } from "./backup-file.ts";
@@ -6,7 +9,7 @@ import { isSealed, packBackup, unpackBackup } from "./backup-file.ts";
 const content = new Uint8Array(randomBytes(3_000));
 
 test.each([null, "correct horse"])(
-  "with passphrase %s the content comes back",
+  "with passphrase %s, the content is restored",
   async (passphrase) => {
     const file = await packBackup(content, passphrase);
     expect(isSealed(file, "f")).toBe(passphrase !== null);
@@ -14,7 +17,7 @@ test.each([null, "correct horse"])(
   },
 );
 
-test("each damage is told by name", async () => {
+test("each kind of damage has its own error", async () => {
   const file = Buffer.from(await packBackup(content, null));
   const sealed = await packBackup(content, "right");
   const flipped = Buffer.from(file);
@@ -30,7 +33,7 @@ test("each damage is told by name", async () => {
     [flipped, null, "it was changed: its checksum does not match"],
     [Buffer.concat([file, Buffer.from("\n")]), null, "it was changed"],
     [sealed, null, "it is encrypted: give its passphrase with --passphrase-file"],
-    [sealed, "wrong", "the passphrase is not the one that it was made with"],
+    [sealed, "wrong", "the passphrase is incorrect"],
   ];
   for (const [bytes, passphrase, words] of cases) {
     await expect(unpackBackup(bytes, "my.backup", passphrase)).rejects.toThrow(

@@ -1,12 +1,15 @@
-/** Backups as files of this machine: what `shoal swarm backup` and `restore` do. */
+/** Reads and writes backup files for `shoal swarm backup` and `shoal swarm restore`. */
 import { readFile } from "node:fs/promises";
 import { writeFileAtomic } from "../../io/files/atomic-files.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { packBackup, unpackBackup } from "./backup-file.ts";
 
-export { type BackupSummary, summaryOf } from "./backup-content.ts";
+export { type BackupSummary, summarizeBackup as summaryOf } from "./backup-content.ts";
 
-/** Writes the backup, readable by its owner alone; an older one in its place is replaced whole. Answers its size in bytes. */
+/**
+ * Writes a backup that only its owner can read, atomically replacing any existing file. Returns its
+ * size in bytes.
+ */
 export async function saveBackup(
   path: string,
   content: Uint8Array,
@@ -21,7 +24,10 @@ export async function saveBackup(
   return file.length;
 }
 
-/** The content of the backup at `path`. Throws naming it when it cannot be used. */
+/**
+ * Returns the content of the backup at `path`. Throws an error that names the file if it is
+ * unusable.
+ */
 export async function readBackupFile(path: string, passphrase: string | null): Promise<Uint8Array> {
   let file: Uint8Array;
   try {

@@ -1,4 +1,7 @@
-/** The Raft log of a manager that does not run: read into a store, and begun anew for a cluster of one manager. */
+/**
+ * Reads the Raft log of a stopped manager into a store, and creates a new log for a single-manager
+ * cluster.
+ */
 import { createNodeKey } from "../../io/cluster/certificates.ts";
 import { createManagerAuthority } from "../../io/cluster/external-authority.ts";
 import type { LogCipher } from "../../io/raft-log/cipher.ts";
@@ -21,12 +24,12 @@ import { decodeBody, encodeStore } from "../../wire/codec.ts";
 import { refuseLostLog } from "../open-manager.ts";
 import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
 
-/** A cluster's rows and the Raft term that they are of. */
-export interface KeptCluster {
+/** A cluster's rows and the Raft term in which they were saved. */
+export interface SavedCluster {
   readonly store: Store;
   readonly term: number;
 }
-interface Parts {
+interface Dependencies {
   readonly files: SwarmFiles;
   readonly clock: Clock;
   readonly random: Random;
@@ -34,13 +37,13 @@ interface Parts {
 }
 
 /**
- * All that the log of `raftId` holds. Its last entries may not have been known here as committed: the lost leader may
- * have answered a client for them, so they count.
+ * Reads the whole log of `raftId` into a store. Entries that this manager did not know to be
+ * committed are included, because the lost leader may have acknowledged them to a client.
  */
 export async function readManagerLog(
   raftId: string,
-  { files, log }: Pick<Parts, "files" | "log">,
-): Promise<KeptCluster> {
+  { files, log }: Pick<Dependencies, "files" | "log">,
+): Promise<SavedCluster> {
   const directory = files.raftDirectory(raftId);
   await refuseLostLog(directory);
   const cipher = await openDataKeyCipher(files.keyFile);
@@ -58,21 +61,22 @@ export async function readManagerLog(
 }
 
 /**
- * Makes this node the one manager of the cluster in `kept`, on disk: a new log for `state.raftId`, a certificate, and last
- * `state` itself. A stop before that leaves the node as it was. The Raft id is a new one, so that a lost manager that is
- * still alive somewhere speaks to nobody here.
+ * Makes this node the only manager of the cluster in `savedCluster`. It writes a certificate, a new
+ * log for `state.raftId`, and finally `state`, so a crash before that last step leaves the node in
+ * its previous cluster. The Raft ID is new, so a lost manager that is still running cannot
+ * communicate with this one.
  */
-export async function beginAlone(
-  kept: KeptCluster,
+export async function initializeAsOnlyManager(
+  savedCluster: SavedCluster,
   state: SwarmState & { readonly raftId: string },
   spec: Partial<ClusterSpec>,
-  { files, clock, random, log }: Parts,
+  { files, clock, random, log }: Dependencies,
 ): Promise<void> {
-  const { store, term } = kept;
+  const { store, term } = savedCluster;
   const write = (group: ActionGroup): void => {
     const body = { proposalId: random.id(), at: clock.now(), groups: [group] };
     const [result] = store.apply(store.view().index + 1, body).results;
-    assert(result?.ok === true, "rows that were just read are as they were");
+    assert(result?.ok === true, "rows that were just read have not changed");
   };
   write(withOneManager(store.view(), state));
   const { meta, spec: before } = requireCluster(store.view());
@@ -92,11 +96,12 @@ export async function beginAlone(
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
   const keys = await openDataKeyCipher(files.keyFile);
-  const { source, keyIds: held, current } = keys;
-  // The old log may still need the key before this one: it is not forgotten here.
+  const { source, keyIds: keyIds, current } = keys;
+  // The old log may still need the previous key, so hide that key from the new log to keep it from
+  // being retired.
   const cipher: LogCipher = {
     source,
-    keyIds: held,
+    keyIds: keyIds,
     current,
     previous: null,
     ensure: () => keys.ensure(),

@@ -1,4 +1,4 @@
-/** Finds the Raft log of a node that is not running, and looks at it or repairs it: what `shoal raft` does. */
+/** Implements `shoal raft`, which finds the Raft log of a stopped node and checks or repairs it. */
 import { readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { nodeKeyFile } from "../../io/cluster/node-key-file.ts";
@@ -20,27 +20,28 @@ export type {
 export type { RepairStep } from "../../io/raft-log/offline/repair.ts";
 
 export interface RaftFiles {
-  /** A log's directory, or the data root of a node; null: defaultDataRoot. */
+  /** A log directory or a node's data root. Null means the default data root. */
   readonly path: string | null;
-  /** Null: the key file of the node that the log belongs to. */
+  /** The key file. Null means the key file of the node that owns the log. */
   readonly keyFile: string | null;
-  /** The swarm's unlock key, for a key file that is locked; null: none given. */
+  /** The swarm's unlock key for a locked key file, or null if none was provided. */
   readonly unlockKey: string | null;
 }
 
 /**
- * Reports the content of the log and its damage; changes nothing. Throws ShoalError "not-found" when there is no log,
- * "conflict" naming the process that uses it, "internal" when it cannot be read.
+ * Reports the log's contents and problems without changing it. Throws ShoalError "not-found" if
+ * there is no log, "conflict" if a process is using it, and "internal" if it cannot be read.
  */
 export async function checkRaft(files: RaftFiles): Promise<LogReport> {
   const directory = await findLog(files.path);
   await refuseIfLocked(directory);
-  return await looked(directory, files, async (_disk, checked) => checked.report);
+  return await withCheckedLog(directory, files, async (_disk, checked) => checked.report);
 }
 
 /**
- * Says what a repair does, and does it when `confirm` answers true. Returns the steps and whether they were done.
- * Throws as checkRaft() does, and "failed-precondition" for what is not repaired.
+ * Plans a repair and performs it if `confirm` returns true. Returns the log's directory and whether
+ * it was repaired. Throws like `checkRaft`, and throws "failed-precondition" if the log cannot be
+ * repaired.
  */
 export async function repairRaft(
   files: RaftFiles,
@@ -49,7 +50,7 @@ export async function repairRaft(
   const directory = await findLog(files.path);
   const unlock = await lockDirectory(directory);
   try {
-    return await looked(directory, files, async (disk, checked) => {
+    return await withCheckedLog(directory, files, async (disk, checked) => {
       const steps = planRepair(checked);
       const done = confirm(directory, steps) && steps.length > 0;
       if (done) await repairLog(disk, checked);
@@ -60,13 +61,13 @@ export async function repairRaft(
   }
 }
 
-async function looked<T>(
+async function withCheckedLog<T>(
   directory: string,
   files: RaftFiles,
   use: (disk: OpenLogDisk, checked: CheckResult) => Promise<T>,
 ): Promise<T> {
   const keyPath = files.keyFile ?? join(dirname(directory), "certificates", "swarm-node.pem");
-  if (files.keyFile !== null) await mustBe(files.keyFile, "isFile");
+  if (files.keyFile !== null) await requirePathType(files.keyFile, "isFile");
   const keyFile = nodeKeyFile(resolve(keyPath));
   if (files.unlockKey !== null && !(await keyFile.unlock(readUnlockKey(files.unlockKey)))) {
     throw failure("unauthorized", `reading ${keyFile.path}: it is locked with another unlock key`);
@@ -86,31 +87,34 @@ async function looked<T>(
   }
 }
 
-/** `path` when it holds a log, else the one log of the node whose data root it is. */
+/**
+ * Returns `path` if it contains a log. Otherwise treats it as a data root and returns the only log
+ * in it.
+ */
 async function findLog(path: string | null): Promise<string> {
-  const given = resolve(path ?? defaultDataRoot);
-  await mustBe(given, "isDirectory");
-  const names = await readdir(given);
-  if (names.some((name) => /^(segment|snapshot)-\d/.test(name))) return given;
-  const swarm = join(given, "swarm");
+  const directory = resolve(path ?? defaultDataRoot);
+  await requirePathType(directory, "isDirectory");
+  const names = await readdir(directory);
+  if (names.some((name) => /^(segment|snapshot)-\d/.test(name))) return directory;
+  const swarm = join(directory, "swarm");
   const logs = (await readdir(swarm).catch(() => [] as string[])).filter((name) =>
     name.startsWith("raft-"),
   );
-  const [only] = logs;
-  if (only !== undefined && logs.length === 1) return join(swarm, only);
+  const [firstLog] = logs;
+  if (firstLog !== undefined && logs.length === 1) return join(swarm, firstLog);
   throw failure(
     "not-found",
     logs.length === 0
-      ? `${given} holds no raft log: give the directory of one, or the data root of a manager`
+      ? `${directory} holds no raft log: give the directory of one, or the data root of a manager`
       : `${swarm} holds ${logs.length} raft logs (${logs.join(", ")}): give the directory of one`,
   );
 }
 
-async function mustBe(path: string, kind: "isFile" | "isDirectory"): Promise<void> {
+async function requirePathType(path: string, kind: "isFile" | "isDirectory"): Promise<void> {
   try {
     if ((await stat(path))[kind]()) return;
   } catch (error) {
     throw failure("not-found", `reading ${path}: ${errorMessage(error)}`, error);
   }
-  throw failure("not-found", `${path} is no ${kind === "isFile" ? "file" : "directory"}`);
+  throw failure("not-found", `${path} is not a ${kind === "isFile" ? "file" : "directory"}`);
 }

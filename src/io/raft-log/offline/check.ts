@@ -313,7 +313,7 @@ class Scan {
 
   #expectRecordNumber(name: string, offset: number, number: number): void {
     if (this.#nextRecord !== null && this.#nextRecord !== number) {
-      const why = `it goes on with record ${number}, where record ${this.#nextRecord} belongs: what is between is missing or broken`;
+      const why = `found record ${number} instead of record ${this.#nextRecord}: the records in between are missing or broken`;
       this.addProblem(name, offset, "damage", why);
     }
     this.#nextRecord = number;
