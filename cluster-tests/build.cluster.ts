@@ -3,7 +3,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { buildOver } from "../src/api/testing/build-client.ts";
+import { runClientBuild } from "../src/api/testing/build-client.ts";
 import { must, type Outcome, run, until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
@@ -195,7 +195,7 @@ RUN test ! -e /optional && grep "^${target} builder$" /result
       platform: `linux/${target}`,
       "build-arg:BUILDKIT_SANDBOX_HOSTNAME": "builder",
     };
-    const { error, values } = await buildOver(node.socket, { files: { Dockerfile }, options });
+    const { error, values } = await runClientBuild(node.socket, { files: { Dockerfile }, options });
     expect(error).toBeNull();
     const id = values["containerimage.digest"] ?? "";
     expect(await node.docker("inspect", "-f", "{{.Architecture}}", id)).toBe(target);
@@ -223,7 +223,7 @@ test("a client that goes away ends its build; so does the end of the daemon", as
   (await begin()).kill("SIGINT");
   await until("the build to be gone", clean);
   const Dockerfile = "FROM busybox\nRUN echo begun; sleep 600\n";
-  await buildOver(node.socket, { files: { Dockerfile }, leavesAt: "begun" });
+  await runClientBuild(node.socket, { files: { Dockerfile }, leavesAt: "begun" });
   await until("the build to be gone", clean);
   await begin();
   await node.stop("KILL");
@@ -241,7 +241,7 @@ COPY --from=one /staged /s
 RUN --mount=type=secret,id=key test "$(cat /run/secrets/key)" = hid-7c1e && echo done
 `;
   const before = await node.docker("images", "-q");
-  const made = await buildOver(node.socket, {
+  const made = await runClientBuild(node.socket, {
     files: { Dockerfile, ...files },
     secrets: { key: "hid-7c1e" },
     outputs: [{ type: "moby", attributes: { name: "both:1,both:2" } }],
@@ -260,12 +260,12 @@ RUN --mount=type=secret,id=key test "$(cat /run/secrets/key)" = hid-7c1e && echo
 
 test("a build takes the result of another one, images and directories as its contexts", async () => {
   const first = "FROM busybox\nRUN echo 1 > /one\nENV A=env\n";
-  const { definition } = await buildOver(node.socket, { files: { Dockerfile: first } });
+  const { definition } = await runClientBuild(node.socket, { files: { Dockerfile: first } });
   const Dockerfile = `FROM base
 COPY --from=dir top.txt /top
 RUN --mount=from=image,target=/m cat /one /top; echo $A; ls /m/bin/busybox
 `;
-  const { error, lines } = await buildOver(node.socket, {
+  const { error, lines } = await runClientBuild(node.socket, {
     files: { Dockerfile, ...files },
     inputs: { "context:base": definition ?? {} },
     options: {

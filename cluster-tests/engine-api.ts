@@ -4,7 +4,7 @@ import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { createApiServer } from "../src/api/server.ts";
 import { fakeBackend } from "../src/api/testing/fake-backend.ts";
-import { aWorld } from "../src/api/testing/fake-world.ts";
+import { aFakeState } from "../src/api/testing/fake-state.ts";
 import { createEngineBackend } from "../src/daemon/backend/engine.ts";
 import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { acceptWebSocket } from "../src/io/connections/web-socket.ts";
@@ -33,7 +33,7 @@ export interface EngineApi {
 export async function openEngineApi(name: string): Promise<EngineApi> {
   const root = await mkdtemp(`/tmp/shoal-${name}-`);
   const node = await open(root);
-  const world = fakeBackend(aWorld());
+  const world = fakeBackend(aFakeState());
   const parts = createEngineBackend({
     engine: node.engine,
     images: node.images,

@@ -10,7 +10,7 @@ import { type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { buildOver } from "../src/api/testing/build-client.ts";
+import { runClientBuild } from "../src/api/testing/build-client.ts";
 import { tarEnd, tarFile } from "../src/io/tar/tar-entry.ts";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
@@ -103,7 +103,7 @@ const buildKit =
   (text: (size: number) => string): Input =>
   async (size) => {
     const files = { Dockerfile: `FROM busybox\n${text(size)}` };
-    return async () => (await buildOver(node.socket, { files })).error ?? "built";
+    return async () => (await runClientBuild(node.socket, { files })).error ?? "built";
   };
 
 let services = 0;

@@ -1,5 +1,5 @@
 /** The request fields of containers and exec instances, by class. */
-import { ids } from "../../src/api/testing/fake-world.ts";
+import { ids } from "../../src/api/testing/fake-state.ts";
 import {
   carriedOut,
   endpoint,

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { Readable } from "node:stream";
 import { aUserContainer, echo } from "../../src/api/testing/fake-containers.ts";
-import { aWorld, ids } from "../../src/api/testing/fake-world.ts";
-import { answerOf, type Served, serve } from "../../src/api/testing/serve.ts";
+import { aFakeState, ids } from "../../src/api/testing/fake-state.ts";
+import { parseResponse, serve, type TestServer } from "../../src/api/testing/serve.ts";
 import type { Backend } from "../../src/backend/backend.ts";
 import type { ContainerUsage } from "../../src/backend/containers.ts";
 import { type Fields, requestOf } from "./fields.ts";
@@ -40,16 +40,16 @@ const usage: ContainerUsage = {
 };
 
 export class Probe {
-  readonly #served: Served;
+  readonly #served: TestServer;
   readonly #calls: Call[];
 
-  private constructor(served: Served, calls: Call[]) {
+  private constructor(served: TestServer, calls: Call[]) {
     this.#served = served;
     this.#calls = calls;
   }
 
   static async open(): Promise<Probe> {
-    const world = aWorld();
+    const world = aFakeState();
     const [running] = world.containers;
     if (running === undefined) throw new Error("the test backend has no container");
     world.containers.push(aUserContainer(running, {}));
@@ -95,7 +95,7 @@ export class Probe {
     });
     await once(socket, "end");
     socket.destroy();
-    const { status, text, headers: answered } = answerOf(received);
+    const { status, text, headers: answered } = parseResponse(received);
     return {
       status,
       type: answered.get("content-type"),

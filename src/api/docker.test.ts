@@ -9,8 +9,8 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { defaultUpdate } from "../model/defaults.ts";
 import { aHostConfig } from "../model/testing/host-config.ts";
 import { aUserContainer } from "./testing/fake-containers.ts";
-import { ids } from "./testing/fake-world.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { ids } from "./testing/fake-state.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
 const clientVersion = versionOfDocker();
 const needsDocker =
@@ -18,7 +18,7 @@ const needsDocker =
     ? " [SKIPPED: there is no docker command on PATH (Debian: docker.io or docker-cli)]"
     : "";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -244,14 +244,14 @@ test.skipIf(clientVersion === null)(`docker's errors are our messages${needsDock
 test.skipIf(clientVersion === null)(
   `docker load, import, rmi, tag and events${needsDocker}`,
   async () => {
-    const good = join(served.folder, "good.tar");
+    const good = join(served.directory, "good.tar");
     writeFileSync(good, "good");
     expect((await docker("load", "-i", good)).output).toBe(
       "Loaded image: busybox:latest\nLoaded image: other:1\n",
     );
     // The archive is larger than any buffer in between, so the response arrives while the client is
     // still sending.
-    const refused = join(served.folder, "refused.tar");
+    const refused = join(served.directory, "refused.tar");
     writeFileSync(refused, "refuse".padEnd(2 ** 24, "x"));
     const load = await docker("load", "-i", refused);
     expect(load.code).toBe(1);
@@ -334,8 +334,8 @@ function docker(
 ): Promise<{ readonly code: number; readonly output: string }> {
   const env = {
     PATH: process.env["PATH"] ?? "",
-    HOME: served.folder,
-    DOCKER_CONFIG: served.folder,
+    HOME: served.directory,
+    DOCKER_CONFIG: served.directory,
   };
   return new Promise((resolve) => {
     execFile(

@@ -9,12 +9,12 @@ import { silentLog } from "../lib/log.ts";
 import { RequestEntry } from "./entry.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aWorld, ids } from "./testing/fake-world.ts";
+import { aFakeState, ids } from "./testing/fake-state.ts";
 
 const manager: Caller = { kind: "manager", nodeId: ids.node };
 const dashboard: Caller = { kind: "dashboard", signInId: "s", address: "127.0.0.1" };
 
-const world = aWorld();
+const world = aFakeState();
 world.containers = world.containers.flatMap((container) => [
   container,
   { ...container, id: "f".repeat(64), name: "standalone", labels: {} },

@@ -16,7 +16,7 @@ import { silentLog } from "../lib/log.ts";
 import { openListener } from "./listen.ts";
 import { type ApiServer, createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aWorld } from "./testing/fake-world.ts";
+import { aFakeState } from "./testing/fake-state.ts";
 
 let folder: string;
 let server: ApiServer;
@@ -30,7 +30,7 @@ beforeAll(async () => {
   certificate("client", "ca");
   certificate("stranger", "other");
   port = await freePort();
-  server = createApiServer({ backend: fakeBackend(aWorld()), log: silentLog, acceptWebSocket });
+  server = createApiServer({ backend: fakeBackend(aFakeState()), log: silentLog, acceptWebSocket });
   await server.listen({
     host: "127.0.0.1",
     port,
@@ -92,7 +92,7 @@ test("delivers output after the client half-closes the connection, as the Docker
 
 test("reports the address when the port is in use", async () => {
   const again = createApiServer({
-    backend: fakeBackend(aWorld()),
+    backend: fakeBackend(aFakeState()),
     log: silentLog,
     acceptWebSocket,
   });

@@ -3,10 +3,10 @@
  * requests over a real Unix socket.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ids } from "./testing/fake-world.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { ids } from "./testing/fake-state.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

@@ -2,9 +2,9 @@
 // according to its filters. Sends requests to a running server.
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { aNetwork } from "../model/testing/rows.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

@@ -1,9 +1,9 @@
 // Tests that dry runs of service creation and rebalancing change nothing, and that a real rebalance
 // reaches the backend. Sends requests to a running server.
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

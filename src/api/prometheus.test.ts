@@ -13,7 +13,7 @@ import { silentLog } from "../lib/log.ts";
 import { aNetwork, aTask } from "../model/testing/rows.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aWorld, ids } from "./testing/fake-world.ts";
+import { aFakeState, ids } from "./testing/fake-state.ts";
 
 const hasPromtool = spawnSync("promtool", ["--version"]).status === 0;
 if (!hasPromtool) process.stdout.write("SKIPPED: Prometheus' discovery, as there is no promtool\n");
@@ -48,7 +48,7 @@ const documented = {
   ],
 } as const;
 
-const world = aWorld();
+const world = aFakeState();
 const api = createApiServer({
   backend: fakeBackend(world),
   log: silentLog,

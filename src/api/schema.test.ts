@@ -6,8 +6,8 @@ import { Ajv } from "ajv";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { parse } from "yaml";
 import { aUserContainer } from "./testing/fake-containers.ts";
-import { aWorld, ids } from "./testing/fake-world.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { aFakeState, ids } from "./testing/fake-state.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 import { hasEngineApi, needsEngineApi, swaggerText } from "./testing/shared.ts";
 
 type Schema = Record<string, unknown>;
@@ -19,10 +19,10 @@ interface Swagger {
   readonly definitions: Schema;
 }
 
-let served: Served;
+let served: TestServer;
 let swagger: Swagger;
 beforeAll(async () => {
-  const world = aWorld();
+  const world = aFakeState();
   const [some] = world.containers;
   if (some === undefined) throw new Error("the world has a container");
   world.containers.push(aUserContainer(some, {}));

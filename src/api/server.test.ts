@@ -12,10 +12,10 @@ import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aWorld, ids, now } from "./testing/fake-world.ts";
-import { answerOf, type Served, serve } from "./testing/serve.ts";
+import { aFakeState, ids, now } from "./testing/fake-state.ts";
+import { parseResponse, serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -27,12 +27,12 @@ test("an error has Docker's format and the exact content type application/json",
   const bytes = await served.raw(`GET /v1.50/services/zzz HTTP/1.1\r\n${close}`);
   expect(bytes).toMatch(/^HTTP\/1\.1 404 Not Found\r\n/);
   expect(bytes).toMatch(/\r\ncontent-type: application\/json\r\n/i);
-  expect(answerOf(bytes).text).toBe('{"message":"service zzz not found"}\n');
+  expect(parseResponse(bytes).text).toBe('{"message":"service zzz not found"}\n');
 });
 
 test("HEAD /_ping returns the version, OS and swarm headers without a body", async () => {
   const bytes = await served.raw(`HEAD /_ping HTTP/1.1\r\n${close}`);
-  const { status, headers, text } = answerOf(bytes);
+  const { status, headers, text } = parseResponse(bytes);
   expect({ status, text }).toEqual({ status: 200, text: "" });
   expect(Object.fromEntries(headers)).toMatchObject({
     "api-version": "1.52",
@@ -194,7 +194,7 @@ test("rejects a body without a JSON content type, as Docker does", async () => {
   const bytes = await served.raw(
     "POST /swarm/unlock HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\n{}",
   );
-  expect(answerOf(bytes).json()).toEqual({
+  expect(parseResponse(bytes).json()).toEqual({
     message: "unsupported Content-Type header (text/plain): must be 'application/json'",
   });
 });
@@ -400,16 +400,16 @@ test("image load streams one line per image and reports errors in the stream", a
     served.raw(
       `POST /images/load?quiet=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: application/x-tar\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
     );
-  const good = answerOf(await load("good"));
+  const good = parseResponse(await load("good"));
   expect(good.text).toBe(
     '{"stream":"Loaded image: busybox:latest\\n"}\n{"stream":"Loaded image: other:1\\n"}\n',
   );
   expect(good.headers.get("content-type")).toBe("application/json");
-  const half = answerOf(await load("half"));
+  const half = parseResponse(await load("half"));
   expect(half.text.split("\n")[1]).toBe(
     '{"errorDetail":{"message":"unexpected EOF"},"error":"unexpected EOF"}',
   );
-  const broken = answerOf(await load("broken"));
+  const broken = parseResponse(await load("broken"));
   expect(broken.status).toBe(200);
   expect(broken.json()).toMatchObject({ error: "invalid tar header" });
 });
@@ -540,14 +540,14 @@ test("explain responds with the API's field names", async () => {
 
 test("the socket has the configured mode, and a stale socket file is replaced", async () => {
   expect(statSync(served.socketPath).mode & 0o777).toBe(0o660);
-  const path = join(served.folder, "old.sock");
+  const path = join(served.directory, "old.sock");
   // Closing a server removes the path that it bound, but not a second link to the socket.
   const dead = createServer().listen(`${path}.bound`);
   await once(dead, "listening");
   linkSync(`${path}.bound`, path);
   await once(dead.close(), "close");
   const server = createApiServer({
-    backend: fakeBackend(aWorld()),
+    backend: fakeBackend(aFakeState()),
     log: silentLog,
     acceptWebSocket,
     clock: { now: () => now },

@@ -41,7 +41,7 @@ import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
-import { apiVersion, productVersion, versionOf, withoutVersion } from "./version.ts";
+import { apiVersion, parseApiVersion, productVersion, withoutVersion } from "./version.ts";
 
 const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[] = [
   systemRoutes,
@@ -217,7 +217,7 @@ function createApplication(log: Log): FastifyInstance {
     reply.raw.once("finish", () => {
       if (!request.raw.readableEnded) request.raw.resume();
     });
-    if (!request.is404) versionOf(request.originalUrl);
+    if (!request.is404) parseApiVersion(request.originalUrl);
   });
   app.setErrorHandler((error, _request, reply) => sendFailure(reply, error, log));
   app.setNotFoundHandler((_request, reply) =>

@@ -1,4 +1,6 @@
-/** Registers routes that stream, for upgraded connections and for plain HTTP requests. */
+/**
+ * Registers streaming routes, which work with both upgraded connections and plain HTTP requests.
+ */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
 import { failure } from "../lib/errors.ts";
@@ -7,9 +9,12 @@ import { openStream } from "./reply.ts";
 import { parseQuery, readJson } from "./request.ts";
 import type { RouteDeclaration, RouteTable } from "./route-table.ts";
 import { type StreamHandler, serveUpgrade, type UpgradeHandler } from "./upgrades.ts";
-import { versionOf } from "./version.ts";
+import { parseApiVersion } from "./version.ts";
 
-/** Adds a route that streams. A client that requests no upgrade receives the output as the response body. */
+/**
+ * Adds a streaming route. A client that does not request an upgrade receives the output as the
+ * response body.
+ */
 export function streamRoute(
   routes: RouteTable,
   context: ApiContext,
@@ -23,21 +28,22 @@ export function streamRoute(
     await handler({
       part: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
       query: parseQuery(request.url),
-      version: versionOf(request.originalUrl),
+      version: parseApiVersion(request.originalUrl),
       json: () => readJson(request),
       open(contentType) {
         openStream(reply, contentType, closing);
         const { headers } = request.raw;
         const hasBody =
           "transfer-encoding" in headers || Number(headers["content-length"] ?? 0) > 0;
-        // Options of a library, which docker does not read; input has no such type.
-        const speaks = hasBody && !/^application\/json\b/.test(headers["content-type"] ?? "");
+        // A JSON body holds a client library's options, which Docker ignores. Any other body is
+        // stdin.
+        const hasInput = hasBody && !/^application\/json\b/.test(headers["content-type"] ?? "");
         return {
-          input: speaks && !request.raw.readableEnded ? request.raw : null,
+          input: hasInput && !request.raw.readableEnded ? request.raw : null,
           output: reply.raw,
         };
       },
-      empty: (status) => void reply.code(status).send(),
+      sendEmpty: (status) => void reply.code(status).send(),
     });
     return reply;
   });
@@ -53,7 +59,7 @@ export function webSocketRoute(
 ): void {
   const upgrade = toUpgradeHandler(context, handler);
   routes.add({ method: "GET", path, upgrade, ...declaration }, async () => {
-    throw failure("invalid", "this address is for WebSockets: the request asks for no upgrade");
+    throw failure("invalid", "this endpoint requires a WebSocket upgrade request");
   });
 }
 

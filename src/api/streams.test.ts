@@ -1,4 +1,7 @@
-/** Goal: connections become streams, both ways, with half-close and detach keys. How: bytes over the real socket. */
+/**
+ * Tests that upgraded connections stream in both directions and support half-close and detach keys.
+ * Sends raw bytes over a real socket.
+ */
 import { connect } from "node:net";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
@@ -7,9 +10,9 @@ import { WebSocket } from "ws";
 import { detachFilter, parseDetachKeys } from "./detach-keys.ts";
 import { frame } from "./logs.ts";
 import { withoutFrames } from "./process-stream.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -23,19 +26,25 @@ async function execId(body: object): Promise<string> {
   return (answer.json() as { Id: string }).Id;
 }
 
-/** Sends a request that asks for an upgrade, then each of `pieces`, then the end of input; answers all that came. */
-function upgraded(path: string, body: string, pieces: readonly string[]): Promise<string> {
+/**
+ * Sends an upgrade request, then each of `chunks`, then EOF. Returns everything that was received.
+ */
+function sendUpgradeRequest(
+  path: string,
+  body: string,
+  chunks: readonly string[],
+): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ path: served.socketPath, allowHalfOpen: true });
     const parts: Buffer[] = [];
-    let left = [...pieces];
+    let left = [...chunks];
     socket.write(
       `POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
     );
     socket.on("data", (chunk) => {
       parts.push(chunk);
       for (const piece of left) socket.write(piece);
-      if (left.length > 0 || pieces.length === 0) socket.end();
+      if (left.length > 0 || chunks.length === 0) socket.end();
       left = [];
     });
     socket.on("error", reject);
@@ -45,9 +54,11 @@ function upgraded(path: string, body: string, pieces: readonly string[]): Promis
 }
 
 describe("streams", () => {
-  test("what is sent after the upgrade is stdin, and its end is not the end of the output", async () => {
+  test("data sent after the upgrade is stdin, and closing it does not end the output", async () => {
     const id = await execId(exec);
-    const bytes = await upgraded(`/v1.50/exec/${id}/start`, '{"Detach":false}', ["hello"]);
+    const bytes = await sendUpgradeRequest(`/v1.50/exec/${id}/start`, '{"Detach":false}', [
+      "hello",
+    ]);
     const [head = "", ...rest] = bytes.split("\r\n\r\n");
     expect(head).toMatch(/^HTTP\/1\.1 101 UPGRADED\r\n/);
     expect(head).toContain("Content-Type: application/vnd.docker.multiplexed-stream\r\n");
@@ -57,9 +68,9 @@ describe("streams", () => {
     expect(told.json()).toMatchObject({ Running: false, ExitCode: 3, ContainerID: "69bb" });
   });
 
-  test("a terminal's bytes are raw, and the detach keys end the connection", async () => {
+  test("terminal output is unframed, and the detach keys close the connection", async () => {
     const id = await execId({ ...exec, Tty: true, DetachKeys: "ctrl-a,x" });
-    const bytes = await upgraded(`/exec/${id}/start`, '{"Tty":true}', [
+    const bytes = await sendUpgradeRequest(`/exec/${id}/start`, '{"Tty":true}', [
       "ab\u0001",
       "c",
       "\u0001x",
@@ -70,42 +81,46 @@ describe("streams", () => {
     expect(served.world.calls.at(-1)).toEqual({ name: "execs.detached", value: id });
   });
 
-  test("a terminal's bytes come in frames for a client that does not say that it has one", async () => {
+  test("terminal output is framed if the client does not set Tty when it starts the exec", async () => {
     const id = await execId({ ...exec, Tty: true });
-    const bytes = await upgraded(`/v1.50/exec/${id}/start`, "{}", ["hello"]);
+    const bytes = await sendUpgradeRequest(`/v1.50/exec/${id}/start`, "{}", ["hello"]);
     expect(bytes).toContain("application/vnd.docker.multiplexed-stream");
     expect(bytes.endsWith("\r\n\r\n\u0001\0\0\0\0\0\0\u0005hello")).toBe(true);
   });
 
-  test("a client that asks for no upgrade gets the output as a usual answer", async () => {
+  test("a client that does not request an upgrade receives the output as the response body", async () => {
     const id = await execId(exec);
     const answer = await served.call("POST", `/exec/${id}/start`, { Detach: true });
     expect(answer).toMatchObject({ status: 200, text: "" });
   });
 
-  test("what is refused is a usual error, also when an upgrade was asked for", async () => {
-    const unknown = await upgraded("/exec/nope/start", "{}", []);
+  test("a rejected upgrade request receives a regular error response", async () => {
+    const unknown = await sendUpgradeRequest("/exec/nope/start", "{}", []);
     expect(unknown).toMatch(/^HTTP\/1\.1 404 \r\nContent-Type: application\/json\r\n/);
     expect(unknown).toContain('{"message":"No such exec instance: nope"}');
     const id = await execId(exec);
-    expect(await upgraded(`/exec/${id}/start`, "{", [])).toMatch(/^HTTP\/1\.1 400 .*invalid JSON/s);
-    expect(await upgraded(`/v1.99/exec/${id}/start`, "{}", [])).toContain("is too new");
+    expect(await sendUpgradeRequest(`/exec/${id}/start`, "{", [])).toMatch(
+      /^HTTP\/1\.1 400 .*invalid JSON/s,
+    );
+    expect(await sendUpgradeRequest(`/v1.99/exec/${id}/start`, "{}", [])).toContain("is too new");
     expect(
       await served.call("POST", "/containers/69bb/exec", { DetachKeys: "ctrl-" }),
     ).toMatchObject({ status: 400, text: '{"message":"Invalid detach keys (ctrl-) provided"}\n' });
   });
 
-  test("options that a library sends with the request are no input, and no reason to refuse it", async () => {
+  test("options that a client library sends in the body are accepted and not treated as stdin", async () => {
     const options = '{"stream":true,"stdin":true,"hijack":true}';
     const query = "stream=1&stdin=1&stdout=1";
-    const attached = await upgraded(`/containers/69bb/attach?${query}`, options, ["hello"]);
+    const attached = await sendUpgradeRequest(`/containers/69bb/attach?${query}`, options, [
+      "hello",
+    ]);
     expect(attached.split("\r\n\r\n")[1]).toBe("\u0001\0\0\0\0\0\0\u0005hello");
     const id = await execId(exec);
-    const started = await upgraded(`/exec/${id}/start`, options, ["hello"]);
+    const started = await sendUpgradeRequest(`/exec/${id}/start`, options, ["hello"]);
     expect(started).toMatch(/^HTTP\/1\.1 101 /);
   });
 
-  test("docker's library for Python gets all of the output behind the answer", async () => {
+  test("the Docker SDK for Python receives all output after the response headers", async () => {
     const bytes = await new Promise<string>((resolve, reject) => {
       const socket = connect({ path: served.socketPath, allowHalfOpen: true });
       let got = "";
@@ -118,12 +133,12 @@ describe("streams", () => {
       socket.on("error", reject);
       socket.on("end", () => resolve(got));
     });
-    // Python's buffer holds 8192 bytes; what is in it behind the answer would be lost.
+    // Python's read buffer holds 8192 bytes. Any output in it after the headers would be lost.
     expect(bytes.indexOf("\r\n\r\n") + 4).toBe(8_192);
     expect(bytes.slice(8_192)).toBe("\u0001\0\0\0\0\0\0\u0005hello");
   });
 
-  test("a WebSocket carries a program's input and its output without frames", async () => {
+  test("a WebSocket carries stdin and unframed output", async () => {
     const query = "stream=1&stdin=1&stdout=1";
     const peer = new WebSocket(
       `ws+unix:${served.socketPath}:/v1.50/containers/69bb/attach/ws?${query}`,
@@ -139,7 +154,7 @@ describe("streams", () => {
     expect(await closed).toBe(1005);
   });
 
-  test("what is no WebSocket is refused where one is wanted", async () => {
+  test("a WebSocket route rejects other requests", async () => {
     const path = "/containers/69bb/attach/ws";
     expect(await served.call("GET", path)).toMatchObject({ status: 400 });
     const asked = `GET ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: `;
@@ -151,7 +166,7 @@ describe("streams", () => {
     expect(await answer).toContain("404");
   });
 
-  test("frames are taken off wherever they are cut", async () => {
+  test("strips frame headers regardless of chunk boundaries", async () => {
     const output = new PassThrough();
     const into = withoutFrames(output);
     const bytes = Buffer.concat([frame(1, Buffer.from("ab")), frame(2, Buffer.from("cde"))]);
@@ -160,7 +175,7 @@ describe("streams", () => {
     expect(await text(output)).toBe("abcdeabcde");
   });
 
-  test("an upgrade that nobody needs is no reason to refuse a request", async () => {
+  test("an unnecessary upgrade header does not cause a request to fail", async () => {
     const bytes = await served.raw(
       "GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: x\r\n\r\n",
     );
@@ -175,13 +190,13 @@ describe("detach keys", () => {
     ["ctrl-p,ctrl-q", [16, 17]],
     ["ctrl-@,a,ctrl-_", [0, 97, 31]],
     ["ctrl-[", [27]],
-  ])("%j", (text, bytes) => {
+  ])("parses %j", (text, bytes) => {
     expect([...parseDetachKeys(text)]).toEqual(bytes);
   });
-  test.each(["ctrl-", "ctrl-pp", "ab", "a,,b"])("%j are refused", (text) => {
+  test.each(["ctrl-", "ctrl-pp", "ab", "a,,b"])("rejects %j", (text) => {
     expect(() => parseDetachKeys(text)).toThrow(`Invalid detach keys (${text}) provided`);
   });
-  test("keys that lead nowhere reach the program", () => {
+  test("an incomplete key sequence is passed to the process", () => {
     const read = detachFilter(Uint8Array.of(1, 1, 2));
     const typed = [[5, 1], [1, 1], [3], [1, 1, 2, 9]].map((bytes) => read(Uint8Array.from(bytes)));
     expect(typed.map(({ passed }) => [...passed])).toEqual([[5], [1], [1, 1, 3], []]);

@@ -1,4 +1,7 @@
-/** Goal: a request for a task's container is answered by its node, also where the connection becomes a stream. How: two API servers joined by a socket, as two nodes are by TLS. */
+/**
+ * Tests that requests for a task's container, including upgraded ones, are served by the node that
+ * runs it. Two API servers are connected by a socket in place of the TLS connection between nodes.
+ */
 import { createServer, request, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
@@ -7,7 +10,7 @@ import { silentLog } from "../lib/log.ts";
 import { RequestEntry } from "./entry.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aWorld } from "./testing/fake-world.ts";
+import { aFakeState } from "./testing/fake-state.ts";
 
 const servers: Server[] = [];
 afterEach(() => {
@@ -23,16 +26,16 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** The port of a node that hands requests for `web.1` to another one. */
-async function frontOf(far: Server): Promise<number> {
-  const farPort = await listen(far);
+/** Starts a node that forwards requests for `web.1` to `remote`, and returns its port. */
+async function startForwardingNode(remote: Server): Promise<number> {
+  const farPort = await listen(remote);
   const connectFar = () =>
     new Promise<Socket>((resolve) => {
       const socket = connect({ port: farPort, host: "127.0.0.1", allowHalfOpen: true }, () =>
         resolve(socket),
       );
     });
-  const backend = fakeBackend(aWorld());
+  const backend = fakeBackend(aFakeState());
   const find = async (reference: string) =>
     reference === "web.1"
       ? { containerId: "abc", node: { name: "far", connect: connectFar } }
@@ -60,15 +63,15 @@ async function ask(port: number, method: string, path: string, body = ""): Promi
   });
 }
 
-test("requests go to the container's node by its id; its programs are found there again", async () => {
-  const far = createServer(async (incoming, response) => {
+test("forwards requests to the container's node by ID, and later exec requests to the same node", async () => {
+  const remote = createServer(async (incoming, response) => {
     let text = "";
     for await (const piece of incoming) text += String(piece);
     const isExec = incoming.url === "/containers/abc/exec";
     response.statusCode = isExec ? 201 : 200;
     response.end(isExec ? '{"Id":"e1"}' : `${incoming.method} ${incoming.url} ${text}`);
   });
-  const port = await frontOf(far);
+  const port = await startForwardingNode(remote);
   expect(await ask(port, "PUT", "/containers/web.1/archive?path=/", "tar")).toBe(
     "200 PUT /containers/abc/archive?path=/ tar",
   );
@@ -82,19 +85,19 @@ test("requests go to the container's node by its id; its programs are found ther
   expect(await ask(port, "GET", "/exec/e2/json")).toBe("200 here");
 });
 
-test("a stream goes both ways, and ends on both sides when its client goes", async () => {
+test("streams in both directions, and closes both sides when the client disconnects", async () => {
   let gone: () => void = () => {};
   const ended = new Promise<void>((resolve) => {
     gone = resolve;
   });
-  const far = createServer();
-  far.on("upgrade", (_incoming, socket) => {
+  const remote = createServer();
+  remote.on("upgrade", (_incoming, socket) => {
     socket.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
     socket.on("error", () => {});
     socket.on("close", gone);
     socket.pipe(socket);
   });
-  const port = await frontOf(far);
+  const port = await startForwardingNode(remote);
   const headers = { connection: "Upgrade", upgrade: "tcp" };
   const path = "/containers/web.1/attach?stream=1";
   const socket = await new Promise<Socket>((resolve) => {

@@ -14,8 +14,8 @@ import { clientMessage } from "../lib/go-errors.ts";
 
 /** The number of execs whose node is remembered. The oldest entry is evicted first. */
 const execsMax = 10_000;
-/** Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which this server has already answered. */
-const ownHeaders = ["connection", "keep-alive", "transfer-encoding", "upgrade", "expect"];
+/** Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which this server has already handled. */
+const unforwardedHeaders = ["connection", "keep-alive", "transfer-encoding", "upgrade", "expect"];
 
 type Node = NonNullable<PlaceOfContainer["node"]>;
 
@@ -28,8 +28,8 @@ export class TaskContainerProxy {
   }
 
   /**
-   * Finds the container or exec that `reference` names. The result is null if it belongs to no
-   * task, and its `node` is null if the task runs on this node.
+   * Finds the container or exec that `reference` identifies. Returns null if it does not belong to
+   * a task. `node` is null if the task runs on this node.
    */
   async locate(
     { resource }: Operation,
@@ -46,8 +46,8 @@ export class TaskContainerProxy {
   /** Forwards a request that upgrades its connection, and then copies bytes in both directions. */
   async tunnel(request: IncomingMessage, socket: Duplex, node: Node): Promise<void> {
     const tunnel = await node.connect();
-    tunnel.write(headOf(request));
-    join(socket, tunnel);
+    tunnel.write(serializeRequestHead(request));
+    pipeBothWays(socket, tunnel);
   }
 
   /** Forwards a plain HTTP request, and streams the response back. */
@@ -59,7 +59,7 @@ export class TaskContainerProxy {
   ): Promise<void> {
     const tunnel = await node.connect();
     const { method, url } = request;
-    const headers = { ...plainHeaders(request.headers), connection: "close" };
+    const headers = { ...forwardableHeaders(request.headers), connection: "close" };
     const outgoing = openRequest({
       method,
       path: url,
@@ -67,27 +67,27 @@ export class TaskContainerProxy {
       createConnection: () => tunnel,
     });
     response.once("close", () => tunnel.destroy());
-    const answer = new Promise<IncomingMessage>((resolve, reject) => {
+    const remoteResponse = new Promise<IncomingMessage>((resolve, reject) => {
       outgoing.once("response", resolve);
       outgoing.once("error", (error) =>
         reject(failure("unavailable", `node ${node.name}: ${clientMessage(error)}`, error)),
       );
     });
     request.pipe(outgoing);
-    const incoming = await answer;
+    const incoming = await remoteResponse;
     const status = incoming.statusCode ?? 500;
-    response.writeHead(status, plainHeaders(incoming.headers));
-    // Headers leave at once, for whoever follows a log that is silent.
+    response.writeHead(status, forwardableHeaders(incoming.headers));
+    // Flush the headers immediately, because a followed log may not produce output for a long time.
     response.flushHeaders();
     if (resource === "container" && action === "exec" && status === 201) {
-      const pieces: Buffer[] = [];
-      for await (const piece of incoming) pieces.push(piece as Buffer);
-      const body = Buffer.concat(pieces);
+      const chunks: Buffer[] = [];
+      for await (const chunk of incoming) chunks.push(chunk as Buffer);
+      const body = Buffer.concat(chunks);
       this.#remember((JSON.parse(body.toString()) as { readonly Id: string }).Id, node);
       response.end(body);
       return;
     }
-    // Half an answer must not look like a whole one.
+    // Abort the connection, so that a truncated response does not look complete.
     incoming.once("error", () => response.destroy());
     incoming.pipe(response);
   }
@@ -99,21 +99,26 @@ export class TaskContainerProxy {
   }
 }
 
-function plainHeaders(headers: IncomingHttpHeaders): IncomingHttpHeaders {
-  return Object.fromEntries(Object.entries(headers).filter(([name]) => !ownHeaders.includes(name)));
+function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHeaders {
+  return Object.fromEntries(
+    Object.entries(headers).filter(([name]) => !unforwardedHeaders.includes(name)),
+  );
 }
 
-/** The first lines of a request as they came, with the URL as it is now. */
-function headOf({ method, url, rawHeaders }: IncomingMessage): string {
+/** Serializes the request line, with the possibly rewritten URL, and the original headers. */
+function serializeRequestHead({ method, url, rawHeaders }: IncomingMessage): string {
   const lines = [`${method} ${url} HTTP/1.1`];
-  for (let at = 0; at < rawHeaders.length; at += 2) {
-    lines.push(`${rawHeaders[at]}: ${rawHeaders[at + 1]}`);
+  for (let index = 0; index < rawHeaders.length; index += 2) {
+    lines.push(`${rawHeaders[index]}: ${rawHeaders[index + 1]}`);
   }
   return `${lines.join("\r\n")}\r\n\r\n`;
 }
 
-/** Carries bytes both ways. The end of one way leaves the other open; a connection that is gone takes the other with it. */
-function join(client: Duplex, tunnel: Duplex): void {
+/**
+ * Copies bytes in both directions. A half-close affects only one direction, and a full close of
+ * either connection closes the other.
+ */
+function pipeBothWays(client: Duplex, tunnel: Duplex): void {
   tunnel.on("error", () => client.destroy());
   client.on("close", () => tunnel.destroy());
   tunnel.on("close", () => client.destroy());

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -17,7 +17,7 @@ test.each([
 });
 
 test.each(["images", "containers", "networks", "build"])(
-  "a prune of %s refuses two until filters",
+  "a prune of %s rejects two until filters",
   async (kind) => {
     const filters = encodeURIComponent(JSON.stringify({ until: ["1h", "1"] }));
     const { status, text } = await served.call("POST", `/${kind}/prune?filters=${filters}`);

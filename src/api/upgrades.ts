@@ -11,29 +11,32 @@ import type { Log } from "../lib/log.ts";
 import { delayOutput, losesEarlyOutput, padResponseHead } from "./held-output.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 import { parseQuery, type Query, readJsonBody } from "./request.ts";
-import { versionOf } from "./version.ts";
+import { parseApiVersion } from "./version.ts";
 
-/** Both ways to a client. */
+/** The input and output streams of a client. */
 export interface ClientStream {
-  /** Null: this client has nothing to say. */
+  /** Null if the client sends no input. */
   readonly input: Readable | null;
   readonly output: Writable;
 }
 export interface StreamRequest {
   part(name: string): string;
   readonly query: Query;
-  /** Of the API that the client speaks. */
+  /** The API version of the request. */
   readonly version: string;
   json(): Promise<unknown>;
-  /** Answers; from then on the connection is the stream. */
+  /** Sends the response headers. The connection then carries the stream. */
   open(contentType: string): ClientStream;
-  /** Answers with a status and nothing else. */
-  empty(status: number): void;
+  /** Sends a response without a body. */
+  sendEmpty(status: number): void;
 }
-/** Errors before `open` are answered in the usual form. */
+/** An error that is thrown before `open` is sent as a regular error response. */
 export type StreamHandler = (request: StreamRequest) => Promise<void>;
 
-/** Answers a WebSocket's handshake; the stream carries the bytes of its messages. Throws once it has refused. */
+/**
+ * Completes a WebSocket handshake and returns a stream of the message payloads. For an invalid
+ * handshake, it sends an error response and throws.
+ */
 export type AcceptWebSocket = (request: IncomingMessage, socket: Duplex) => Duplex;
 
 /** Takes over the connection of an upgrade request. Returns false to handle it as plain HTTP instead. */
@@ -56,47 +59,47 @@ export async function serveUpgrade(
   socket: Duplex,
   params: Parameters<UpgradeHandler>[2],
 ): Promise<void> {
-  let answered = false;
-  const answer = (head: string, body = "") => {
-    answered = true;
+  let hasResponded = false;
+  const respond = (head: string, body = "") => {
+    hasResponded = true;
     socket.write(`HTTP/1.1 ${head}\r\n\r\n${body}`);
   };
   const url = request.url ?? "/";
   try {
-    // Read whoever asks for it: what is left of it would be the program's first input.
-    const body = await bodyOf(request, socket);
+    // Always consume the body, because any unread bytes would become the process's first input.
+    const body = await readBody(request, socket);
     await handler({
       part: (name) => params[name] ?? "",
       query: parseQuery(url),
-      version: versionOf(url),
+      version: parseApiVersion(url),
       json: () => readJsonBody(request.headers, body),
       open: (contentType) => {
         if (request.method === "GET") {
-          answered = true;
+          hasResponded = true;
           const stream = acceptWebSocket(request, socket);
-          // A client that goes is seen by whoever reads or writes.
+          // The code that reads or writes the stream detects a disconnect.
           stream.on("error", () => {});
           return { input: stream, output: stream };
         }
         const head = `101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp`;
-        const isHeld = losesEarlyOutput(request.headers["user-agent"]);
-        answer(isHeld ? padResponseHead(head) : head);
-        return { input: socket, output: isHeld ? delayOutput(socket) : socket };
+        const needsDelay = losesEarlyOutput(request.headers["user-agent"]);
+        respond(needsDelay ? padResponseHead(head) : head);
+        return { input: socket, output: needsDelay ? delayOutput(socket) : socket };
       },
-      empty(status) {
-        answer(`${status} \r\nContent-Length: 0\r\nConnection: close`);
+      sendEmpty(status) {
+        respond(`${status} \r\nContent-Length: 0\r\nConnection: close`);
         socket.end();
       },
     });
   } catch (error) {
-    const known = error instanceof ShoalError;
-    if (!known) log.error({ error, url }, "an API request failed unexpectedly");
-    // A refused handshake has its answer, which still has to leave.
-    if (answered) return void (socket.writableEnded || socket.destroy());
+    const isExpected = error instanceof ShoalError;
+    if (!isExpected) log.error({ error, url }, "an API request failed unexpectedly");
+    // After a rejected handshake, leave the socket open so that the error response is flushed.
+    if (hasResponded) return void (socket.writableEnded || socket.destroy());
     const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
     const length = Buffer.byteLength(body);
-    answer(
-      `${known ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
+    respond(
+      `${isExpected ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
       body,
     );
     socket.end();
@@ -104,8 +107,9 @@ export async function serveUpgrade(
 }
 
 /**
- * Node 26 delivers the body of an upgrade request on the request, and earlier versions leave it
- * in the socket. This puts it back, so that handlers and forwarding find it in one place.
+ * Node 26 delivers the body of an upgrade request on the request, and earlier versions leave it in
+ * the socket. This function moves it back to the socket, so that handlers and the proxy always read
+ * it from there.
  */
 export function returnBodyToSocket(
   request: IncomingMessage,
@@ -118,29 +122,29 @@ export function returnBodyToSocket(
   }
   const chunks: Buffer[] = [];
   let bytes = 0;
-  const take = (chunk: Buffer): void => {
+  const onData = (chunk: Buffer): void => {
     chunks.push(chunk);
     bytes += chunk.byteLength;
-    // This much is enough for the handler to refuse the body.
+    // Stop here, because the handler will reject a body of this size.
     if (bytes > jsonBodyBytesMax) finish();
   };
   const finish = (): void => {
-    request.off("data", take).off("end", finish);
+    request.off("data", onData).off("end", finish);
     if (bytes > 0) socket.unshift(Buffer.concat(chunks));
     done();
   };
   // A client that disconnects also closes the socket, which ends the request.
   request.on("error", () => {});
-  request.on("data", take).on("end", finish);
+  request.on("data", onData).on("end", finish);
 }
 
-/** The body of an upgraded request, which stands before the stream's first byte. */
-async function bodyOf(request: IncomingMessage, socket: Duplex): Promise<readonly Uint8Array[]> {
+/** Reads the body of an upgrade request, which precedes the stream data on the socket. */
+async function readBody(request: IncomingMessage, socket: Duplex): Promise<readonly Uint8Array[]> {
   const length = Number(request.headers["content-length"] ?? 0);
-  // One byte more than may be read tells that it is too long.
-  const wanted = Math.min(length, jsonBodyBytesMax + 1);
-  while (wanted > 0) {
-    const bytes = socket.read(wanted) as Buffer | null;
+  // Read one byte beyond the limit, so that an oversized body is detected.
+  const bytesToRead = Math.min(length, jsonBodyBytesMax + 1);
+  while (bytesToRead > 0) {
+    const bytes = socket.read(bytesToRead) as Buffer | null;
     if (bytes !== null) return [bytes];
     if (socket.destroyed || socket.readableEnded) break;
     await new Promise<void>((resolve) => {

@@ -1,4 +1,7 @@
-/** Which version of the Engine API a request speaks, by the prefix of its path (moby api/server/middleware/version.go). */
+/**
+ * Determines the Engine API version of a request from its path prefix. See
+ * api/server/middleware/version.go in moby.
+ */
 import { failure } from "../lib/errors.ts";
 
 export const apiVersion = "1.52";
@@ -14,32 +17,38 @@ export function comparableVersion(shoalVersion: string): string {
 
 const prefix = /^\/v([0-9]+(?:\.[0-9.]*)?)(?=\/|\?|$)/;
 
-/** The path without its version; an unversioned path as it is. */
+/** Removes the version prefix from a URL, if it has one. */
 export function withoutVersion(url: string): string {
   const rest = url.replace(prefix, "");
   return rest.startsWith("/") ? rest : `/${rest}`;
 }
 
-/** The version that a path names; our own where it names none. Throws ShoalError("invalid") for one that we do not speak. */
-export function versionOf(url: string): string {
-  const asked = prefix.exec(url)?.[1];
-  if (asked === undefined) return apiVersion;
-  if (compareVersions(asked, apiVersion) > 0) {
+/**
+ * Returns the API version in the URL, or the latest version if there is none. Throws
+ * ShoalError("invalid") for an unsupported version.
+ */
+export function parseApiVersion(url: string): string {
+  const requested = prefix.exec(url)?.[1];
+  if (requested === undefined) return apiVersion;
+  if (compareVersions(requested, apiVersion) > 0) {
     throw failure(
       "invalid",
-      `client version ${asked} is too new. Maximum supported API version is ${apiVersion}`,
+      `client version ${requested} is too new. Maximum supported API version is ${apiVersion}`,
     );
   }
-  if (compareVersions(asked, minApiVersion) < 0) {
+  if (compareVersions(requested, minApiVersion) < 0) {
     throw failure(
       "invalid",
-      `client version ${asked} is too old. Minimum supported API version is ${minApiVersion}, please upgrade your client to a newer version`,
+      `client version ${requested} is too old. Minimum supported API version is ${minApiVersion}, please upgrade your client to a newer version`,
     );
   }
-  return asked;
+  return requested;
 }
 
-/** Below zero when `a` is the older version; part by part, as numbers. */
+/**
+ * Compares two versions numerically, component by component. Returns a negative number if `a` is
+ * older.
+ */
 export function compareVersions(a: string, b: string): number {
   const left = a.split(".");
   const right = b.split(".");
@@ -50,20 +59,20 @@ export function compareVersions(a: string, b: string): number {
   return 0;
 }
 
-/** The parts of the API that one request uses. */
+/** Feature checks for the API version of a request. */
 export interface ClientVersion {
-  /** True if the client knows what was added in `version`. */
+  /** Returns true if the client supports features that were added in `version`. */
   has(version: string): boolean;
   /**
-   * True if the client still expects what was removed in `version`.
-   * A path without a version keeps removed fields, so that an upgrade of the daemon breaks no script.
+   * Returns true if the client still expects fields that were removed in `version`. Unversioned
+   * requests keep removed fields, so that upgrading the daemon does not break scripts.
    */
   keeps(version: string): boolean;
 }
 
 /** Reads the version from the original URL of a request. */
 export function clientVersion(url: string): ClientVersion {
-  const requested = versionOf(url);
+  const requested = parseApiVersion(url);
   const has = (version: string) => compareVersions(requested, version) >= 0;
   return { has, keeps: (version) => !has(version) || !prefix.test(url) };
 }

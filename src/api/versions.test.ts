@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { containerForVersion } from "./convert/versioned.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeAll(async () => {
   served = await serve();
   const event = { scope: "local", attributes: {}, timeNs: 1n, actorId: "1" } as const;
@@ -24,14 +24,11 @@ test.each([
   ["/images/busybox/json", "Config.User"],
   ["/images/json", "0.VirtualSize"],
   ["/events?until=1", "status"],
-])(
-  "API 1.52 removes from %s the field %s, and a path without a version keeps it",
-  async (url, path) => {
-    expect(await fieldOf(`/v1.51${url}`, path)).toBeDefined();
-    expect(await fieldOf(`/v1.52${url}`, path)).toBeUndefined();
-    expect(await fieldOf(url, path)).toBeDefined();
-  },
-);
+])("in %s, API 1.52 removes the field %s, but an unversioned path keeps it", async (url, path) => {
+  expect(await fieldOf(`/v1.51${url}`, path)).toBeDefined();
+  expect(await fieldOf(`/v1.52${url}`, path)).toBeUndefined();
+  expect(await fieldOf(url, path)).toBeDefined();
+});
 
 test.each([
   ["1.45", "1.46", "/events?until=1&filters=%7B%22type%22:[%22image%22]%7D", "Action"],
@@ -42,7 +39,7 @@ test.each([
   ["1.51", "1.52", "/system/df", "ImageUsage.TotalCount"],
   ["1.51", "1.52", "/system/df?verbose=1", "ContainerUsage.Items.0.Id"],
   ["1.52", "1.51", "/system/df?verbose=1", "Images"],
-])("API %s omits and API %s returns in %s the field %s", async (lacks, has, url, path) => {
+])("between API %s and API %s, %s gains the field %s", async (lacks, has, url, path) => {
   expect(await fieldOf(`/v${lacks}${url}`, path)).toBeUndefined();
   expect(await fieldOf(`/v${has}${url}`, path)).toBeDefined();
 });
@@ -63,7 +60,7 @@ test.each([
   expect(answer).toContain(`\r\n\r\n${start}`);
 });
 
-test("API 1.52 refuses a container-wide MAC address", async () => {
+test("API 1.52 rejects a container-wide MAC address", async () => {
   const body = { Image: "busybox", MacAddress: "02:42:ac:11:00:09" };
   expect((await served.call("POST", "/v1.51/containers/create", body)).status).toBe(201);
   expect((await served.call("POST", "/v1.52/containers/create", body)).status).toBe(400);

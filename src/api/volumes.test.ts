@@ -1,15 +1,16 @@
-// Goal: volumes are listed, pruned and refused as dockerd does. Method: requests over the server, with a world of two volumes behind it.
+// Tests that volumes are listed, pruned and validated as in dockerd. Sends requests to a server
+// whose backend has two volumes.
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { aMount } from "../model/testing/rows.ts";
-import { type Served, serve } from "./testing/serve.ts";
+import { serve, type TestServer } from "./testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
 afterEach(() => served.close());
 
-test("volumes are listed by docker's filters", async () => {
+test("lists volumes according to Docker's filters", async () => {
   const mount = aMount({ kind: "volume", source: "data", target: "/d" });
   const [first] = served.world.containers;
   if (first === undefined) throw new Error("the world has a container");
@@ -45,7 +46,7 @@ test("volumes are listed by docker's filters", async () => {
   ]);
 });
 
-test("volume prune takes anonymous ones, and all when it is told to", async () => {
+test("volume prune removes anonymous volumes by default, and all volumes on request", async () => {
   const prune = async (filters: object) => {
     const query = encodeURIComponent(JSON.stringify(filters));
     return (await served.call("POST", `/volumes/prune?filters=${query}`)).json();
@@ -65,7 +66,7 @@ test.each([
   [{ Name: "ab", DriverOpts: { nonsense: "1" } }, 400, 'invalid option: "nonsense"'],
   [{ Name: "ab", DriverOpts: { type: "nfs" } }, 400, 'missing required option: "device"'],
   [{ Name: "ab", DriverOpts: { size: "1g" } }, 400, "no quota support"],
-])("a volume of %o is refused: %s %s", async (body, status, words) => {
+])("rejects the volume %o: %s %s", async (body, status, words) => {
   const answer = await served.call("POST", "/volumes/create", body);
   expect(answer.status).toBe(status);
   expect((answer.json() as { message: string }).message).toContain(words);

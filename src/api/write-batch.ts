@@ -1,11 +1,14 @@
-/** Joins small writes to a response: one system call and one HTTP chunk for each log line would cost more than reading it. */
+/**
+ * Batches small writes to a response. A system call and an HTTP chunk per log line would cost more
+ * than reading the line.
+ */
 import type { OpenStream } from "./reply.ts";
 
 const batchBytesMax: number = 64 * 1024;
 
 export class WriteBatch {
   readonly #stream: Pick<OpenStream, "write">;
-  #pieces: Uint8Array[] = [];
+  #chunks: Uint8Array[] = [];
   #bytes = 0;
   #timer: NodeJS.Immediate | null = null;
   #writing: Promise<void> | null = null;
@@ -19,21 +22,21 @@ export class WriteBatch {
     return this.#bytes >= batchBytesMax || this.#writing !== null;
   }
 
-  /** The piece is written at the next turn of the event loop at the latest. */
-  add(piece: Uint8Array): void {
-    this.#pieces.push(piece);
-    this.#bytes += piece.byteLength;
+  /** Queues a chunk, which is written no later than the next event loop iteration. */
+  add(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
+    this.#bytes += chunk.byteLength;
     this.#timer ??= setImmediate(() => void this.flush());
   }
 
-  /** Writes what was added, and waits until the client takes more. */
+  /** Writes the queued chunks, and waits until the client can accept more. */
   async flush(): Promise<void> {
     if (this.#timer !== null) clearImmediate(this.#timer);
     this.#timer = null;
-    if (this.#pieces.length > 0) {
-      const batch = Buffer.concat(this.#pieces, this.#bytes);
-      [this.#pieces, this.#bytes] = [[], 0];
-      // A write fails only with the connection, which also aborts the stream's signal.
+    if (this.#chunks.length > 0) {
+      const batch = Buffer.concat(this.#chunks, this.#bytes);
+      [this.#chunks, this.#bytes] = [[], 0];
+      // A write fails only if the connection fails, which also aborts the stream's signal.
       this.#writing = this.#stream.write(batch).catch(() => {});
     }
     const writing = this.#writing;

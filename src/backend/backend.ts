@@ -1,4 +1,7 @@
-/** The contract of the Engine API with the node behind it, in the model's words. node/ implements it over engine, worker and manager. */
+/**
+ * The interface between the Engine API and the node, expressed in model types. src/daemon
+ * implements it on top of the engine, worker and manager.
+ */
 
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
@@ -17,7 +20,10 @@ import type { SwarmBackend } from "./swarm.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
 import type { VolumeBackend } from "./volumes.ts";
 
-/** Everything throws ShoalError with docker's wording; nothing else is thrown but bugs. References are an id, a unique id prefix or a name. */
+/**
+ * All methods throw ShoalError with Docker's messages; any other error is a bug. A reference is an
+ * ID, a unique ID prefix or a name.
+ */
 export interface Backend {
   readonly system: SystemBackend;
   readonly swarm: SwarmBackend;

@@ -1,140 +1,170 @@
-/** The contract of the Engine API with builds; a part of backend.ts. */
+/** The build section of the backend interface (see backend.ts). */
 import type { Duplex } from "node:stream";
 import type { Descriptor, PullProgress, RegistryCredentials } from "../model/registry.ts";
 import type { CreateRequest } from "./containers.ts";
 
-/** A file on its way between a client and a build. */
+/** A file that is transferred between a client and a build. */
 export interface BuildFile {
-  /** `a/b`, below the directory that is sent. */
+  /** The path relative to the transferred directory, such as `a/b`. */
   readonly path: string;
-  /** With the bits of its kind, as stat(2) has it. */
+  /** The stat(2) mode, including the file type bits. */
   readonly mode: number;
   readonly uid: number;
   readonly gid: number;
   readonly sizeBytes: number;
   readonly modifiedMs: number;
-  /** The target of a symbolic link; of a regular file the path of another one that it is, too. */
+  /**
+   * The target of a symlink. For a regular file, the path of the file that it is hard-linked to, or
+   * "".
+   */
   readonly link: string;
-  /** Major and minor number. */
+  /** The major and minor device numbers. */
   readonly device: readonly [number, number];
   content(): AsyncIterable<Uint8Array>;
 }
-/** A client that lends its build files, secrets and logins while it runs. */
+/** A client that provides files, secrets and registry credentials to a running build. */
 export interface BuildClient {
-  /** Files of a directory that the user named, but those that `ignored` has; with `paths` these alone, and what their links lead to. The content of each is read before the next file. */
+  /**
+   * Yields the files of a client directory, except those that match `ignored`. If `paths` is not
+   * empty, yields only those paths and the targets of their symlinks. Read the content of each file
+   * before advancing to the next.
+   */
   files(
     directory: string,
     wanted: { readonly paths: readonly string[]; readonly ignored: readonly string[] },
   ): AsyncIterable<BuildFile>;
-  /** The archive that the user pipes into the command, by the address that the command gave it. */
+  /**
+   * Streams the archive that the user pipes into the build command. `address` is the URL that the
+   * client assigned to it.
+   */
   upload(address: string): AsyncIterable<Uint8Array>;
-  /** Null: the user gave none of that name. */
+  /** Returns the secret `id`, or null if the user did not provide it. */
   secret(id: string): Promise<Uint8Array | null>;
-  /** Whether the user lends an SSH agent of that name. */
+  /** Returns whether the client forwards the SSH agent `id`. */
   hasAgent(id: string): Promise<boolean>;
-  /** A new connection to it. */
+  /** Opens a connection to the SSH agent `id`. */
   agent(id: string): Duplex;
-  /** By the domain of the registry; null: nobody is named. */
+  /** Returns the credentials for a registry domain, or null if there are none. */
   credentials(domain: string): Promise<RegistryCredentials | null>;
 }
-/** Blobs by their digest in a directory of the client. */
+/** A directory on the client that stores blobs by digest. */
 export interface BlobDirectory {
   read(digest: string, offset: number): AsyncIterable<Uint8Array>;
-  /** Reads nothing of `bytes` where the blob is there. */
+  /** Writes a blob. If it already exists, `bytes` is not consumed. */
   write(
     blob: { readonly digest: string; readonly size: number },
     bytes: AsyncIterable<Uint8Array>,
   ): Promise<void>;
 }
-/** The image that a build made. */
+/** The image that a build produced. */
 export interface BuiltImage {
   readonly id: string;
-  /** Gives it a name, which is checked; answers it in full. */
+  /** Validates `tag`, applies it to the image, and returns the fully qualified name. */
   name(tag: string): Promise<string>;
-  /** Keeps it without a name. */
+  /** Keeps the image even if it has no tag. */
   keep(): Promise<void>;
-  /** Hands over all its layers as one directory, which is there until `use` has ended. */
+  /**
+   * Calls `use` with the files of the merged layers, which remain available until `use` settles.
+   */
   withFiles(use: (files: AsyncIterable<BuildFile>) => Promise<void>): Promise<void>;
-  /** The files of all layers as one tar. */
+  /** Returns the merged root filesystem as a tar archive. */
   root(): AsyncIterable<Uint8Array>;
-  /** Writes its blobs into a directory; answers its manifest's descriptor. */
+  /** Writes the image's blobs to a directory and returns the descriptor of its manifest. */
   storeIn(directory: BlobDirectory): Promise<Descriptor>;
-  /** The image as `docker save` writes it, with these names. */
+  /** Returns the image in the `docker save` format, with the given tags. */
   archive(tags: readonly string[]): AsyncIterable<Uint8Array>;
 }
 
 export interface BuildRequest {
-  /** A tar of any compression that docker takes; empty where `remote` or `client` is not. */
+  /**
+   * The build context as a tar archive in any compression that Docker supports. Empty if `remote`
+   * or `client` is set.
+   */
   readonly context: AsyncIterable<Uint8Array>;
-  /** Null: all that the build needs is in this request. */
+  /** Null if the request contains everything that the build needs. */
   readonly client: BuildClient | null;
-  /** Gets the image while it is there; then it goes, unless it was named or kept. Null: it is kept, with the names of `tags`. */
+  /**
+   * Receives the built image, which is removed afterwards unless the callback tags or keeps it. If
+   * null, the image is kept and tagged with `tags`.
+   */
   readonly take: ((image: BuiltImage) => Promise<void>) | null;
-  /** The address of a Dockerfile, an archive or a git repository; empty: none. */
+  /** The URL of a Dockerfile, an archive or a Git repository. Empty for a local context. */
   readonly remote: string;
-  /** Path of the Dockerfile in the context. */
+  /** The path of the Dockerfile in the context. */
   readonly dockerfile: string;
-  /** The client sends the Dockerfile by itself. */
+  /** Whether the client sends the Dockerfile separately from the context. */
   readonly sendsDockerfile: boolean;
-  /** Other contexts by the name that FROM, COPY and mounts know them by: `local:NAME` is a directory of the client, `image:ID` an image, all else an address. */
+  /**
+   * Additional contexts, keyed by the name used in FROM, COPY and mounts. A value is `local:NAME`
+   * for a client directory, `image:ID` for an image, or a URL.
+   */
   readonly contexts: ReadonlyMap<string, string>;
   readonly tags: readonly string[];
   readonly args: ReadonlyMap<string, string>;
   readonly labels: Readonly<Record<string, string>>;
-  /** Name or number of a stage; empty: the last one. */
+  /** The name or index of the target stage. Empty for the last stage. */
   readonly target: string;
   readonly usesCache: boolean;
-  /** Stages that are done anew even so. */
+  /** The stages that are rebuilt even if `usesCache` is true. */
   readonly uncachedStages: readonly string[];
-  /** Images whose builds told of their steps, which need not be done again here. */
+  /** Images with inline cache metadata, whose steps this build can reuse. */
   readonly cacheImages: readonly string[];
-  /** Directories of the client that hold such an image each, with the digest of its manifest. */
+  /** Client directories that each contain a cache image, with the digest of its manifest. */
   readonly cacheDirectories?: readonly {
     readonly digest: string;
     readonly blobs: BlobDirectory;
   }[];
-  /** The image tells of its steps, for builds on other nodes. */
-  readonly tellsSteps: boolean;
-  /** Base images are asked for in their registry even when they are here. */
+  /**
+   * Whether to embed cache metadata in the image, so that builds on other nodes can reuse its
+   * steps.
+   */
+  readonly embedsCache: boolean;
+  /** Whether to pull base images even if they exist locally. */
   readonly pulls: boolean;
-  /** `linux/arm64`; null: this node's. */
+  /** The target platform, such as `linux/arm64`. Null for this node's platform. */
   readonly platform: string | null;
-  /** By the address of the registry, as `docker login` names it. */
+  /** Credentials, keyed by the registry address that `docker login` uses. */
   readonly credentials: ReadonlyMap<string, RegistryCredentials>;
-  /** Which containers of RUN steps remain after the build (`--rm`, `--force-rm`); absent: none. */
+  /**
+   * Which containers of RUN steps are kept after the build (`--rm`, `--force-rm`). If absent, none
+   * are kept.
+   */
   readonly keptContainers?: "failed" | "all";
   /** The types of requested cache sources that the builder cannot read; it reports each and continues. */
   readonly unsupportedCaches?: readonly string[];
-  /** Settings of the containers that run its commands. */
+  /** The settings of the containers that execute RUN steps. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
   readonly signal: AbortSignal;
 }
-/** A piece of work of a build, told again when it changes. */
+/** The state of a build step, which is reported on every change. */
 export interface BuildStep {
-  /** Unique in its build. */
+  /** An ID that is unique within the build. */
   readonly step: string;
   readonly name: string;
   readonly state: "planned" | "running" | "done" | "cached" | "failed";
-  /** Why it failed, or "". */
+  /** The error message, or "" if the step has not failed. */
   readonly error: string;
 }
-/** Progress of a part of a step. */
+/** The progress of the subtask `part` within the step whose ID is `of`. */
 export interface BuildStatus {
   readonly of: string;
   readonly part: string;
-  /** Bytes; 0 where nothing is counted. */
+  /** The number of bytes processed, or 0 if progress is not measured. */
   readonly current: number;
   readonly total: number;
   readonly isDone: boolean;
 }
-/** Output of a command. */
+/** The output of a build command. */
 export interface BuildOutput {
-  /** The step that it belongs to. */
+  /** The ID of the step that produced the output. */
   readonly by: string;
   readonly text: string;
   readonly stream: "stdout" | "stderr";
 }
-/** A line of the classic builder: text, progress of a pull, or the image that a stage made; or what BuildKit's clients show. */
+/**
+ * A progress message. The classic builder uses text, pull progress and the image ID of a stage.
+ * BuildKit clients use the other variants.
+ */
 export type BuildLine =
   | { readonly text: string }
   | { readonly imageId: string }
@@ -142,10 +172,10 @@ export type BuildLine =
   | BuildStep
   | BuildStatus
   | BuildOutput
-  /** The failure that follows is about this. */
-  | { readonly place: BuildPlace };
-/** Lines of the Dockerfile that a failure is about, counted from 1. */
-export interface BuildPlace {
+  /** The location of the error that follows. */
+  | { readonly place: BuildErrorLocation };
+/** The Dockerfile lines that caused an error, numbered from 1. */
+export interface BuildErrorLocation {
   readonly file: string;
   readonly text: string;
   readonly first: number;
@@ -153,10 +183,10 @@ export interface BuildPlace {
 }
 export type BuildOutcome =
   | { readonly imageId: string }
-  /** A command of the build ended with another code than 0; `reason` is BuildKit's way to say it. */
+  /** A build command exited with a nonzero code. `reason` is the error in BuildKit's wording. */
   | { readonly exitCode: number; readonly message: string; readonly reason: string };
 
-/** Advice on a Dockerfile that is not built yet. */
+/** The lint results for a Dockerfile. */
 export interface CheckedDockerfile {
   readonly file: string;
   readonly text: string;
@@ -164,25 +194,27 @@ export interface CheckedDockerfile {
     readonly rule: string;
     readonly description: string;
     readonly detail: string;
-    /** Lines, counted from 1. */
+    /** The first line, numbered from 1. */
     readonly first: number;
     readonly last: number;
   }[];
-  /** Why it cannot be built, and the line; null: it can. */
+  /** The error that prevents the build, or null if there is none. */
   readonly error: { readonly message: string; readonly line: number } | null;
 }
 
-/** Lines of a Dockerfile, counted from 1. */
+/** A range of Dockerfile lines, numbered from 1. */
 interface DockerfileLines {
   readonly first: number;
   readonly last: number;
 }
-/** A secret or an SSH agent that commands ask the user for. */
-export interface LentToBuild extends DockerfileLines {
+/** A secret or SSH agent that RUN steps request from the client. */
+export interface RequestedMount extends DockerfileLines {
   readonly name: string;
   readonly isRequired: boolean;
 }
-/** The targets of a Dockerfile and what they take; descriptions are its comments. */
+/**
+ * The targets of a Dockerfile and their inputs. Descriptions come from the Dockerfile's comments.
+ */
 export interface DescribedDockerfile {
   readonly text: string;
   readonly targets: readonly (DockerfileLines & {
@@ -192,7 +224,7 @@ export interface DescribedDockerfile {
     readonly base: string;
     readonly platform: string | null;
   })[];
-  /** Of the target that the request names. */
+  /** The outline of the requested target. */
   readonly outline: {
     readonly name: string;
     readonly description: string;
@@ -201,12 +233,12 @@ export interface DescribedDockerfile {
       readonly value: string | null;
       readonly description: string;
     })[];
-    readonly secrets: readonly LentToBuild[];
-    readonly agents: readonly LentToBuild[];
+    readonly secrets: readonly RequestedMount[];
+    readonly agents: readonly RequestedMount[];
   };
 }
 
-/** A step whose result is kept for later builds. */
+/** A step whose result is cached for later builds. */
 export interface CachedStep {
   readonly id: string;
   readonly description: string;
@@ -214,24 +246,30 @@ export interface CachedStep {
   readonly createdAtMs: number;
   readonly lastUsedAtMs: number;
   readonly uses: number;
-  /** An image with a name has its layer. */
+  /** Whether a tagged image contains the step's layer. */
   readonly inUse: boolean;
 }
 export interface BuildBackend {
-  /** `tell` is awaited, so that a slow client slows the build down. When it rejects nothing half made stays. */
-  build(request: BuildRequest, tell: (line: BuildLine) => Promise<void>): Promise<BuildOutcome>;
-  /** Reads the Dockerfile of a request, and builds nothing. */
+  /**
+   * Runs a build. `report` is awaited, so a slow client applies backpressure. A failed build leaves
+   * no partial results.
+   */
+  build(request: BuildRequest, report: (line: BuildLine) => Promise<void>): Promise<BuildOutcome>;
+  /** Lints the request's Dockerfile without building it. */
   check(
     request: BuildRequest,
-    tell: (line: BuildLine) => Promise<void>,
+    report: (line: BuildLine) => Promise<void>,
   ): Promise<CheckedDockerfile>;
-  /** Reads the Dockerfile of a request for its targets and arguments, and builds nothing. */
+  /** Lists the targets and arguments of the request's Dockerfile without building it. */
   describe(
     request: BuildRequest,
-    tell: (line: BuildLine) => Promise<void>,
+    report: (line: BuildLine) => Promise<void>,
   ): Promise<DescribedDockerfile>;
   cache(): Promise<readonly CachedStep[]>;
-  /** Forgets steps, those in use only with `all`, and removes the images without name that builds left. */
+  /**
+   * Removes cached steps, and the untagged images that builds left behind. Steps in use are removed
+   * only if `all` is true.
+   */
   prune(options: {
     readonly all: boolean;
     readonly fits: (step: CachedStep) => boolean;

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../../cluster-tests/lib/browser.ts";
-import { ids } from "../api/testing/fake-world.ts";
+import { ids } from "../api/testing/fake-state.ts";
 import { largeWorld, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;

@@ -4,13 +4,13 @@
  */
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { buildOver, hijack } from "../testing/build-client.ts";
-import { type Served, serve } from "../testing/serve.ts";
+import { hijack, runClientBuild } from "../testing/build-client.ts";
+import { serve, type TestServer } from "../testing/serve.ts";
 import { toGoMode, toLinuxMode } from "./file-mode.ts";
 import { RpcClient } from "./grpc.ts";
 import { decode, type Encodable, encode } from "./protobuf.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -22,7 +22,7 @@ const files = { "a/one": "1\n", Dockerfile: "FROM a\n", large: "x".repeat(300_00
 test("passes files, options and secrets to the build and returns its steps and image names", async () => {
   const options = { target: "t", "build-arg:A": "1", "label:l": "2", "no-cache": "" };
   const outputs = [{ type: "moby", attributes: { name: "x,y:1" } }];
-  const outcome = await buildOver(served.socketPath, {
+  const outcome = await runClientBuild(served.socketPath, {
     files,
     options,
     outputs,
@@ -60,14 +60,14 @@ test.each([false, true])(
   "writes an output to the client's file (session tunneled in a call: %j)",
   async (lendsInCall) => {
     const outputs = [{ type: "tar", attributes: {} }];
-    const { received } = await buildOver(served.socketPath, { files, outputs, lendsInCall });
+    const { received } = await runClientBuild(served.socketPath, { files, outputs, lendsInCall });
     expect(received.toString()).toBe(files.Dockerfile + files["a/one"] + files.large);
   },
 );
 
 test("pushes a registry cache under its own reference", async () => {
   const cacheTo = [{ type: "registry", attributes: { ref: "reg:5000/x:cache", mode: "max" } }];
-  const { error } = await buildOver(served.socketPath, { files, cacheTo });
+  const { error } = await runClientBuild(served.socketPath, { files, cacheTo });
   expect(error).toBeNull();
   expect(served.world.calls.slice(-2)).toMatchObject([
     { name: "builds.name", value: "reg:5000/x:cache" },
@@ -77,7 +77,7 @@ test("pushes a registry cache under its own reference", async () => {
 
 test("a build error includes the Dockerfile lines that caused it", async () => {
   const options = { filename: "fails" };
-  const { error, details, lines } = await buildOver(served.socketPath, { files, options });
+  const { error, details, lines } = await runClientBuild(served.socketPath, { files, options });
   expect(error).toBe("exit code: 3");
   expect(lines.at(-1)).toBe("[1/1] COPY . / ERROR: exit code: 3");
   expect(JSON.parse(details[0] ?? "")).toMatchObject({
@@ -94,7 +94,7 @@ test.each([
   [{ outputs: [{ type: "x", attributes: {} }] }, "the output type=x is not supported"],
   [{ outputs: [{ type: "moby", attributes: { y: "1" } }] }, "the output option y=1"],
 ])("rejects %j with an error that names it", async (build, message) => {
-  expect((await buildOver(served.socketPath, { files, ...build })).error).toContain(message);
+  expect((await runClientBuild(served.socketPath, { files, ...build })).error).toContain(message);
   expect(served.world.calls).toEqual([]);
 });
 
@@ -205,6 +205,6 @@ test.each([
   ["build-arg:BUILDKIT_DOCKERFILE_CHECK", "error=true"],
   ["contextkey", "other"],
 ])("rejects the option %s=%s with an error that names it", async (name, value) => {
-  const { error } = await buildOver(served.socketPath, { files, options: { [name]: value } });
+  const { error } = await runClientBuild(served.socketPath, { files, options: { [name]: value } });
   expect(error).toContain(`${name}=${value} is not supported`);
 });

@@ -1,7 +1,7 @@
 /** Converts build progress into the status messages that BuildKit clients display. */
 
 import { createHash } from "node:crypto";
-import type { BuildLine, BuildPlace, BuildStep } from "../../backend/builds.ts";
+import type { BuildErrorLocation, BuildLine, BuildStep } from "../../backend/builds.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { type Encodable, encode } from "./protobuf.ts";
 
@@ -23,7 +23,7 @@ export class BuildProgress {
   #listener: Listener | null = null;
   #isEnded = false;
   /** The Dockerfile lines that caused the build to fail. */
-  place: BuildPlace | null = null;
+  place: BuildErrorLocation | null = null;
 
   constructor(ref: string, now: () => number) {
     this.#ref = ref;

@@ -4,7 +4,12 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
-import type { BuildClient, BuildLine, BuildPlace, BuiltImage } from "../../backend/builds.ts";
+import type {
+  BuildClient,
+  BuildErrorLocation,
+  BuildLine,
+  BuiltImage,
+} from "../../backend/builds.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
@@ -223,7 +228,7 @@ export class Solves {
           signal.addEventListener("abort", () => finish(), { once: true });
           resolve(id);
         });
-      const embedsCache = buildOptions.tellsSteps || solve.embedsCache;
+      const embedsCache = buildOptions.embedsCache || solve.embedsCache;
       const context = emptyStream();
       const request = {
         ...buildOptions,
@@ -355,7 +360,7 @@ async function unlessAborted<T>(value: Promise<T>, signal: AbortSignal): Promise
 }
 
 /** Attaches the failing Dockerfile lines to an error, so that clients can display them. */
-function withSourceLocation(error: unknown, place: BuildPlace | null): RpcError {
+function withSourceLocation(error: unknown, place: BuildErrorLocation | null): RpcError {
   const { code, message, details } = toRpcError(error);
   if (place === null) return new RpcError(code, message, details);
   const { file, first, last } = place;
@@ -375,7 +380,7 @@ function withSourceLocation(error: unknown, place: BuildPlace | null): RpcError 
  * Returns the Dockerfile text to attach to an error. In a long file, lines that clients do not
  * quote are blanked, which preserves line numbers.
  */
-function createExcerpt({ text, first, last }: BuildPlace): string {
+function createExcerpt({ text, first, last }: BuildErrorLocation): string {
   if (text.length <= wholeSourceLengthMax) return text;
   return text
     .split("\n", last + quotedLines)

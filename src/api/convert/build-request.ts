@@ -70,7 +70,7 @@ export function readBuildQuery(
     usesCache: !query.flag("nocache"),
     uncachedStages: [],
     cacheImages: readCacheSources(query),
-    tellsSteps: args.some(([name, value]) => name === inlineCacheArgument && value === "1"),
+    embedsCache: args.some(([name, value]) => name === inlineCacheArgument && value === "1"),
     pulls: query.flag("pull"),
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),

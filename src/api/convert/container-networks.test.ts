@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Container } from "../../model/container.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
-import { aWorld } from "../testing/fake-world.ts";
+import { aFakeState } from "../testing/fake-state.ts";
 import {
   networkMode,
   writeEndpoints,
@@ -11,7 +11,7 @@ import {
 } from "./container-networks.ts";
 
 const ids = new Map([["host", "h1"]]);
-const [running] = aWorld().containers.filter((container) => container.state === "running");
+const [running] = aFakeState().containers.filter((container) => container.state === "running");
 const bridge = {
   networkId: "1",
   networkName: "bridge",

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Container } from "../../model/container.ts";
 import { aUserContainer } from "../testing/fake-containers.ts";
-import { aWorld, now } from "../testing/fake-world.ts";
+import { aFakeState, now } from "../testing/fake-state.ts";
 import { writeContainer, writeContainerSummary } from "./container.ts";
 import { readCreateRequest } from "./create-container.ts";
 
@@ -11,7 +11,7 @@ const machine = { cpus: 2, cgroupVersion: "1" } as const;
 function buildContainer(body: object, overrides: Partial<Container> = {}): Container {
   const { request } = readCreateRequest({ Image: "busybox", ...body }, machine);
   const { spec, host, limits } = request;
-  const [some] = aWorld().containers;
+  const [some] = aFakeState().containers;
   if (some === undefined) throw new Error("the world has a container");
   return aUserContainer(some, {
     spec,

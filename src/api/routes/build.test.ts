@@ -5,9 +5,9 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type Served, serve } from "../testing/serve.ts";
+import { serve, type TestServer } from "../testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

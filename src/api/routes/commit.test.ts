@@ -3,9 +3,9 @@
  * libraries send them.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type Served, serve } from "../testing/serve.ts";
+import { serve, type TestServer } from "../testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

@@ -1,8 +1,8 @@
 /** Table-driven tests that container operations reach the backend and respond as Docker does. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type Served, serve } from "../testing/serve.ts";
+import { serve, type TestServer } from "../testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });

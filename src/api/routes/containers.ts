@@ -24,7 +24,7 @@ import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
-import { clientVersion, versionOf } from "../version.ts";
+import { clientVersion, parseApiVersion } from "../version.ts";
 
 /** The number of containers that are summarized concurrently for a list. */
 const summaryBatchSize = 128;
@@ -140,7 +140,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
         : "";
       const lines = backend.containers.logs(container.id, logs);
       const terminal = container.spec.tty;
-      const type = streamContentType(terminal, versionOf(request.originalUrl));
+      const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
       const stream = openStream(reply, type, signal);
       await writeLogs(stream, lines, format, () => details, terminal);
       return reply;

@@ -12,7 +12,7 @@ import { getQuery, pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
-import { compareVersions, versionOf } from "../version.ts";
+import { compareVersions, parseApiVersion } from "../version.ts";
 
 export function execRoutes(routes: RouteTable, context: ApiContext): void {
   const { execs } = context.backend.containers;
@@ -37,7 +37,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
       const { id, request: execRequest } = await execs.get(request.part("id"));
       if (detach) {
         await execs.start(id, null);
-        return request.empty(200);
+        return request.sendEmpty(200);
       }
       // As in dockerd, terminal output is framed unless the start request also sets `Tty`.
       const isRaw = execRequest.terminal && expectsTerminal;
@@ -76,7 +76,10 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     async (request, reply) =>
       sendJson(
         reply,
-        writeExec(await execs.get(pathParameter(request, "id")), versionOf(request.originalUrl)),
+        writeExec(
+          await execs.get(pathParameter(request, "id")),
+          parseApiVersion(request.originalUrl),
+        ),
       ),
   );
 }

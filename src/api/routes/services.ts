@@ -31,7 +31,7 @@ import {
   versionParameter,
 } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
-import { versionOf } from "../version.ts";
+import { parseApiVersion } from "../version.ts";
 
 const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
@@ -118,7 +118,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
       const service = await backend.services.get(pathParameter(request, "id"));
       const lines = backend.services.logs(service.id, logs);
       const terminal = service.spec.task.container.tty;
-      const type = streamContentType(terminal, versionOf(request.originalUrl));
+      const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
       const stream = openStream(reply, type, signal);
       await writeLogs(stream, lines, format, swarmDetails, terminal);
       return reply;

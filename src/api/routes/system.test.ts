@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { removedMeanwhile } from "../testing/fake-containers.ts";
-import { type Served, serve } from "../testing/serve.ts";
+import { removedContainerId } from "../testing/fake-containers.ts";
+import { serve, type TestServer } from "../testing/serve.ts";
 
-let served: Served;
+let served: TestServer;
 beforeEach(async () => {
   served = await serve();
 });
@@ -10,7 +10,8 @@ afterEach(() => served.close());
 
 test("system df reports container sizes, even if a container is removed concurrently", async () => {
   const [container] = served.world.containers;
-  if (container !== undefined) served.world.containers.push({ ...container, id: removedMeanwhile });
+  if (container !== undefined)
+    served.world.containers.push({ ...container, id: removedContainerId });
   const { Containers } = (await served.call("GET", "/system/df")).json() as {
     readonly Containers: readonly { readonly SizeRw?: number }[];
   };

@@ -27,7 +27,7 @@ import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
-import { versionOf } from "../version.ts";
+import { parseApiVersion } from "../version.ts";
 
 const taskFilters = [
   "id",
@@ -75,7 +75,7 @@ export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     const task = await backend.tasks.get(pathParameter(request, "id"));
     const lines = backend.tasks.logs(task.id, logs);
     const terminal = task.spec.container.tty;
-    const type = streamContentType(terminal, versionOf(request.originalUrl));
+    const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
     const stream = openStream(reply, type, signal);
     await writeLogs(stream, lines, format, swarmDetails, terminal);
     return reply;

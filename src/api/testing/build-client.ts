@@ -1,4 +1,4 @@
-/** For tests: a build command that speaks BuildKit's protocol in the order in which docker's does. */
+/** A test client that makes BuildKit protocol calls in the same order as the Docker CLI. */
 import { randomUUID } from "node:crypto";
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
@@ -16,7 +16,7 @@ import {
 import { type Decoded, decode, type Encodable, encode } from "../buildkit/protobuf.ts";
 
 export interface ClientBuild {
-  /** By their path in the context. */
+  /** File contents, keyed by path in the build context. */
   readonly files: Readonly<Record<string, string>>;
   readonly options?: Readonly<Record<string, string>>;
   readonly outputs?: readonly {
@@ -24,70 +24,75 @@ export interface ClientBuild {
     readonly attributes: Readonly<Record<string, string>>;
   }[];
   readonly secrets?: Readonly<Record<string, string>>;
-  /** The session has no connection of its own. */
+  /** Tunnel the session through a gRPC call instead of opening a separate connection. */
   readonly lendsInCall?: boolean;
-  /** Results of other builds, by the name that the options have for them. */
+  /** The results of other builds, keyed by the input name used in the options. */
   readonly inputs?: Readonly<Record<string, Encodable<"Definition">>>;
-  /** `--cache-to`. */
+  /** The `--cache-to` entries. */
   readonly cacheTo?: readonly Encodable<"CacheEntry">[];
-  /** The client goes away when it hears this line. */
+  /** The client disconnects when it receives this progress line. */
   readonly leavesAt?: string;
 }
 export interface ClientOutcome {
   readonly values: Readonly<Record<string, string>>;
-  /** Lines as `docker build --progress plain` has them, without times. */
+  /** Progress lines as in `docker build --progress plain`, without timestamps. */
   readonly lines: readonly string[];
   readonly error: string | null;
   readonly details: readonly string[];
-  /** Bytes that came for an output. */
+  /** The bytes that were received for an output. */
   readonly received: Buffer;
-  /** Stands for the image in other builds. */
+  /** A definition that other builds can use to refer to the image. */
   readonly definition: Encodable<"Definition"> | null;
 }
 
-/** A connection that speaks HTTP/2 from now on. */
+/** Opens a connection and upgrades it to HTTP/2. */
 export function hijack(
   socketPath: string,
   path: string,
   headers: Readonly<Record<string, string>> = {},
 ): Promise<Duplex> {
   return new Promise((resolve, reject) => {
-    const asked = request({
+    const upgradeRequest = request({
       socketPath,
       path,
       method: "POST",
       headers: { ...headers, connection: "Upgrade", upgrade: "h2c" },
     });
-    asked.on("upgrade", (_response, socket, head) => {
+    upgradeRequest.on("upgrade", (_response, socket, head) => {
       if (head.byteLength > 0) socket.unshift(head);
       resolve(socket);
     });
-    asked.on("response", (response) => reject(new Error(`status ${response.statusCode}`)));
-    asked.on("error", reject);
-    asked.end();
+    upgradeRequest.on("response", (response) => reject(new Error(`status ${response.statusCode}`)));
+    upgradeRequest.on("error", reject);
+    upgradeRequest.end();
   });
 }
 
-export async function buildOver(socketPath: string, build: ClientBuild): Promise<ClientOutcome> {
+export async function runClientBuild(
+  socketPath: string,
+  build: ClientBuild,
+): Promise<ClientOutcome> {
   const session = randomUUID();
   const received: Buffer[] = [];
   const control = new RpcClient(await hijack(socketPath, "/v1.50/grpc"));
-  const named = { "x-docker-expose-session-uuid": session };
-  const call = build.lendsInCall ? control.open("/moby.buildkit.v1.Control/Session", named) : null;
-  const lent =
+  const sessionHeaders = { "x-docker-expose-session-uuid": session };
+  const call = build.lendsInCall
+    ? control.open("/moby.buildkit.v1.Control/Session", sessionHeaders)
+    : null;
+  const sessionConnection =
     call === null
-      ? await hijack(socketPath, "/v1.50/session", named)
+      ? await hijack(socketPath, "/v1.50/session", sessionHeaders)
       : tunnelConnection(call, () => call.end());
-  const serving = serveCalls(lent, services(build, received));
+  const serving = serveCalls(sessionConnection, createSessionServices(build, received));
   const ref = randomUUID();
   const lines: string[] = [];
-  const leave = () => {
+  const disconnect = () => {
     control.close();
     serving.destroy();
   };
-  const status = listen(control, ref, (line) => {
+  const status = watchStatus(control, ref, (line) => {
     lines.push(line);
-    if (line === build.leavesAt) leave();
+    if (line === build.leavesAt) disconnect();
   });
   status.catch(() => {});
   const bridge = (method: string) => `/moby.buildkit.v1.frontend.LLBBridge/${method}`;
@@ -104,52 +109,59 @@ export async function buildOver(socketPath: string, build: ClientBuild): Promise
   try {
     await control.callUnary(bridge("Ping"), ["Empty", {}], "Pong", headers);
     const options = { filename: "Dockerfile", ...build.options };
-    const asked = { frontend: "dockerfile.v0", options, inputs: build.inputs ?? {} };
-    const back = (value: Parameters<typeof encode<"ReturnRequest">>[1]) =>
+    const frontendRequest = { frontend: "dockerfile.v0", options, inputs: build.inputs ?? {} };
+    const sendReturn = (value: Parameters<typeof encode<"ReturnRequest">>[1]) =>
       control.callUnary(bridge("Return"), ["ReturnRequest", value], "Empty", headers);
     try {
       const { result } = await control.callUnary(
         bridge("Solve"),
-        ["FrontendRequest", asked],
+        ["FrontendRequest", frontendRequest],
         "FrontendResponse",
         headers,
       );
-      await back({ result });
+      await sendReturn({ result });
       definition = result?.ref?.definition ?? null;
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
       const { code, message, details } = error;
-      await back({ error: { code, message, details } });
+      await sendReturn({ error: { code, message, details } });
     }
     const { values } = await solved;
     await status;
-    const all = Buffer.concat(received);
-    return { values, lines, error: null, details: [], received: all, definition };
+    const receivedBytes = Buffer.concat(received);
+    return { values, lines, error: null, details: [], received: receivedBytes, definition };
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
     if (build.leavesAt === undefined) await status;
     const details = error.details.map(({ value }) => Buffer.from(value).toString());
-    const all = Buffer.concat(received);
-    return { values: {}, lines, error: error.message, details, received: all, definition };
+    const receivedBytes = Buffer.concat(received);
+    return {
+      values: {},
+      lines,
+      error: error.message,
+      details,
+      received: receivedBytes,
+      definition,
+    };
   } finally {
-    leave();
+    disconnect();
   }
 }
 
-async function listen(
+async function watchStatus(
   control: RpcClient,
   ref: string,
-  hear: (line: string) => void,
+  onLine: (line: string) => void,
 ): Promise<void> {
   const call = control.open("/moby.buildkit.v1.Control/Status");
   await call.send(encode("Reference", { ref }));
   call.end();
   for await (const message of call.messages) {
-    for (const line of linesOf(decode("Status", message))) hear(line);
+    for (const line of formatStatus(decode("Status", message))) onLine(line);
   }
 }
 
-function linesOf({ vertexes, statuses, logs }: Decoded<"Status">): readonly string[] {
+function formatStatus({ vertexes, statuses, logs }: Decoded<"Status">): readonly string[] {
   return [
     ...vertexes.flatMap(({ name, started, completed, cached, error }) => {
       if (started === null) return [];
@@ -161,11 +173,11 @@ function linesOf({ vertexes, statuses, logs }: Decoded<"Status">): readonly stri
   ];
 }
 
-function services({ files, secrets }: ClientBuild, received: Buffer[]): Methods {
+function createSessionServices({ files, secrets }: ClientBuild, received: Buffer[]): Methods {
   return new Map([
     [
       "/moby.filesync.v1.FileSync/DiffCopy",
-      (call: Call) => sendFiles(openOf(call), filesOf(files, call)),
+      (call: Call) => sendFiles(toOpenCall(call), listFiles(files, call)),
     ],
     [
       "/moby.filesync.v1.FileSend/DiffCopy",
@@ -185,11 +197,11 @@ function services({ files, secrets }: ClientBuild, received: Buffer[]): Methods 
   ]);
 }
 
-function openOf({ messages, send }: Call) {
+function toOpenCall({ messages, send }: Call) {
   return { messages, send, end: () => {} };
 }
 
-async function* filesOf(
+async function* listFiles(
   files: Readonly<Record<string, string>>,
   { headers }: Call,
 ): AsyncGenerator<BuildFile> {
@@ -197,31 +209,40 @@ async function* filesOf(
   const seen = new Set<string>();
   const common = { uid: 0, gid: 0, modifiedMs: 0, link: "", device: [0, 0] as const };
   for (const path of Object.keys(files).sort()) {
-    if (wanted.length > 0 && !wanted.some((one) => fits(path, one))) continue;
+    if (wanted.length > 0 && !wanted.some((pattern) => matchesPath(path, pattern))) continue;
     const parts = path.split("/");
     for (let depth = 1; depth < parts.length; depth++) {
       const directory = parts.slice(0, depth).join("/");
       if (seen.has(directory)) continue;
       seen.add(directory);
-      yield { ...common, path: directory, mode: 0o040755, sizeBytes: 0, content: () => empty([]) };
+      yield {
+        ...common,
+        path: directory,
+        mode: 0o040755,
+        sizeBytes: 0,
+        content: () => toAsyncIterable([]),
+      };
     }
     const bytes = Buffer.from(files[path] ?? "");
-    const content = () => empty([bytes]);
+    const content = () => toAsyncIterable([bytes]);
     yield { ...common, path, mode: 0o100644, sizeBytes: bytes.byteLength, content };
   }
 }
 
-/** Whether the path or a directory above it is the one that is asked for, which may have stars. */
-function fits(path: string, wanted: string): boolean {
-  const parts = wanted.split("/");
-  const starts = path.split("/").slice(0, parts.length);
-  return parts.every((part, at) => {
+/**
+ * Returns whether `path` or one of its parent directories matches `pattern`, which may contain `*`
+ * wildcards.
+ */
+function matchesPath(path: string, pattern: string): boolean {
+  const parts = pattern.split("/");
+  const leadingSegments = path.split("/").slice(0, parts.length);
+  return parts.every((part, index) => {
     const [before = "", after] = part.split("*");
-    const name = starts[at] ?? "";
+    const name = leadingSegments[index] ?? "";
     return after === undefined ? name === part : name.startsWith(before) && name.endsWith(after);
   });
 }
 
-async function* empty(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+async function* toAsyncIterable(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
   yield* chunks;
 }

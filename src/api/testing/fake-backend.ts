@@ -1,4 +1,7 @@
-/** For tests: a swarm of plain arrays behind the API. It decides nothing; tests set what it holds and read what it was asked. */
+/**
+ * A fake backend for API tests. It has no logic of its own: tests set its state and inspect the
+ * calls that it recorded.
+ */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { LogsQuery } from "../../backend/logs.ts";
@@ -9,20 +12,20 @@ import { fakeCluster } from "./fake-cluster.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
 import { fakeImages } from "./fake-images.ts";
 import { fakeRegistry } from "./fake-registry.ts";
-import { ids, now, type World } from "./fake-world.ts";
+import { type FakeState, ids, now } from "./fake-state.ts";
 
-/** A backend over the world; later changes of the world show. */
-export function fakeBackend(world: World): Backend {
-  const did = (name: string, value: unknown) => world.calls.push({ name, value });
-  const streamed = <T>(held: readonly T[], follow: boolean, signal: AbortSignal) =>
-    followed(world, held, follow, signal);
+/** Creates a backend that reads from `state`. Later changes to `state` are visible. */
+export function fakeBackend(state: FakeState): Backend {
+  const record = (name: string, value: unknown) => state.calls.push({ name, value });
+  const stream = <T>(items: readonly T[], follow: boolean, signal: AbortSignal) =>
+    streamItems(state, items, follow, signal);
   const logs = (query: LogsQuery) => {
-    did("logs", { ...query, signal: undefined });
-    return streamed(world.logLines, query.follow, query.signal);
+    record("logs", { ...query, signal: undefined });
+    return stream(state.logLines, query.follow, query.signal);
   };
 
-  const container = (reference: string) => {
-    const found = world.containers.find(
+  const findContainer = (reference: string) => {
+    const found = state.containers.find(
       ({ id, name }) => id.startsWith(reference) || name === reference,
     );
     if (found === undefined) throw failure("not-found", `No such container: ${reference}`);
@@ -65,29 +68,29 @@ export function fakeBackend(world: World): Backend {
         coreVersion: "0.1.0",
         warnings: [],
       }),
-      swarm: () => world.swarm,
-      events: ({ signal, untilNs }) => streamed(world.events, untilNs === null, signal),
+      swarm: () => state.swarm,
+      events: ({ signal, untilNs }) => stream(state.events, untilNs === null, signal),
       diskUsage: async () => ({ layersBytes: 1_984_182 }),
     },
     elsewhere: { find: async () => null },
     swarm: {
       init: async (request) => {
-        did("swarm.init", request);
+        record("swarm.init", request);
         return ids.node;
       },
       join: async (request) => {
-        did("swarm.join", request);
+        record("swarm.join", request);
       },
       leave: async (force) => {
-        did("swarm.leave", force);
+        record("swarm.leave", force);
       },
-      inspect: async () => world.cluster,
+      inspect: async () => state.cluster,
       update: async (version, spec, rotate) => {
-        did("swarm.update", { version, spec, rotate });
+        record("swarm.update", { version, spec, rotate });
       },
       backup: async () => new Uint8Array([1, 2, 3]),
       restore: async (_backup, addresses) => {
-        did("swarm.restore", addresses);
+        record("swarm.restore", addresses);
         return ids.node;
       },
       recoveryPreview: async () => ({
@@ -97,35 +100,35 @@ export function fakeBackend(world: World): Backend {
         counts: { nodes: 3, services: 1, networks: 1, secrets: 0, configs: 0 },
         otherManagers: [],
       }),
-      joinTokens: async () => world.cluster.madeTokens ?? [],
+      joinTokens: async () => state.cluster.madeTokens ?? [],
       createJoinToken: async (spec) => {
-        did("swarm.createJoinToken", spec);
+        record("swarm.createJoinToken", spec);
         return { ...spec, id: ids.task, token: "SWMTKN-1-a-b", createdAt: now, uses: 0 };
       },
       removeJoinToken: async (reference) => {
-        did("swarm.removeJoinToken", reference);
+        record("swarm.removeJoinToken", reference);
       },
       unlockKey: async () => "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
       unlock: async (key) => {
-        did("swarm.unlock", key);
+        record("swarm.unlock", key);
       },
     },
-    ...fakeCluster(world, did, logs),
-    ...fakeImages(world, did),
-    registry: fakeRegistry(did),
-    builds: fakeBuilds(did),
+    ...fakeCluster(state, record, logs),
+    ...fakeImages(state, record),
+    registry: fakeRegistry(record),
+    builds: fakeBuilds(record),
     containers: {
-      list: async () => world.containers,
-      get: async (reference) => container(reference),
+      list: async () => state.containers,
+      get: async (reference) => findContainer(reference),
       logs: (reference, query) => {
-        container(reference);
+        findContainer(reference);
         return logs(query);
       },
-      execs: fakeExecs(did),
-      control: fakeControl(did),
-      files: fakeFiles(did),
+      execs: fakeExecs(record),
+      control: fakeControl(record),
+      files: fakeFiles(record),
       commit: async (id, request) => {
-        did("containers.commit", { id, request });
+        record("containers.commit", { id, request });
         return `sha256:${"d".repeat(64)}`;
       },
       top: async () => ({ titles: ["UID", "PID", "CMD"], processes: [["root", "1", "sleep"]] }),
@@ -133,18 +136,18 @@ export function fakeBackend(world: World): Backend {
   };
 }
 
-/** All lines, then nothing until the signal when it is followed. */
-async function* followed<T>(
-  world: World,
-  held: readonly T[],
+/** Yields all items. If `follow` is true, it then waits until `signal` is aborted. */
+async function* streamItems<T>(
+  state: FakeState,
+  items: readonly T[],
   follow: boolean,
   signal: AbortSignal,
 ): AsyncGenerator<T> {
-  yield* held;
+  yield* items;
   if (!follow) return;
-  world.aborted = new Promise((resolve) => {
+  state.aborted = new Promise((resolve) => {
     if (signal.aborted) resolve();
     else signal.addEventListener("abort", () => resolve(), { once: true });
   });
-  await world.aborted;
+  await state.aborted;
 }

@@ -1,4 +1,4 @@
-/** For tests: a builder that makes nothing, and tells what it was asked. */
+/** A fake builder for tests. It records its requests and returns fixed results. */
 
 import type {
   BuildBackend,
@@ -12,23 +12,24 @@ import { failure } from "../../lib/errors.ts";
 
 const imageId = `sha256:${"b".repeat(64)}`;
 
-/** `did` keeps what was asked. */
-export function fakeBuilds(did: (name: string, value: unknown) => void): BuildBackend {
+/** `record` is called with the name and arguments of each call. */
+export function fakeBuilds(record: (name: string, value: unknown) => void): BuildBackend {
   return {
-    async build(asked, tell) {
-      const { signal: _signal, context, args, credentials, client, take, ...request } = asked;
-      if (client !== null && take !== null) return await lentBuild(did, asked, client, take, tell);
+    async build(fullRequest, report) {
+      const { signal: _signal, context, args, credentials, client, take, ...request } = fullRequest;
+      if (client !== null && take !== null)
+        return await sessionBuild(record, fullRequest, client, take, report);
       let bytes = 0;
       for await (const chunk of context) bytes += chunk.byteLength;
-      did("builds.build", { ...request, args: [...args], credentials: [...credentials], bytes });
+      record("builds.build", { ...request, args: [...args], credentials: [...credentials], bytes });
       if (request.dockerfile === "none") {
         throw failure("invalid", "Cannot locate specified Dockerfile: none");
       }
-      await tell({ text: "Step 1/1 : FROM a\n" });
+      await report({ text: "Step 1/1 : FROM a\n" });
       if (request.dockerfile === "fails") {
         return { exitCode: 3, message: "a command failed", reason: "exit code: 3" };
       }
-      await tell({ imageId });
+      await report({ imageId });
       return { imageId };
     },
     async check({ dockerfile }) {
@@ -54,45 +55,48 @@ export function fakeBuilds(did: (name: string, value: unknown) => void): BuildBa
       ];
     },
     async prune({ all, fits }) {
-      did("builds.prune", { all });
+      record("builds.prune", { all });
       const removed = (await this.cache()).filter(fits).map(({ id }) => id);
       return { removed, reclaimedBytes: 7 * removed.length };
     },
   };
 }
 
-/** Tells the files that the client sends, and makes an image of their bytes. */
-async function lentBuild(
-  did: (name: string, value: unknown) => void,
+/**
+ * Simulates a session build: records the files that the client sends and uses their contents as the
+ * image.
+ */
+async function sessionBuild(
+  record: (name: string, value: unknown) => void,
   { dockerfile, args, labels, target }: BuildRequest,
   client: BuildClient,
   take: (image: BuiltImage) => Promise<void>,
-  tell: (line: BuildLine) => Promise<void>,
+  report: (line: BuildLine) => Promise<void>,
 ): Promise<BuildOutcome> {
   const names: string[] = [];
   const chunks: Uint8Array[] = [];
   const step = { step: "0", name: "[1/1] COPY . /", error: "" } as const;
-  await tell({ ...step, state: "running" });
+  await report({ ...step, state: "running" });
   for await (const file of client.files("context", { paths: [], ignored: [] })) {
     names.push(`${file.path} ${file.mode.toString(8)}`);
     for await (const chunk of file.content()) chunks.push(chunk);
   }
-  await tell({ by: "0", text: "copied\n", stream: "stdout" });
+  await report({ by: "0", text: "copied\n", stream: "stdout" });
   const secret = Buffer.from((await client.secret("pw")) ?? "none").toString();
-  did("builds.lent", { names, args: [...args], labels, target, secret });
+  record("builds.lent", { names, args: [...args], labels, target, secret });
   if (dockerfile === "fails") {
-    await tell({ ...step, state: "failed", error: "exit code: 3" });
-    await tell({ place: { file: dockerfile, text: "FROM a\nRUN false\n", first: 2, last: 2 } });
+    await report({ ...step, state: "failed", error: "exit code: 3" });
+    await report({ place: { file: dockerfile, text: "FROM a\nRUN false\n", first: 2, last: 2 } });
     return { exitCode: 3, message: "a command failed", reason: "exit code: 3" };
   }
-  await tell({ ...step, state: "done" });
+  await report({ ...step, state: "done" });
   async function* bytes() {
     yield* chunks;
   }
   await take({
     id: imageId,
     async name(tag) {
-      did("builds.name", tag);
+      record("builds.name", tag);
       return `docker.io/library/${tag}`;
     },
     async keep() {},

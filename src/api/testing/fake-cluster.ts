@@ -1,4 +1,4 @@
-/** For tests: the rows that a manager has, from plain arrays. */
+/** A fake of the manager backends for tests, backed by plain arrays. */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
@@ -7,28 +7,28 @@ import type { RebalanceView } from "../../backend/services.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Network } from "../../model/network.ts";
 import { taskName } from "../../model/task.ts";
-import { ids, now, type World } from "./fake-world.ts";
+import { type FakeState, ids, now } from "./fake-state.ts";
 
-type Did = (name: string, value: unknown) => void;
+type RecordCall = (name: string, value: unknown) => void;
 type ClusterRows = Pick<
   Backend,
   "nodes" | "services" | "placement" | "tasks" | "secrets" | "configs" | "networks"
 >;
 
-/** `did` keeps what was asked. */
+/** `record` is called with the name and arguments of each call. */
 export function fakeCluster(
-  world: World,
-  did: Did,
+  state: FakeState,
+  record: RecordCall,
   logs: (query: LogsQuery) => AsyncIterable<TaskLogLine>,
 ): ClusterRows {
   const service = (reference: string) =>
-    find("service", world.services, reference, (row) => row.spec.name);
-  const task = (reference: string) => find("task", world.tasks, reference, taskName);
+    find("service", state.services, reference, (row) => row.spec.name);
+  const task = (reference: string) => find("task", state.tasks, reference, taskName);
   const node = (reference: string) =>
-    find("node", world.nodes, reference, (row) => row.description?.hostname ?? "");
+    find("node", state.nodes, reference, (row) => row.description?.hostname ?? "");
   return {
     nodes: {
-      list: async () => world.nodes,
+      list: async () => state.nodes,
       get: async (reference) => node(reference),
       managers: async () => [
         { nodeId: ids.node, leader: true, reachability: "reachable", address: "192.0.2.1:2377" },
@@ -36,29 +36,32 @@ export function fakeCluster(
       forecast: async (lost) => ({ keepsMajority: lost.length < 2, tasks: [] }),
       loads: async () =>
         new Map(
-          world.nodes.map(({ id }, at) => [id, { cpuShare: (at % 9) / 10, memoryShare: 0.5 }]),
+          state.nodes.map(({ id }, index) => [
+            id,
+            { cpuShare: (index % 9) / 10, memoryShare: 0.5 },
+          ]),
         ),
       update: async (reference, version, spec) => {
-        did("nodes.update", { id: node(reference).id, version, spec });
+        record("nodes.update", { id: node(reference).id, version, spec });
       },
       remove: async (reference, force) => {
-        did("nodes.remove", { id: node(reference).id, force });
+        record("nodes.remove", { id: node(reference).id, force });
       },
     },
     services: {
-      list: async () => world.services,
+      list: async () => state.services,
       get: async (reference) => service(reference),
       counts: async () => new Map([[ids.service, { running: 1, desired: 2, completed: 0 }]]),
       create: async (spec) => {
-        did("services.create", spec);
+        record("services.create", spec);
         return { id: ids.service, warnings: [] };
       },
       update: async (reference, version, spec, options) => {
-        did("services.update", { id: service(reference).id, version, spec, options });
+        record("services.update", { id: service(reference).id, version, spec, options });
         return { warnings: [] };
       },
       remove: async (reference) => {
-        did("services.remove", service(reference).id);
+        record("services.remove", service(reference).id);
       },
       logs: (reference, query) => {
         service(reference);
@@ -87,21 +90,21 @@ export function fakeCluster(
       ],
     },
     placement: {
-      rebalancePlan: async () => aPlan,
+      rebalancePlan: async () => samplePlan,
       tryService: async ({ name }) => ({
         nodes: [{ name: "m1", tasks: 2 }],
         waiting: [{ tasks: 1, reason: `no node fits ${name}` }],
       }),
       rebalance: async (services) => {
-        did("placement.rebalance", services);
-        return { ...aPlan, isAsked: true };
+        record("placement.rebalance", services);
+        return { ...samplePlan, isAsked: true };
       },
     },
     tasks: {
-      list: async () => world.tasks,
+      list: async () => state.tasks,
       upToDate: async (tasks) =>
         tasks.filter(({ serviceId, specVersion }) =>
-          world.services.some((row) => row.id === serviceId && row.specVersion === specVersion),
+          state.services.some((row) => row.id === serviceId && row.specVersion === specVersion),
         ),
       get: async (reference) => task(reference),
       logs: (reference, query) => {
@@ -109,28 +112,28 @@ export function fakeCluster(
         return logs(query);
       },
     },
-    secrets: fakeFiles("secret", world, did),
-    configs: fakeFiles("config", world, did),
+    secrets: fakeFiles("secret", state, record),
+    configs: fakeFiles("config", state, record),
     networks: {
-      list: async () => world.networks,
-      local: async () => world.local,
+      list: async () => state.networks,
+      local: async () => state.local,
       get: async (reference) =>
         find<Network | LocalNetwork>(
           "network",
-          [...world.networks, ...world.local],
+          [...state.networks, ...state.local],
           reference,
           (row) => ("spec" in row ? row.spec.name : row.name),
         ),
       create: async (spec) => {
-        did("networks.create", spec);
+        record("networks.create", spec);
         return { id: ids.network, warning: "" };
       },
       remove: async (reference) => {
-        did("networks.remove", reference);
+        record("networks.remove", reference);
       },
       usedAddresses: async () => null,
       examine: async (reference) => {
-        did("networks.examine", reference);
+        record("networks.examine", reference);
         const problem = { what: "lost", advice: "open it" };
         return [{ node: "m1", peer: "w1", check: "udp 4789", problem }];
       },
@@ -138,27 +141,31 @@ export function fakeCluster(
   };
 }
 
-const aPlan: RebalanceView = {
+const samplePlan: RebalanceView = {
   moves: [{ taskId: "t3", taskName: "web.3", from: "m1", to: "m2", reason: "m1 has 3, m2 has 0" }],
   moving: 0,
   isAsked: false,
 };
 
-function fakeFiles(noun: "secret" | "config", world: World, did: Did): Backend["secrets"] {
+function fakeFiles(
+  noun: "secret" | "config",
+  state: FakeState,
+  record: RecordCall,
+): Backend["secrets"] {
   const get = (reference: string) =>
-    find(noun, world[`${noun}s`], reference, (row) => row.spec.name);
+    find(noun, state[`${noun}s`], reference, (row) => row.spec.name);
   return {
-    list: async () => world[`${noun}s`],
+    list: async () => state[`${noun}s`],
     get: async (reference) => get(reference),
     create: async (spec) => {
-      did(`${noun}s.create`, spec);
+      record(`${noun}s.create`, spec);
       return "n".repeat(25);
     },
     update: async (reference, version, spec) => {
-      did(`${noun}s.update`, { id: get(reference).id, version, spec });
+      record(`${noun}s.update`, { id: get(reference).id, version, spec });
     },
     remove: async (reference) => {
-      did(`${noun}s.remove`, get(reference).id);
+      record(`${noun}s.remove`, get(reference).id);
     },
   };
 }
@@ -167,10 +174,10 @@ function find<T extends { readonly id: string }>(
   noun: string,
   rows: readonly T[],
   reference: string,
-  nameOf: (row: T) => string,
+  getName: (row: T) => string,
 ): T {
   const found =
-    rows.find((row) => row.id === reference || nameOf(row) === reference) ??
+    rows.find((row) => row.id === reference || getName(row) === reference) ??
     rows.find((row) => row.id.startsWith(reference));
   if (found === undefined) throw failure("not-found", `${noun} ${reference} not found`);
   return found;

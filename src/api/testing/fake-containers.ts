@@ -1,4 +1,4 @@
-/** For tests: programs that say what they are told. */
+/** Fakes of the container backends for tests. Their processes echo their input. */
 import { Duplex } from "node:stream";
 import type {
   ContainerControl,
@@ -11,7 +11,7 @@ import type { Container } from "../../model/container.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
 import { frame } from "../logs.ts";
 
-/** A program that gives back what comes in, and ends with it. */
+/** Creates a process stream that echoes its input and ends when the input ends. */
 export function echo(terminal: boolean): Duplex {
   return new Duplex({
     read() {},
@@ -26,10 +26,10 @@ export function echo(terminal: boolean): Duplex {
   });
 }
 
-/** A container that a user made and that has not started, with the rest of `some`. */
-export function aUserContainer(some: Container, over: Partial<Container>): Container {
+/** Creates a standalone container that has not started. All other fields come from `base`. */
+export function aUserContainer(base: Container, overrides: Partial<Container>): Container {
   return {
-    ...some,
+    ...base,
     id: "c".repeat(64),
     name: "c1",
     labels: {},
@@ -38,11 +38,11 @@ export function aUserContainer(some: Container, over: Partial<Container>): Conta
     startedAt: null,
     networks: [],
     host: aHostConfig(),
-    ...over,
+    ...overrides,
   };
 }
 
-export function fakeExecs(did: (name: string, value: unknown) => void): ExecBackend {
+export function fakeExecs(record: (name: string, value: unknown) => void): ExecBackend {
   const execs = new Map<string, Exec>();
   const get = (id: string) => {
     const exec = execs.get(id);
@@ -51,7 +51,7 @@ export function fakeExecs(did: (name: string, value: unknown) => void): ExecBack
   };
   return {
     create: async (containerId, request) => {
-      did("execs.create", { containerId, request });
+      record("execs.create", { containerId, request });
       const id = "e".repeat(64);
       execs.set(id, { id, containerId, request, state: "created", pid: 0, exitCode: null });
       return id;
@@ -61,70 +61,73 @@ export function fakeExecs(did: (name: string, value: unknown) => void): ExecBack
     start: async (id, attached) => {
       const exec = get(id);
       execs.set(id, { ...exec, state: "exited", exitCode: 3 });
-      did("execs.start", { attached });
+      record("execs.start", { attached });
       const { terminal } = exec.request;
       return attached === null ? null : { terminal, stream: echo(terminal) };
     },
-    detached: (id) => void did("execs.detached", id),
-    resize: async (id, size) => void did("execs.resize", { id, size }),
+    detached: (id) => void record("execs.detached", id),
+    resize: async (id, size) => void record("execs.resize", { id, size }),
   };
 }
 
-export function fakeControl(did: (name: string, value: unknown) => void): ContainerControl {
-  const told = (name: string) => async (id: string, value?: unknown) => {
-    did(`containers.${name}`, { id, value });
+export function fakeControl(record: (name: string, value: unknown) => void): ContainerControl {
+  const recorder = (name: string) => async (id: string, value?: unknown) => {
+    record(`containers.${name}`, { id, value });
   };
-  const changed = (name: string) => async (id: string, value?: unknown) => {
-    await told(name)(id, value);
+  const changeRecorder = (name: string) => async (id: string, value?: unknown) => {
+    await recorder(name)(id, value);
     return id !== "a".repeat(64);
   };
   return {
     create: async (request) => {
-      did("containers.create", request);
+      record("containers.create", request);
       return { id: "c".repeat(64), warnings: [] };
     },
-    connect: told("connect"),
-    disconnect: told("disconnect"),
-    start: changed("start"),
-    stop: changed("stop"),
-    restart: told("restart"),
-    kill: told("kill"),
-    pause: told("pause"),
-    unpause: told("unpause"),
-    rename: told("rename"),
+    connect: recorder("connect"),
+    disconnect: recorder("disconnect"),
+    start: changeRecorder("start"),
+    stop: changeRecorder("stop"),
+    restart: recorder("restart"),
+    kill: recorder("kill"),
+    pause: recorder("pause"),
+    unpause: recorder("unpause"),
+    rename: recorder("rename"),
     update: async (id, change) => {
-      await told("update")(id, change);
+      await recorder("update")(id, change);
       return [];
     },
-    remove: told("remove"),
-    unlink: told("unlink"),
-    resize: told("resize"),
+    remove: recorder("remove"),
+    unlink: recorder("unlink"),
+    resize: recorder("resize"),
     wait: async () => ({ exitCode: 5, error: "" }),
     usage: async () => null,
     attach: async () => ({ terminal: false, stream: echo(false) }),
-    detached: (id) => void did("containers.detached", id),
+    detached: (id) => void record("containers.detached", id),
   };
 }
 
-/** A container that is in lists, and gone when it is asked for. */
-export const removedMeanwhile = "removed";
+/**
+ * The ID of a container that appears in lists but has been removed by the time its size is
+ * requested.
+ */
+export const removedContainerId = "removed";
 
-export function fakeFiles(did: (name: string, value: unknown) => void): ContainerFiles {
+export function fakeFiles(record: (name: string, value: unknown) => void): ContainerFiles {
   const status = { name: "f", size: 3, mode: 0o100644, modifiedMs: 0, linkTarget: "" };
-  async function* some(): AsyncGenerator<Uint8Array> {
+  async function* fakeArchive(): AsyncGenerator<Uint8Array> {
     yield Buffer.from("tar");
   }
   return {
     status: async () => status,
-    read: async () => ({ status, archive: some(), close: async () => {} }),
+    read: async () => ({ status, archive: fakeArchive(), close: async () => {} }),
     write: async (id, path, archive) => {
       let text = "";
       for await (const chunk of archive) text += Buffer.from(chunk).toString();
-      did("containers.write", { id, path, text });
+      record("containers.write", { id, path, text });
     },
-    export: async () => some(),
+    export: async () => fakeArchive(),
     sizes: async (id) => {
-      if (id === removedMeanwhile) throw failure("not-found", `No such container: ${id}`);
+      if (id === removedContainerId) throw failure("not-found", `No such container: ${id}`);
       return { written: 5, root: 12 };
     },
     changes: async () => [{ path: "/a", kind: "added" }],

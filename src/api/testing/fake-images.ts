@@ -1,17 +1,17 @@
-/** For tests: images and volumes from plain arrays. */
+/** Fakes of the image and volume backends for tests, backed by plain arrays. */
 
 import type { Backend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 import { validateVolume } from "../../model/volume.ts";
-import { aVolume, ids, type World } from "./fake-world.ts";
+import { aVolume, type FakeState, ids } from "./fake-state.ts";
 
-/** `did` keeps what was asked. */
+/** `record` is called with the name and arguments of each call. */
 export function fakeImages(
-  world: World,
-  did: (name: string, value: unknown) => void,
+  state: FakeState,
+  record: (name: string, value: unknown) => void,
 ): Pick<Backend, "images" | "volumes"> {
-  const image = (reference: string) => {
-    const found = world.images.find(
+  const findImage = (reference: string) => {
+    const found = state.images.find(
       ({ id, tags }) =>
         id === reference || tags.includes(reference) || tags.includes(`${reference}:latest`),
     );
@@ -20,30 +20,30 @@ export function fakeImages(
   };
   return {
     images: {
-      list: async () => world.images,
-      get: async (reference) => image(reference),
+      list: async () => state.images,
+      get: async (reference) => findImage(reference),
       async *save(references) {
-        for (const reference of references) image(reference);
+        for (const reference of references) findImage(reference);
         yield new TextEncoder().encode(references.join(","));
       },
       history: async (reference) => {
-        const { id, tags, history } = image(reference);
-        return history.toReversed().map((step, at) => ({
+        const { id, tags, history } = findImage(reference);
+        return history.toReversed().map((step, index) => ({
           ...step,
-          id: at === 0 ? id : null,
-          tags: at === 0 ? tags : [],
+          id: index === 0 ? id : null,
+          tags: index === 0 ? tags : [],
           sizeBytes: step.emptyLayer ? 0 : 1_984_182,
         }));
       },
       prune: async ({ danglingOnly, fits }) => {
-        did("images.prune", { danglingOnly, fits: world.images.filter(fits).length });
+        record("images.prune", { danglingOnly, fits: state.images.filter(fits).length });
         return { removed: [{ deleted: ids.image }], reclaimedBytes: 1_984_182 };
       },
       usage: async () =>
-        new Map(world.images.map(({ id }) => [id, { sharedBytes: 0, containers: 1, children: 0 }])),
+        new Map(state.images.map(({ id }) => [id, { sharedBytes: 0, containers: 1, children: 0 }])),
       async *load(archive) {
         const { value: first } = await archive[Symbol.asyncIterator]().next();
-        // Refused before the rest is read.
+        // Fail before reading the rest of the archive.
         if (
           Buffer.from(first ?? [])
             .toString()
@@ -51,41 +51,41 @@ export function fakeImages(
         ) {
           throw failure("invalid", "not an archive");
         }
-        const text = Buffer.from(first ?? []).toString() + (await textOf(archive));
+        const text = Buffer.from(first ?? []).toString() + (await readText(archive));
         if (text === "broken") throw failure("invalid", "invalid tar header");
         yield "Loaded image: busybox:latest";
         if (text === "half") throw failure("invalid", "unexpected EOF");
         yield "Loaded image: other:1";
       },
       importRoot: async (archive, options) => {
-        did("images.importRoot", { ...options, archive: await textOf(archive) });
+        record("images.importRoot", { ...options, archive: await readText(archive) });
         return ids.image;
       },
       tag: async (reference, target) => {
-        did("images.tag", { id: image(reference).id, target });
+        record("images.tag", { id: findImage(reference).id, target });
       },
       remove: async (reference, options) => {
-        did("images.remove", { id: image(reference).id, options });
+        record("images.remove", { id: findImage(reference).id, options });
         return [{ untagged: reference }, { deleted: ids.image }];
       },
     },
     volumes: {
-      list: async () => world.volumes,
+      list: async () => state.volumes,
       get: async (name) => {
-        const found = world.volumes.find((volume) => volume.name === name);
+        const found = state.volumes.find((volume) => volume.name === name);
         if (found === undefined) throw failure("not-found", `get ${name}: no such volume`);
         return found;
       },
       create: async (driver, spec) => {
         validateVolume(driver, spec);
-        did("volumes.create", spec);
+        record("volumes.create", spec);
         return aVolume(spec.name, spec);
       },
       remove: async (name, force) => {
-        did("volumes.remove", { name, force });
+        record("volumes.remove", { name, force });
       },
       prune: async (names) => {
-        did("volumes.prune", names);
+        record("volumes.prune", names);
         return { removed: names, bytes: 5 };
       },
       bytes: async () => 4_096,
@@ -93,7 +93,7 @@ export function fakeImages(
   };
 }
 
-async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
+async function readText(body: AsyncIterable<Uint8Array>): Promise<string> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of body) chunks.push(chunk);
   return Buffer.concat(chunks).toString();

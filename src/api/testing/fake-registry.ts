@@ -1,15 +1,15 @@
-/** For tests: registries that know little, and tell what they were asked. */
+/** A fake registry backend for tests. It records its requests and returns fixed results. */
 
 import type { RegistryBackend } from "../../backend/registry.ts";
 import { failure } from "../../lib/errors.ts";
 
 const digest = `sha256:${"5".repeat(64)}`;
 
-/** `did` keeps what was asked. */
-export function fakeRegistry(did: (name: string, value: unknown) => void): RegistryBackend {
+/** `record` is called with the name and arguments of each call. */
+export function fakeRegistry(record: (name: string, value: unknown) => void): RegistryBackend {
   return {
     async *pull({ signal: _signal, ...request }) {
-      did("registry.pull", request);
+      record("registry.pull", request);
       if (request.name.endsWith("unknown"))
         throw failure("not-found", "pull access denied for unknown");
       const layer = { id: "3f04faf6d109", total: 2_000_000 };
@@ -19,7 +19,7 @@ export function fakeRegistry(did: (name: string, value: unknown) => void): Regis
       yield { id: "", status: "Status: Downloaded", current: null, total: null };
     },
     async *push({ signal: _signal, ...request }) {
-      did("registry.push", request);
+      record("registry.push", request);
       yield {
         id: "",
         status: `The push refers to repository [${request.name}]`,
@@ -31,7 +31,7 @@ export function fakeRegistry(did: (name: string, value: unknown) => void): Regis
       yield { tag: request.tag ?? "latest", digest, size: 528 };
     },
     async distribution(name) {
-      // The others are known to no registry.
+      // Only images whose name contains "/web" exist.
       if (!name.includes("/web")) throw failure("not-found", `manifest for ${name} not found`);
       return {
         descriptor: { mediaType: "application/x", digest: digest, size: 7 },
@@ -48,11 +48,11 @@ export function fakeRegistry(did: (name: string, value: unknown) => void): Regis
       })();
     },
     async login(credentials) {
-      did("registry.login", credentials);
+      record("registry.login", credentials);
       return "";
     },
     async search(term, limit) {
-      did("registry.search", { term, limit });
+      record("registry.search", { term, limit });
       return [
         { name: "redis", description: "A store", stars: 13_000, official: true },
         { name: "a/redis", description: "", stars: 2, official: false },

@@ -1,4 +1,7 @@
-/** For tests: a server of the API on a real unix socket in a folder of its own, and requests to it as raw bytes. */
+/**
+ * Runs an API server for tests on a real Unix socket in a temporary directory, and sends raw
+ * requests to it.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -8,34 +11,34 @@ import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { silentLog } from "../../lib/log.ts";
 import { createApiServer } from "../server.ts";
 import { fakeBackend } from "./fake-backend.ts";
-import { aWorld, now, type World } from "./fake-world.ts";
+import { aFakeState, type FakeState, now } from "./fake-state.ts";
 
-export interface Served {
-  readonly world: World;
+export interface TestServer {
+  readonly world: FakeState;
   readonly socketPath: string;
-  readonly folder: string;
-  /** Sends one request and answers all bytes that came back. */
+  readonly directory: string;
+  /** Sends a raw request and returns the raw response. */
   raw(request: string): Promise<string>;
-  /** The same, taken apart. */
-  call(method: string, path: string, body?: unknown): Promise<Answer>;
+  /** Sends a request and returns the parsed response. */
+  call(method: string, path: string, body?: unknown): Promise<TestResponse>;
   close(): Promise<void>;
 }
-export interface Answer {
+export interface TestResponse {
   readonly status: number;
   readonly headers: ReadonlyMap<string, string>;
   readonly text: string;
   json(): unknown;
 }
 
-/** Opens the server; `close` removes everything. */
+/** Starts the server. `close` stops it and removes its directory. */
 export async function serve(
-  world: World = aWorld(),
+  state: FakeState = aFakeState(),
   adapt: (backend: Backend) => Backend = (backend) => backend,
-): Promise<Served> {
-  const folder = mkdtempSync(join(tmpdir(), "shoal-api-"));
-  const socketPath = join(folder, "api.sock");
+): Promise<TestServer> {
+  const directory = mkdtempSync(join(tmpdir(), "shoal-api-"));
+  const socketPath = join(directory, "api.sock");
   const server = createApiServer({
-    backend: adapt(fakeBackend(world)),
+    backend: adapt(fakeBackend(state)),
     log: silentLog,
     acceptWebSocket,
     clock: { now: () => now },
@@ -43,15 +46,15 @@ export async function serve(
   await server.listen({ path: socketPath, mode: 0o660 });
   const raw = (request: string) => exchange(socketPath, request);
   return {
-    world,
+    world: state,
     socketPath,
-    folder,
+    directory,
     raw,
     async call(method, path, body) {
       const payload =
         body === undefined ? "" : typeof body === "string" ? body : JSON.stringify(body);
       const type = body === undefined ? "" : "Content-Type: application/json\r\n";
-      return answerOf(
+      return parseResponse(
         await raw(
           `${method} ${path} HTTP/1.1\r\nHost: api.moby.localhost\r\nConnection: close\r\n${type}Content-Length: ${Buffer.byteLength(payload)}\r\n\r\n${payload}`,
         ),
@@ -59,7 +62,7 @@ export async function serve(
     },
     async close() {
       await server.close();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     },
   };
 }
@@ -74,8 +77,8 @@ function exchange(path: string, request: string): Promise<string> {
   });
 }
 
-/** Status, headers and body of raw bytes; chunks are put together. */
-export function answerOf(bytes: string): Answer {
+/** Parses a raw HTTP response, and decodes a chunked body. */
+export function parseResponse(bytes: string): TestResponse {
   const end = bytes.indexOf("\r\n\r\n");
   const [first = "", ...lines] = bytes.slice(0, end).split("\r\n");
   const headers = new Map(

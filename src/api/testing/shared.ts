@@ -1,17 +1,23 @@
-/** For tests: where the swagger file and the recordings lie, and what to say when they do not. */
+/** Locates the Swagger specification and the recorded API exchanges that some tests need. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 const root =
   process.env["SHOAL_SHARED"] ?? join(import.meta.dirname, "..", "..", "..", "..", "shared");
-export const engineApiFolder: string = join(root, "data", "engine-api");
-export const hasEngineApi: boolean = existsSync(join(engineApiFolder, "recordings"));
-/** Ends the names of tests that need the folder, so that a skipped one says what it misses. */
+export const engineApiDirectory: string = join(root, "data", "engine-api");
+export const hasEngineApi: boolean = existsSync(join(engineApiDirectory, "recordings"));
+/**
+ * A suffix for the titles of tests that need the data directory. It explains why they are skipped
+ * if it is missing.
+ */
 export const needsEngineApi: string = hasEngineApi
   ? ""
-  : ` [SKIPPED: ${engineApiFolder} is missing; set SHOAL_SHARED to the folder that holds data/engine-api]`;
+  : ` [SKIPPED: ${engineApiDirectory} is missing; set SHOAL_SHARED to the directory that contains data/engine-api]`;
 
-/** One exchange of the docker command with dockerd. */
+/**
+ * A recorded exchange between the Docker CLI and dockerd: method (`m`), URL (`u`), request body
+ * (`b`), status (`s`) and response body (`rb`).
+ */
 export interface Exchange {
   readonly m: string;
   readonly u: string;
@@ -20,15 +26,15 @@ export interface Exchange {
   readonly rb: string;
 }
 
-/** The exchanges of a recording. */
+/** Loads the exchanges of a recording. */
 export function recording(name: string): readonly Exchange[] {
-  return readFileSync(join(engineApiFolder, "recordings", `${name}.jsonl`), "utf8")
+  return readFileSync(join(engineApiDirectory, "recordings", `${name}.jsonl`), "utf8")
     .split("\n")
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line) as Exchange);
 }
 
-/** The swagger file as text. */
+/** Reads the Swagger specification. */
 export function swaggerText(): string {
-  return readFileSync(join(engineApiFolder, "swagger-v28.2.2.yaml"), "utf8");
+  return readFileSync(join(engineApiDirectory, "swagger-v28.2.2.yaml"), "utf8");
 }

@@ -3,7 +3,7 @@
 import { createServer } from "node:net";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
-import { aWorld, ids, type World } from "../../api/testing/fake-world.ts";
+import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
 import type { Backend } from "../../backend/backend.ts";
 import { ownPrograms } from "../../daemon/program-paths.ts";
 import { stackConverters } from "../../daemon/stack-converters.ts";
@@ -25,7 +25,7 @@ import { parseStackRequest } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";
 
 export interface ServedDashboard extends Dashboard {
-  readonly world: World;
+  readonly world: FakeState;
   readonly signIns: FakeSignInStore;
   readonly origin: string;
 }
@@ -35,13 +35,13 @@ export async function serveDashboard(
   options: {
     readonly host?: string;
     readonly port?: number;
-    readonly world?: World;
+    readonly world?: FakeState;
     readonly nodeId?: string;
     /** Folders with the page's files; those of this checkout unless given. */
     readonly folders?: readonly string[];
   } = {},
 ): Promise<ServedDashboard> {
-  const { host = "127.0.0.1", port = await freePort(), world = aWorld() } = options;
+  const { host = "127.0.0.1", port = await freePort(), world = aFakeState() } = options;
   const { folders = ownPrograms().page } = options;
   const backend: Backend = fakeBackend(world);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
@@ -83,8 +83,8 @@ export function freePort(): Promise<number> {
 const names = ["web", "api", "worker", "cache", "db", "search", "mail", "queue", "auth", "images"];
 
 /** A cluster of this size: services of many tasks, one of which waits for a node that none is. */
-export function largeWorld(nodeCount: number, taskCount: number): World {
-  const world = aWorld();
+export function largeWorld(nodeCount: number, taskCount: number): FakeState {
+  const world = aFakeState();
   const since = (Date.now() - 3_600_000) as InstantMs;
   const nodes = Array.from({ length: nodeCount }, (_, index) =>
     aNode(index === 0 ? ids.node : `node${index}`, {

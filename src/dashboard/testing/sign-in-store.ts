@@ -1,5 +1,5 @@
 /** For tests: a SignInStore over the cluster of a fake world. */
-import type { World } from "../../api/testing/fake-world.ts";
+import type { FakeState } from "../../api/testing/fake-state.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { SignInStore } from "../sign-in.ts";
@@ -9,7 +9,7 @@ export interface FakeSignInStore extends SignInStore {
   set(cluster: Cluster | null): void;
 }
 
-export function fakeSignInStore(world: Pick<World, "cluster">): FakeSignInStore {
+export function fakeSignInStore(world: Pick<FakeState, "cluster">): FakeSignInStore {
   const observers = new Set<() => void>();
   let current: Cluster | null = world.cluster;
   const required = (): Cluster => {

@@ -4,7 +4,12 @@
  */
 
 import { join } from "node:path";
-import type { BuildLine, BuildOutcome, BuildPlace, BuildRequest } from "../../backend/builds.ts";
+import type {
+  BuildErrorLocation,
+  BuildLine,
+  BuildOutcome,
+  BuildRequest,
+} from "../../backend/builds.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { signalName } from "../../lib/signals.ts";
@@ -93,7 +98,7 @@ export class Build {
   readonly #slices: TimeSlices;
   readonly #sourceDependencies: SourceDependencies;
   /** The Dockerfile location of the current instruction. */
-  #location: BuildPlace = { file: "", text: "", first: 0, last: 0 };
+  #location: BuildErrorLocation = { file: "", text: "", first: 0, last: 0 };
   /** The local directory of each named context that has been loaded. */
   readonly #contexts = new Map<string, string>();
   #stepNames: ReadonlyMap<Stage | Instruction, string> = new Map();
@@ -132,7 +137,7 @@ export class Build {
 
   /** Runs the build. Rejects with CommandFailure if a RUN command fails. */
   async run(): Promise<BuildOutcome> {
-    const { dockerfile, tags, take, tellsSteps } = this.#request;
+    const { dockerfile, tags, take, embedsCache: tellsSteps } = this.#request;
     // Validate the tags first, so that an invalid tag does not waste a whole build.
     const names = tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#sourceDependencies);
@@ -278,7 +283,7 @@ export class Build {
     this.#cache.importSteps(buildSteps, (diffId) => this.#work.layerBytes(diffId));
   }
 
-  #setLocation(first: number, last: number): BuildPlace {
+  #setLocation(first: number, last: number): BuildErrorLocation {
     this.#location = { ...this.#location, first, last };
     return this.#location;
   }

@@ -3,7 +3,7 @@
  * display.
  */
 
-import type { BuildLine, BuildPlace, BuildStep } from "../../backend/builds.ts";
+import type { BuildErrorLocation, BuildLine, BuildStep } from "../../backend/builds.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 
@@ -54,7 +54,7 @@ export class BuildReport {
   }
 
   /** Reports the Dockerfile lines that the next error refers to. */
-  async place(location: BuildPlace): Promise<void> {
+  async place(location: BuildErrorLocation): Promise<void> {
     await this.#emit({ place: location });
   }
 

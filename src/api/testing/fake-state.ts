@@ -1,4 +1,4 @@
-/** For tests: what the backend of plain arrays holds. */
+/** The state of the fake backend, with sample data for tests. */
 
 import type { TaskLogLine } from "../../backend/logs.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
@@ -26,8 +26,8 @@ import {
 } from "../../model/testing/rows.ts";
 import type { Volume } from "../../model/volume.ts";
 
-/** Everything a test may set, and `calls`: what the backend was asked to do. */
-export interface World {
+/** The data that a test can set. `calls` records the operations that the backend received. */
+export interface FakeState {
   swarm: LocalSwarm;
   cluster: Cluster;
   nodes: Node[];
@@ -42,7 +42,7 @@ export interface World {
   volumes: Volume[];
   events: EngineEvent[];
   logLines: TaskLogLine[];
-  /** Resolved when a stream of events or logs saw its signal. */
+  /** Resolves when the signal of an event or log stream is aborted. */
   aborted: Promise<void>;
   calls: { readonly name: string; readonly value: unknown }[];
 }
@@ -59,10 +59,10 @@ PKlmti+jmn7xe11sdNBrrCVmMO7bSU3hGnd5tkE0jQ==
 -----END CERTIFICATE-----
 `;
 
-const at = (ms: number) => ms as InstantMs;
-/** The moment at which all of this stands still: 2026-11-20T15:00:00Z. */
-export const now: InstantMs = at(Date.UTC(2026, 10, 20, 15));
-const meta = { version: 12, createdAt: at(now - 60_123), updatedAt: at(now - 5_000) };
+const instant = (ms: number) => ms as InstantMs;
+/** The fixed current time of the tests: 2026-11-20T15:00:00Z. */
+export const now: InstantMs = instant(Date.UTC(2026, 10, 20, 15));
+const meta = { version: 12, createdAt: instant(now - 60_123), updatedAt: instant(now - 5_000) };
 export const ids = {
   node: "0nh20d1fy88pvctmqw1mxsy4f",
   worker: "1ab20d1fy88pvctmqw1mxsy4f",
@@ -75,11 +75,14 @@ export const ids = {
   image: "sha256:3f04faf6d109d8782da17e84f5ddabf08a5b2cd9b5726a9bfd5ae0ae8ccebd0e",
 } as const;
 
-/** Task of the service "web". */
+/** The task spec of the service "web". */
 const webTask = aTaskSpec({ networks: [{ target: ids.network, aliases: ["www"] }] });
 
-/** Two nodes, a replicated service with a running and a pending task, a global one, a network, an image, a container. */
-export function aWorld(): World {
+/**
+ * Creates sample state: two nodes, a replicated service with a running and a pending task, a global
+ * service, and some networks, images, containers and volumes.
+ */
+export function aFakeState(): FakeState {
   const cluster = aCluster({
     id: "p115lcv1kjbc79h9x2mslat77",
     meta,
@@ -148,8 +151,8 @@ function services(): Service[] {
       previousSpec: aServiceSpec("web", { task: webTask }),
       updateStatus: {
         state: "completed",
-        startedAt: at(now - 9_000),
-        completedAt: at(now - 4_000),
+        startedAt: instant(now - 9_000),
+        completedAt: instant(now - 4_000),
         message: "update completed",
       },
     }),
@@ -179,7 +182,7 @@ function tasks(): Task[] {
         message: "started",
         containerId: ids.container,
         pid: 28_592,
-        at: at(now - 6_000),
+        at: instant(now - 6_000),
       }),
       attachments: [
         {
@@ -201,7 +204,7 @@ function tasks(): Task[] {
         state: "pending",
         message: "pending task scheduling",
         error: "no suitable node (insufficient resources on 2 nodes)",
-        at: at(now - 6_000),
+        at: instant(now - 6_000),
       }),
     }),
   ];
@@ -213,7 +216,7 @@ function images(): Image[] {
       id: ids.image,
       tags: ["busybox:latest"],
       digests: [`busybox@sha256:${"7".repeat(64)}`],
-      createdAt: at(now - 86_400_000),
+      createdAt: instant(now - 86_400_000),
       author: "",
       comment: "",
       os: "linux",
@@ -238,13 +241,13 @@ function images(): Image[] {
       },
       history: [
         {
-          createdAt: at(now - 86_400_000),
+          createdAt: instant(now - 86_400_000),
           createdBy: "ADD file",
           comment: "",
           emptyLayer: false,
         },
         {
-          createdAt: at(now - 86_400_000),
+          createdAt: instant(now - 86_400_000),
           createdBy: 'CMD ["sh"]',
           comment: "",
           emptyLayer: true,
@@ -262,7 +265,7 @@ function aContainer(): Container {
     imageId: ids.image,
     spec: webTask.container,
     labels: { "com.docker.swarm.task.id": ids.task, "com.docker.swarm.service.name": "web" },
-    createdAt: at(now - 10_000),
+    createdAt: instant(now - 10_000),
     entrypoint: [],
     args: ["sleep", "1000"],
     env: ["A=b"],
@@ -281,7 +284,7 @@ function aContainer(): Container {
     state: "running",
     paused: false,
     pid: 28_592,
-    startedAt: at(now - 6_000),
+    startedAt: instant(now - 6_000),
     finishedAt: null,
     exitCode: 0,
     oomKilled: false,
@@ -311,21 +314,21 @@ function containers(): Container[] {
       name: "web.2.old",
       state: "exited",
       exitCode: 137,
-      finishedAt: at(now - 3_000),
+      finishedAt: instant(now - 3_000),
     },
   ];
 }
 
-export function aVolume(name: string, over: Partial<Volume>): Volume {
+export function aVolume(name: string, overrides: Partial<Volume>): Volume {
   const mountpoint = `/var/lib/shoal/volumes/${name}/_data`;
   return {
     name,
     labels: {},
     options: {},
-    createdAt: at(now - 9_000),
+    createdAt: instant(now - 9_000),
     mountpoint,
     containerId: null,
-    ...over,
+    ...overrides,
   };
 }
 
