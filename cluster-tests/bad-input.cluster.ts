@@ -136,7 +136,7 @@ function badInits(address: string): readonly Case[] {
       "/swarm/init",
       { ...init, Spec: { CAConfig: { ExternalCAs: [{ URL: "https://ca.test/" }] } } },
       400,
-      "a root certificate of its own, which no external CA can sign for",
+      "its own root certificate, which no external CA can sign for",
     ],
     [
       "init: certificate life",

@@ -22,7 +22,7 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
-import { copiesAside, swarmFiles } from "../membership/swarm-state.ts";
+import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
@@ -189,7 +189,10 @@ async function createBackend(
   const { native, images, files, commit, engine, networks } = parts;
   const { dataRoot } = config;
   const info = async () => {
-    const [copies, engineWarnings] = await Promise.all([copiesAside(dataRoot), parts.warnings()]);
+    const [copies, engineWarnings] = await Promise.all([
+      listSafetyCopies(dataRoot),
+      parts.warnings(),
+    ]);
     const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
     const status = { appArmor: parts.appArmor.isActive, copies, warnings };
     return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });

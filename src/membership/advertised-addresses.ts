@@ -6,7 +6,7 @@ import { isIPv4 } from "node:net";
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import { findSourceAddress, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
 import { onlyAddress } from "./addresses.ts";
-import type { AskedAddresses, SwarmState } from "./swarm-state.ts";
+import type { RequestedAddresses, SwarmState } from "./swarm-state.ts";
 
 export interface OwnAddresses {
   /** The `host:port` at which managers reach this node. */
@@ -45,7 +45,7 @@ export function toRequestedAddresses(
     dataPathAddress,
   }: Pick<AdvertisedAddresses, "advertiseAddress" | "dataPathAddress">,
   isLocal: boolean,
-): AskedAddresses {
+): RequestedAddresses {
   return { advertise: advertiseAddress, dataPath: dataPathAddress, here: isLocal };
 }
 

@@ -16,7 +16,7 @@ import type { OpenedManager } from "./open-manager.ts";
 /** Creates the handlers. Each one checks the node's role at the time of the request. */
 export function clusterHandlers(options: {
   readonly caPem: () => string;
-  readonly options: () => OpenedManager | null;
+  readonly openedManager: () => OpenedManager | null;
   /** Returns the `host:port` of another known manager. */
   readonly anyManager: () => string | null;
   readonly taskLogs: ClusterHandlers["logs"];
@@ -26,7 +26,7 @@ export function clusterHandlers(options: {
   readonly networkCheck: ClusterHandlers["networkCheck"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
-    const manager = options.options()?.manager;
+    const manager = options.openedManager()?.manager;
     if (manager === undefined)
       throw failure("unavailable", "this node is not a manager; ask another one");
     return manager;
@@ -36,7 +36,7 @@ export function clusterHandlers(options: {
     ca() {
       // Prefer the root from the store. A manager learns of a new root before its own node trusts
       // it, and tokens pin the new root immediately.
-      const [cluster] = options.options()?.manager.store.view().table("clusters").all() ?? [];
+      const [cluster] = options.openedManager()?.manager.store.view().table("clusters").all() ?? [];
       return { certificatePem: cluster?.rootCa.certificatePem ?? options.caPem() };
     },
     join: (body: unknown, seenAddress: string) =>
@@ -51,26 +51,26 @@ export function clusterHandlers(options: {
       address: string,
     ) {
       const channel = createWebSocketChannel<ToAgent, ToManager>(socket);
-      const manager = options.options()?.manager;
+      const manager = options.openedManager()?.manager;
       if (manager === undefined) {
         channel.send({ kind: "goodbye", reason: "not-leader", leader: options.anyManager() });
         channel.close("not a manager");
       } else manager.acceptSession(options.imageNames.wrapChannel(channel), peer, address);
     },
     relay(socket, peer) {
-      const manager = options.options()?.manager;
+      const manager = options.openedManager()?.manager;
       if (manager === undefined) socket.close(1013, "not a manager");
       else manager.acceptRelay(createWebSocketChannel(socket), peer);
     },
     raft(socket: Parameters<typeof createWebSocketChannel>[0]) {
-      const transport = options.options()?.transport;
+      const transport = options.openedManager()?.transport;
       if (transport === undefined) socket.close(1013, "not a manager");
       else transport.accept(socket);
     },
     logs: options.taskLogs,
     blobs: options.blobs,
     isLastKnownKey(nodeId: string, key: string) {
-      const node = options.options()?.manager.store.view().table("nodes").get(nodeId);
+      const node = options.openedManager()?.manager.store.view().table("nodes").get(nodeId);
       return node?.description?.certificate?.key === key;
     },
     engine: options.engine,

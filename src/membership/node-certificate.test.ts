@@ -71,7 +71,7 @@ test("renewalAt is spread between 50% and 80% of the validity period", () => {
 
 test("a short-lived certificate is renewed exactly once before each expiry", async () => {
   const { certificate, given, pass, clock } = await node(hour);
-  certificate.keep();
+  certificate.startAutoRenewal();
   await pass(0.6 * hour);
   expect(given).toHaveLength(0);
   await pass(0.1 * hour);
@@ -86,7 +86,7 @@ test("an immediate renewal is not postponed by the regular schedule", async () =
   const { certificate, given, state, pass } = await node(90 * day);
   state.answers = false;
   certificate.renewSoon();
-  certificate.keep();
+  certificate.startAutoRenewal();
   await pass(60_000);
   expect(state.asked).toBeGreaterThan(1);
   state.answers = true;
@@ -99,7 +99,7 @@ test("an immediate renewal is not postponed by the regular schedule", async () =
 test("renewal is retried while no manager responds, and expiry is reported until one does", async () => {
   const { certificate, given, state, pass } = await node(hour);
   state.answers = false;
-  certificate.keep();
+  certificate.startAutoRenewal();
   await pass(1.1 * hour);
   expect(state.asked).toBeGreaterThan(10);
   expect(certificate.isExpired).toBe(true);
@@ -111,7 +111,7 @@ test("renewal is retried while no manager responds, and expiry is reported until
 
 test("after downtime or a clock jump, a certificate that is due is renewed at the next check", async () => {
   const { certificate, given, pass, clock } = await node(90 * day);
-  certificate.keep();
+  certificate.startAutoRenewal();
   await pass(60_000);
   // Timers are not affected by the jump, so only one minute passes for them.
   const now = clock.now;
@@ -125,7 +125,7 @@ test("a manager whose certificate has expired issues its own, without another ma
   state.answers = false;
   await pass(2 * hour, hour);
   expect(certificate.isExpired).toBe(true);
-  certificate.keep();
+  certificate.startAutoRenewal();
   await pass(1);
   expect(given).toHaveLength(1);
   expect(certificate.isExpired).toBe(false);

@@ -121,7 +121,7 @@ export class NodeCertificate {
   }
 
   /** Starts renewing the certificate automatically whenever it is due. */
-  keep(): void {
+  startAutoRenewal(): void {
     const { clock } = this.#options;
     if (this.#isRenewalRequested) return;
     this.#planRenewal();

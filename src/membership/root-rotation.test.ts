@@ -15,9 +15,9 @@ import { commit } from "../manager/control/commit.ts";
 import { requireCluster, updateCluster } from "../manager/control/swarm.ts";
 import type { ExternalCa, RootCa } from "../model/cluster.ts";
 import type { SwarmNode } from "./swarm-node.ts";
-import { eventually, WholeNodes } from "./testing/whole-nodes.ts";
+import { eventually, LoopbackNodes } from "./testing/loopback-nodes.ts";
 
-const nodes = new WholeNodes();
+const nodes = new LoopbackNodes();
 const closers: (() => void)[] = [];
 /** The root that the external CA is about to certify. */
 const next = { pem: "" };
@@ -63,7 +63,11 @@ function sessionsOf(node: SwarmNode): readonly string[] {
 }
 
 test("all nodes get certificates from the new root over their existing sessions", async () => {
-  const roots = [await nodes.folder(), await nodes.folder(), await nodes.folder()];
+  const roots = [
+    await nodes.tempDirectory(),
+    await nodes.tempDirectory(),
+    await nodes.tempDirectory(),
+  ];
   const [first, second, worker] = roots.map((root) => nodes.open(root)) as [
     SwarmNode,
     SwarmNode,
@@ -74,7 +78,7 @@ test("all nodes get certificates from the new root over their existing sessions"
   await nodes.join(second, before.joinTokens.manager, address);
   await nodes.join(worker, before.joinTokens.worker, address);
   await eventually("three sessions", () => sessionsOf(first).length === 3);
-  nodes.ends.length = 0;
+  nodes.sessionEndReasons.length = 0;
 
   await rotate(first);
   await eventually(
@@ -88,10 +92,10 @@ test("all nodes get certificates from the new root over their existing sessions"
     [first, second, worker].every((node) => node.identity().caPem === after.rootCa.certificatePem),
   );
   // On a busy host a heartbeat may be late. Nothing else may close a session.
-  expect(nodes.ends.filter((reason) => !reason.includes("heartbeat"))).toEqual([]);
+  expect(nodes.sessionEndReasons.filter((reason) => !reason.includes("heartbeat"))).toEqual([]);
 
   // An old token pins the old root. A new token works, and so do restarts.
-  const late = nodes.open(await nodes.folder());
+  const late = nodes.open(await nodes.tempDirectory());
   await expect(nodes.join(late, before.joinTokens.worker, address)).rejects.toThrow(
     "remote CA does not match fingerprint",
   );
@@ -103,7 +107,7 @@ test("all nodes get certificates from the new root over their existing sessions"
 }, 90_000);
 
 test("a node that was offline during rotations returns with its own key, but a forged certificate from the old root is rejected", async () => {
-  const roots = [await nodes.folder(), await nodes.folder()];
+  const roots = [await nodes.tempDirectory(), await nodes.tempDirectory()];
   const [first, worker] = roots.map((root) => nodes.open(root)) as [SwarmNode, SwarmNode];
   const address = await nodes.init(first);
   const before = clusterOf(first);
@@ -201,7 +205,7 @@ async function cfssl(root: RootCa, profiles: string[]): Promise<string> {
 }
 
 test("an external CA signs for the swarm, which can then rotate back to a root whose key the managers hold", async () => {
-  const first = nodes.open(await nodes.folder());
+  const first = nodes.open(await nodes.tempDirectory());
   const address = await nodes.init(first);
   const outside = await certificateAuthority.createRoot(systemClock.now());
   const given = { certificatePem: outside.certificatePem, keyPem: "" };
@@ -216,7 +220,7 @@ test("an external CA signs for the swarm, which can then rotate back to a root w
   await rotate(first, given, [nobody, { ...external, url }]);
   await eventually("it has its place", () => clusterOf(first).rootCa.digest === outside.digest);
   expect(clusterOf(first).rootCa.keyPem).toBe("");
-  const worker = nodes.open(await nodes.folder());
+  const worker = nodes.open(await nodes.tempDirectory());
   await nodes.join(worker, clusterOf(first).joinTokens.worker, address);
   expect(profiles.length).toBeGreaterThanOrEqual(2);
   await expect(rotate(first)).rejects.toThrow("corresponding to the current CA certificate");
@@ -232,7 +236,7 @@ test("an external CA signs for the swarm, which can then rotate back to a root w
 }, 90_000);
 
 test("after being offline until its certificate expired, a manager recovers automatically and a worker reports what to do", async () => {
-  const roots = [await nodes.folder(), await nodes.folder()];
+  const roots = [await nodes.tempDirectory(), await nodes.tempDirectory()];
   const [manager, worker] = roots.map((root) => nodes.open(root)) as [SwarmNode, SwarmNode];
   const address = await nodes.init(manager);
   await nodes.join(worker, clusterOf(manager).joinTokens.worker, address);

@@ -1,4 +1,7 @@
-/** Goal: rights follow the rows, without locking out a new manager or one whose rows are old. How: SwarmAccess over a real store and scripted answers. */
+/**
+ * Tests that rights follow the rows without locking out a new manager or one whose rows are stale.
+ * SwarmAccess runs on a real store with scripted manager responses.
+ */
 import { expect, test } from "vitest";
 import type { RequiredRight } from "../io/cluster/open-grants.ts";
 import { systemClock } from "../io/host/system-clock.ts";
@@ -38,14 +41,14 @@ test.each<[string, RightsSummary | undefined, string, RequiredRight, NodeRights 
   ["a manager under a leader of an earlier release", undefined, "n", "manager", null, "allowed"],
 ])("on a worker: %s", async (_, summary, nodeId, need, answer, expected) => {
   const ask = answer === null ? noAnswer : async () => answer;
-  const access = new SwarmAccess({ clock: systemClock, summary, ask });
+  const access = new SwarmAccess({ clock: systemClock, summary, queryManager: ask });
   expect(await outcome(access, nodeId, need)).toBe(expected);
 });
 
-test("a worker asks once about a member, and again after the next removal", async () => {
+test("a worker queries a member's rights once, and again after the next removal", async () => {
   const answers: NodeRights[] = ["worker", "none"];
   const ask = async () => answers.shift() ?? "worker";
-  const access = new SwarmAccess({ clock: systemClock, summary: partial, ask });
+  const access = new SwarmAccess({ clock: systemClock, summary: partial, queryManager: ask });
   expect(await outcome(access, "n", "member")).toBe("allowed");
   expect(await outcome(access, "n", "member")).toBe("allowed");
   access.setSummary({ ...partial, removedCount: 200 });
@@ -68,7 +71,11 @@ test.each<[string, "current" | "behind" | "leaderless", string, RequiredRight, s
     insertRow("nodes", aNode("n", { manager: null, demotedKey: "old" })),
   ];
   store.apply(1, { proposalId: "p", at: instant(0), groups: [rows] });
-  const access = new SwarmAccess({ clock: systemClock, summary: undefined, ask: noAnswer });
+  const access = new SwarmAccess({
+    clock: systemClock,
+    summary: undefined,
+    queryManager: noAnswer,
+  });
   access.setManager({
     store,
     raft: {

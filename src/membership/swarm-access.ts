@@ -1,6 +1,7 @@
 /**
- * Decides what another node's certificate may do on this node. A manager reads its rows. A worker uses the summary
- * that the leader sends over its session, and asks a manager when the summary does not settle the question.
+ * Decides which rights another node's certificate has on this node. A manager reads its rows. A
+ * worker uses the summary that the leader sends over its session, and queries a manager if the
+ * summary is not conclusive.
  */
 import type { Peer, PeerAccess, RequiredRight } from "../io/cluster/open-grants.ts";
 import { after, type Clock } from "../lib/clock.ts";
@@ -11,9 +12,9 @@ import type { RaftNode } from "../manager/raft-node.ts";
 import type { Change, Store, View } from "../store/types.ts";
 import type { NodeRights, RightsSummary } from "../wire/node-rights.ts";
 
-/** How long a request waits for a manager to confirm a node's rights, in milliseconds. */
+/** How long a request waits for a manager to confirm a node's rights. */
 const confirmMsMax = 1_500;
-/** Confirmed members that a worker remembers. */
+/** The maximum number of confirmed members that a worker caches. */
 const membersMax = 10_000;
 
 export interface LocalManager {
@@ -27,20 +28,23 @@ export interface SwarmAccessOptions {
   readonly clock: Clock;
   /** The summary that was saved before the last restart. */
   readonly summary: RightsSummary | undefined;
-  /** Asks a manager on another node. */
-  readonly ask: (nodeId: string) => Promise<NodeRights>;
+  /** Queries a manager on another node for a node's rights. */
+  readonly queryManager: (nodeId: string) => Promise<NodeRights>;
 }
 
 export class SwarmAccess implements PeerAccess {
   readonly #options: SwarmAccessOptions;
   readonly #observers = new Set<(demoted: ReadonlySet<string>) => void>();
-  /** Undefined under a leader of a release that sends no summary. The certificate alone decides then. */
+  /**
+   * Undefined if the leader runs a release that sends no summary. In that case only the certificate
+   * is checked.
+   */
   #summary: RightsSummary | undefined;
   #manager: LocalManager | null = null;
   #unsubscribe: readonly (() => void)[] = [];
   #managerIds: readonly string[];
   #idsAreFromRows = false;
-  /** Nodes that a manager confirmed as members since the last change of rights. */
+  /** The nodes that a manager has confirmed as members since rights last changed. */
   #members = new Set<string>();
   #confirming = new Map<string, Promise<NodeRights | null>>();
 
@@ -50,14 +54,14 @@ export class SwarmAccess implements PeerAccess {
     this.#managerIds = options.summary?.managerIds ?? [];
   }
 
-  /** Takes the summary of a membership message. */
+  /** Sets the summary from a membership message. */
   setSummary(summary: RightsSummary | undefined): void {
     if (JSON.stringify(summary) === JSON.stringify(this.#summary)) return;
     this.#summary = summary;
-    this.#changed();
+    this.#handleRightsChange();
   }
 
-  /** Follows the rows of this node's manager. Null: the node has none. */
+  /** Starts using the rows of this node's manager. Null means that the node is not a manager. */
   setManager(manager: LocalManager | null): void {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     this.#manager = manager;
@@ -66,11 +70,11 @@ export class SwarmAccess implements PeerAccess {
         ? []
         : [
             manager.store.watch(({ changes }) => {
-              if (changes.some(affectsRights)) this.#changed();
+              if (changes.some(affectsRights)) this.#handleRightsChange();
             }),
-            manager.raft.onLeadership(() => this.#changed()),
+            manager.raft.onLeadership(() => this.#handleRightsChange()),
           ];
-    this.#changed();
+    this.#handleRightsChange();
   }
 
   onChange(observe: (demoted: ReadonlySet<string>) => void): () => void {
@@ -78,24 +82,24 @@ export class SwarmAccess implements PeerAccess {
     return () => this.#observers.delete(observe);
   }
 
-  async check(peer: Peer, need: RequiredRight): Promise<void> {
+  async check(peer: Peer, requiredRight: RequiredRight): Promise<void> {
     const { nodeId } = peer;
-    if (this.#isRemoved(nodeId)) throw removed(nodeId);
-    if (need === "node") return;
-    if (need === "member") return await this.#checkMember(nodeId);
+    if (this.#isRemoved(nodeId)) throw removedError(nodeId);
+    if (requiredRight === "node") return;
+    if (requiredRight === "member") return await this.#checkMember(nodeId);
     if (this.#isListedManager(nodeId)) return;
-    if (need === "raft") return await this.#checkRaftPeer(peer);
+    if (requiredRight === "raft") return await this.#checkRaftPeer(peer);
     // The node may have been promoted a moment ago.
     const rights = await this.#confirm(nodeId);
     if (rights === "manager" || this.#isListedManager(nodeId)) return;
-    throw notManager(nodeId);
+    throw notManagerError(nodeId);
   }
 
   async #checkMember(nodeId: string): Promise<void> {
     if (this.#isKnownMember(nodeId)) return;
     const members = this.#members;
     const rights = await this.#confirm(nodeId);
-    if (rights === "none") throw removed(nodeId);
+    if (rights === "none") throw removedError(nodeId);
     if (rights === null) {
       throw failure("unavailable", `no manager confirmed that node ${nodeId} is in the cluster`);
     }
@@ -104,21 +108,26 @@ export class SwarmAccess implements PeerAccess {
   }
 
   /**
-   * A manager whose rows are out of date can only catch up by accepting a leader that was promoted in the meantime.
-   * A Raft connection is therefore refused only with proof: current rows, or the key that the node had when it was demoted.
+   * Checks a Raft peer. A manager with stale rows can catch up only by accepting a leader that was
+   * promoted in the meantime. A connection is therefore refused only with proof: either the rows
+   * are current, or the peer uses the key that it had when it was demoted.
    */
   async #checkRaftPeer({ nodeId, key }: Peer): Promise<void> {
     const manager = this.#manager;
     if (manager !== null) {
-      if (this.#view()?.table("nodes").get(nodeId)?.demotedKey === key()) throw notManager(nodeId);
+      if (this.#view()?.table("nodes").get(nodeId)?.demotedKey === key())
+        throw notManagerError(nodeId);
       if (manager.raft.status().leader === null) return;
       const rights = await this.#confirm(nodeId);
       if (rights === "manager" || rights === null) return;
     }
-    throw notManager(nodeId);
+    throw notManagerError(nodeId);
   }
 
-  /** The rows of this node's manager. Null on a worker, and on a new manager that has not received them yet. */
+  /**
+   * Returns the rows of this node's manager. Returns null on a worker, and on a new manager that
+   * has not received them yet.
+   */
   #view(): View | null {
     const view = this.#manager?.store.view();
     return view === undefined || findCluster(view) === null ? null : view;
@@ -144,36 +153,42 @@ export class SwarmAccess implements PeerAccess {
     return summary.managerIds.includes(nodeId) || this.#members.has(nodeId);
   }
 
-  /** The node's rights according to a majority of the managers. Null: no answer in time. Concurrent requests share one query. */
+  /**
+   * Returns the node's rights according to a majority of the managers, or null if the query fails
+   * or times out. Concurrent requests share one query.
+   */
   #confirm(nodeId: string): Promise<NodeRights | null> {
     const confirming = this.#confirming;
     const running = confirming.get(nodeId);
     if (running !== undefined) return running;
-    const { clock, ask } = this.#options;
+    const { clock, queryManager: ask } = this.#options;
     const manager = this.#manager;
     const query =
       manager === null
         ? ask(nodeId)
         : manager.raft.linearize().then(() => getNodeRights(manager.store.view(), nodeId));
-    const answer = new Promise<NodeRights | null>((resolve) => {
+    const result = new Promise<NodeRights | null>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), confirmMsMax), () => resolve(null));
       void query.then(resolve, () => resolve(null)).finally(cancel);
     }).finally(() => confirming.delete(nodeId));
-    confirming.set(nodeId, answer);
-    return answer;
+    confirming.set(nodeId, result);
+    return result;
   }
 
-  #changed(): void {
+  #handleRightsChange(): void {
     const view = this.#view();
-    // A new manager replays the log from its start, so its first rows are older than the summary.
+    // A new manager replays the log from the start, so its first rows are older than the summary
+    // and must not be compared with it.
     const before = this.#idsAreFromRows === (view !== null) ? this.#managerIds : [];
     this.#idsAreFromRows = view !== null;
-    const now = (view === null ? this.#summary : summarizeRights(view))?.managerIds;
-    this.#managerIds = now ?? [];
-    // Queries that are still running fill the previous collections.
+    const current = (view === null ? this.#summary : summarizeRights(view))?.managerIds;
+    this.#managerIds = current ?? [];
+    // Replace the collections, so that queries still in flight update the old ones.
     this.#members = new Set();
     this.#confirming = new Map();
-    const demoted = new Set(now === undefined ? [] : before.filter((id) => !now.includes(id)));
+    const demoted = new Set(
+      current === undefined ? [] : before.filter((id) => !current.includes(id)),
+    );
     for (const observe of this.#observers) observe(demoted);
   }
 }
@@ -183,10 +198,10 @@ function affectsRights(change: Change): boolean {
   return change.table === "nodes" && !change.before?.manager !== !change.after?.manager;
 }
 
-function removed(nodeId: string): ShoalError {
+function removedError(nodeId: string): ShoalError {
   return failure("forbidden", `node ${nodeId} was removed from the cluster`);
 }
 
-function notManager(nodeId: string): ShoalError {
+function notManagerError(nodeId: string): ShoalError {
   return failure("forbidden", `node ${nodeId} is not a manager of the cluster`);
 }

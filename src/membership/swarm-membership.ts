@@ -1,4 +1,7 @@
-/** This node's membership of one swarm: its state and certificate, and the listener, manager and agent that go with them. */
+/**
+ * This node's membership in one swarm: its state and certificate, and the listener, manager and
+ * agent that depend on them.
+ */
 import { isDeepStrictEqual } from "node:util";
 import {
   openSession,
@@ -35,27 +38,33 @@ import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
 import { untilReady } from "./until-ready.ts";
 
-/** Pause before this node tries again to take up its role, in ms. */
-const roleAgainMs = 5_000;
+/** The delay before this node retries switching to its role. */
+const roleRetryMs = 5_000;
 
 export interface MembershipOptions {
   readonly files: SwarmFiles;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly describe: (place: NodeNetworkContext) => Promise<NodeDescription>;
-  /** Reads the worker's database and does nothing yet. Throws naming it when it is damaged. */
+  readonly describe: (context: NodeNetworkContext) => Promise<NodeDescription>;
+  /**
+   * Opens the worker's database without starting the agent. Throws an error that names the database
+   * if it is corrupt.
+   */
   readonly openAgent: (options: AgentOptions) => Promise<AgentHandle>;
   readonly handlers: Omit<ClusterHandlers, "access">;
-  /** Changes of the node's place run one at a time. */
+  /** The queue that serializes changes to the node's membership and role. */
   readonly changes: SerialQueue;
-  /** Saves of the state: each changes other fields, and none may undo the one before. */
+  /**
+   * The queue that serializes state saves, so that a save of some fields does not undo an earlier
+   * save of others.
+   */
   readonly saves: SerialQueue;
-  /** False once the node has left this swarm. */
+  /** Returns false once the node has left this swarm. */
   readonly isCurrent: (membership: SwarmMembership) => boolean;
-  /** Told when the manager here was opened, or is about to be closed. */
+  /** Called when the local manager has been opened, and with null just before it is closed. */
   readonly onManager: (manager: Manager | null) => void;
-  /** The manager's log cannot be written: the process must end. */
+  /** Called if the manager's log cannot be written. The process must then exit. */
   readonly onFatal: (error: Error) => void;
   readonly timeouts: Timeouts;
 }
@@ -69,26 +78,31 @@ export class SwarmMembership {
   #opened: OpenedManager | null = null;
   #agent: AgentHandle | null = null;
   #releaseLock: () => Promise<void> = async () => {};
-  #cancelRole: () => void = () => {};
+  #cancelRoleRetry: () => void = () => {};
   #refusal: string | null = null;
   #addressProblem: string | null = null;
-  /** Address of the manager that was reached last. */
-  #reached = "";
+  /** The address of the manager that was reached most recently. */
+  #lastReachedManager = "";
 
-  /** `identity`: null while the node's key is locked. Then only the tasks that it has go on. */
+  /**
+   * `identity` is null while the node's key is locked. In that state, the node only keeps its
+   * existing tasks running.
+   */
   constructor(state: SwarmState, identity: TlsIdentity | null, options: MembershipOptions) {
     this.#state = state;
     this.#options = options;
     this.#access = new SwarmAccess({
       clock: monotonic(options.clock),
       summary: state.rights,
-      ask: (nodeId) => this.askManagers((address, own) => requestNodeRights(address, own, nodeId)),
+      queryManager: (nodeId) =>
+        this.askManagers((address, tls) => requestNodeRights(address, tls, nodeId)),
     });
     this.#certificate = new NodeCertificate(identity, {
       ...options,
       managers: () => {
         const { managers, clusterAddress } = this.#state;
-        // This node's own manager comes last: it may have nobody to ask while this node has no good certificate.
+        // Try this node's own manager last, because it may be unable to reach the other managers
+        // without a valid certificate.
         const others = managers.filter((address) => address !== clusterAddress);
         const own = managers.filter((address) => address === clusterAddress);
         return [...others, ...own].map((address) => dialAddress(this.#state, address));
@@ -107,7 +121,7 @@ export class SwarmMembership {
     return this.#state;
   }
 
-  /** Throws docker's words while the node's key is locked. */
+  /** The node's TLS identity. Throws Docker's error while the node's key is locked. */
   get identity(): TlsIdentity {
     return this.#certificate.identity;
   }
@@ -116,29 +130,32 @@ export class SwarmMembership {
     return this.#certificate.isLocked;
   }
 
-  /** The manager here and its transport; null on a worker. */
+  /** The local manager and its transport, or null on a worker. */
   get opened(): OpenedManager | null {
     return this.#opened;
   }
 
-  /** Why the cluster does not have this node; null while it does. */
+  /** The reason why the cluster rejects this node, or null if it is accepted. */
   get refusal(): string | null {
     return this.#refusal ?? (this.#certificate.isExpired ? expiredText : null);
   }
 
-  /** Why this node and the others do not reach each other; empty when they do. */
+  /** The reason why this node cannot communicate with the cluster, or an empty string if it can. */
   get problem(): string {
     return this.refusal ?? this.#addressProblem ?? this.#agent?.problem() ?? "";
   }
 
-  /** No manager answers, or those that do have no leader. */
-  get isAlone(): boolean {
+  /** True if no manager responds, or if the managers have no leader. */
+  get isDisconnected(): boolean {
     const { opened } = this;
     if (opened !== null) return opened.manager.raft.status().leader === null;
     return this.#agent?.problem() != null;
   }
 
-  /** Reads all that may be damaged before anything runs: a node never starts by half. */
+  /**
+   * Reads everything that may be corrupt before anything starts, so that a node never starts
+   * partially.
+   */
   async open(): Promise<void> {
     if (this.isLocked) return await this.#openAgent();
     await this.#options.files.removeOtherLogs(this.#state.raftId);
@@ -147,18 +164,18 @@ export class SwarmMembership {
     await this.#startListener();
   }
 
-  /** Runs what open() has read. */
+  /** Starts the components that `open` has prepared. */
   async run(): Promise<void> {
     if (this.isLocked) return await this.#agent?.start();
     const certified = this.#isCertified();
     if (this.#opened !== null) this.#runManager();
     await this.#agent?.start();
-    this.#certificate.keep();
-    if (!certified) await this.#settleRole();
+    this.#certificate.startAutoRenewal();
+    if (!certified) await this.#applyRole();
   }
 
-  /** Founds the cluster whose first rows are `rows`, with this node as its manager. */
-  async found(rows: ActionGroup): Promise<void> {
+  /** Creates a new cluster with the initial `rows` and this node as its manager. */
+  async createCluster(rows: ActionGroup): Promise<void> {
     const { files } = this.#options;
     await this.#startListener();
     await files.erase();
@@ -169,8 +186,8 @@ export class SwarmMembership {
     await this.#startAgentAndWait();
   }
 
-  /** Starts in a cluster that has just taken this node in. */
-  async enter(): Promise<void> {
+  /** Starts the node in a cluster that has just admitted it. */
+  async startAfterJoin(): Promise<void> {
     const { files } = this.#options;
     await this.#startListener();
     await files.erase();
@@ -180,13 +197,13 @@ export class SwarmMembership {
     await this.#startAgentAndWait();
   }
 
-  /** Ends and removes this node's tasks. */
+  /** Stops and removes this node's tasks. */
   async removeTasks(): Promise<void> {
     await this.#agent?.leave();
     this.#agent = null;
   }
 
-  /** Tells the leader that this daemon stops, so that its tasks stay in service. */
+  /** Notifies the leader that this daemon is stopping, so that its tasks stay in service. */
   async announceStop(): Promise<void> {
     await this.#agent?.announceStop();
   }
@@ -195,17 +212,22 @@ export class SwarmMembership {
     return this.#agent?.hostShutdown ?? null;
   }
 
-  /** The answer of the first manager that can be asked: this node itself, then the one that was reached last. */
-  async askManagers<T>(ask: (address: string, identity: TlsIdentity) => Promise<T>): Promise<T> {
+  /**
+   * Sends a request to the first available manager. This node's own manager is tried first, then
+   * the one that was reached most recently.
+   */
+  async askManagers<T>(
+    request: (address: string, identity: TlsIdentity) => Promise<T>,
+  ): Promise<T> {
     const { clusterAddress, managers } = this.#state;
-    const first = [this.#opened === null ? "" : clusterAddress, this.#reached];
-    const known = first.filter((address) => managers.includes(address));
+    const preferred = [this.#opened === null ? "" : clusterAddress, this.#lastReachedManager];
+    const known = preferred.filter((address) => managers.includes(address));
     let problem: unknown = failure("unavailable", "no manager is known");
     for (const address of new Set([...known, ...managers])) {
       try {
-        const answer = await ask(dialAddress(this.#state, address), this.identity);
-        this.#reached = address;
-        return answer;
+        const response = await request(dialAddress(this.#state, address), this.identity);
+        this.#lastReachedManager = address;
+        return response;
       } catch (error) {
         if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
         problem = error;
@@ -216,7 +238,7 @@ export class SwarmMembership {
 
   async close(): Promise<void> {
     this.#certificate.close();
-    this.#cancelRole();
+    this.#cancelRoleRetry();
     await this.#agent?.stop();
     await this.#stopManager();
     await this.#listener?.close();
@@ -244,7 +266,7 @@ export class SwarmMembership {
     return this.#runManager();
   }
 
-  /** Reads the manager's log; nothing runs yet. */
+  /** Reads the manager's log without starting the manager. */
   async #openManager(founding: boolean): Promise<void> {
     assert(this.#opened === null, "a node has one manager");
     const { files, clock, random, log, onFatal, timeouts } = this.#options;
@@ -268,10 +290,10 @@ export class SwarmMembership {
       onFatal,
     });
     try {
-      // Durable before it votes for the first time.
-      if (!founding && !this.#state.raftBegun) await this.#remember({ raftBegun: true });
+      // Record durably that the log exists before the manager casts its first vote.
+      if (!founding && !this.#state.raftBegun) await this.#saveState({ raftBegun: true });
     } finally {
-      // The API must not see a promoted node's manager while it waits to be started.
+      // Set this last, so that the API does not see a promoted node's manager before it starts.
       this.#opened = opened;
     }
   }
@@ -307,10 +329,13 @@ export class SwarmMembership {
     await this.#openAgent();
     await this.#agent?.start();
     await this.untilReady();
-    this.#certificate.keep();
+    this.#certificate.startAutoRenewal();
   }
 
-  /** Resolves when the cluster has this node as ready. Rejects with docker's words when that takes too long. */
+  /**
+   * Resolves when the cluster has recorded this node as ready. Rejects with Docker's error after a
+   * timeout.
+   */
   async untilReady(): Promise<void> {
     const { managers } = this.#state;
     await untilReady(
@@ -328,9 +353,9 @@ export class SwarmMembership {
       nodeId: this.#state.nodeId,
       clusterAddress: () => this.#state.clusterAddress,
       describe: async (peers) => {
-        await this.#lookForAddresses();
+        await this.#refreshAddresses();
         const { dataPathAddress } = this.#state;
-        const description = await describe({ dataPathAddress, peers, isAlone: this.#isAlone() });
+        const description = await describe({ dataPathAddress, peers, isAlone: this.#isOnlyNode() });
         return this.isLocked
           ? description
           : { ...description, certificate: this.#certificate.digests };
@@ -340,10 +365,10 @@ export class SwarmMembership {
       timeouts: this.#options.timeouts,
       connect: (address, timeoutFactor) => this.#connect(address, timeoutFactor),
       onMembership: (message) => {
-        // Rights change at once, although the queue may be waiting for a certificate renewal.
+        // Apply rights immediately, because the queue may be blocked by a certificate renewal.
         this.#access.setSummary(message.rights);
         changes
-          .run(() => this.#follow(message))
+          .run(() => this.#applyMembership(message))
           .catch((error: unknown) =>
             log.warn({ error: errorMessage(error) }, "following the cluster's membership failed"),
           );
@@ -355,7 +380,7 @@ export class SwarmMembership {
     });
   }
 
-  #isAlone(): boolean {
+  #isOnlyNode(): boolean {
     const nodeCount = this.#opened?.manager.store.view().table("nodes").size ?? 0;
     return this.#state.role === "manager" && this.#state.managers.length <= 1 && nodeCount <= 1;
   }
@@ -367,12 +392,12 @@ export class SwarmMembership {
         this.identity,
         timeoutFactor,
       );
-      this.#reached = address;
+      this.#lastReachedManager = address;
       return session;
     } catch (error) {
-      // Every certificate of the cluster may open a session but that of a removed node.
+      // Only a removed node's certificate is forbidden from opening a session.
       if (error instanceof ShoalError && error.code === "forbidden") this.#refuse(removedText);
-      // The root certificate was changed while this node was away.
+      // The root certificate was rotated while this node was offline.
       if (error instanceof ShoalError && error.code === "unauthorized") {
         this.#certificate.renewSoon();
       }
@@ -380,12 +405,13 @@ export class SwarmMembership {
     }
   }
 
-  #refuse(why: string): void {
-    if (this.#refusal === why) return;
+  #refuse(reason: string): void {
+    if (this.#refusal === reason) return;
     const { log, changes } = this.#options;
-    log.error({ nodeId: this.#state.nodeId }, why);
-    this.#refusal = why;
-    // Raft must hear one manager of this name; a node that the cluster has again takes up its role anew.
+    log.error({ nodeId: this.#state.nodeId }, reason);
+    this.#refusal = reason;
+    // Stop the manager, because only one Raft peer may use its ID. If the cluster accepts the node
+    // again, it resumes its role.
     changes
       .run(() => this.#stopManager())
       .catch((error: unknown) =>
@@ -393,8 +419,11 @@ export class SwarmMembership {
       );
   }
 
-  /** Machines get other addresses: others must hear of it, and the user of one that is gone. */
-  async #lookForAddresses(): Promise<void> {
+  /**
+   * Rechecks the node's addresses, which can change. Saves new addresses so that other nodes learn
+   * them, and warns if an address is gone.
+   */
+  async #refreshAddresses(): Promise<void> {
     const before = this.#state;
     const { log } = this.#options;
     const { problem, clusterAddress, dataPathAddress } = await ownAddresses(before);
@@ -403,59 +432,64 @@ export class SwarmMembership {
     if (clusterAddress === before.clusterAddress && dataPathAddress === before.dataPathAddress) {
       return;
     }
-    log.info({ clusterAddress, dataPathAddress }, "this node has another address");
+    log.info({ clusterAddress, dataPathAddress }, "this node's address has changed");
     const managers = this.#state.managers.map((address) =>
       address === before.clusterAddress ? clusterAddress : address,
     );
-    await this.#remember({ clusterAddress, dataPathAddress, managers });
+    await this.#saveState({ clusterAddress, dataPathAddress, managers });
   }
 
-  /** Takes in what the managers say: where they are, and what this node is to be. */
-  async #follow(message: Extract<ToAgent, { kind: "membership" }>): Promise<void> {
+  /** Applies a membership message, which carries the managers' addresses and this node's role. */
+  async #applyMembership(message: Extract<ToAgent, { kind: "membership" }>): Promise<void> {
     const { files, log, isCurrent } = this.#options;
     if (!isCurrent(this)) return;
     const managers = message.managers.length > 0 ? message.managers : this.#state.managers;
     const { rights } = message;
     if (!isDeepStrictEqual([managers, rights], [this.#state.managers, this.#state.rights])) {
-      await this.#remember({ managers, rights });
+      await this.#saveState({ managers, rights });
     }
     if (message.root !== undefined) await this.#certificate.follow(message.root);
     const { role, raftId } = message;
     if (role !== this.#state.role || raftId !== this.#state.raftId) {
       log.info({ role, raftId }, role === "manager" ? "promoted to manager" : "demoted to worker");
       await this.#stopManager();
-      // Durable before anything is undone: under its old Raft id this node must never run again.
-      await this.#remember({ role, raftId, raftBegun: false });
+      // Save the new role before removing anything, because this node must never run with its old
+      // Raft ID again.
+      await this.#saveState({ role, raftId, raftBegun: false });
       await files.removeOtherLogs(raftId);
-      // A worker has no state of the cluster to lock, and starts without anybody.
+      // A worker has no cluster state to protect, and must be able to start without an unlock key.
       if (role === "worker") await files.keyFile.lockWith(null);
-      // The node missed its demotion. Managers that know only of the demotion refuse the key that it had then.
+      // The node missed its demotion. Renew its key, because managers that know only of the
+      // demotion reject the old one.
       else if (this.#isCertified()) this.#certificate.renewSoon();
     }
-    await this.#settleRole();
+    await this.#applyRole();
   }
 
-  /** Makes certificate and manager what the role says; tried again until a manager has given the certificate. */
-  async #settleRole(): Promise<void> {
+  /**
+   * Gets a certificate for the node's role and starts the manager if the role requires it. Retries
+   * until a manager has issued the certificate.
+   */
+  async #applyRole(): Promise<void> {
     const { clock, log, changes, isCurrent, onFatal } = this.#options;
     try {
       if (!this.#isCertified()) await this.#certificate.renew();
       if (this.#state.role === "manager" && this.#opened === null) await this.#startManager(false);
     } catch (error) {
       if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
-      log.warn({ error: error.message }, "taking up this node's role is tried again");
-      this.#cancelRole();
-      this.#cancelRole = clock.wakeAt(after(clock.now(), roleAgainMs), () => {
+      log.warn({ error: error.message }, "failed to switch this node to its role; retrying");
+      this.#cancelRoleRetry();
+      this.#cancelRoleRetry = clock.wakeAt(after(clock.now(), roleRetryMs), () => {
         changes
           .run(async () => {
-            if (isCurrent(this)) await this.#settleRole();
+            if (isCurrent(this)) await this.#applyRole();
           })
           .catch(onFatal);
       });
     }
   }
 
-  #remember(change: Partial<SwarmState>): Promise<void> {
+  #saveState(change: Partial<SwarmState>): Promise<void> {
     return this.#options.saves.run(async () => {
       const state = { ...this.#state, ...change };
       await this.#options.files.saveState(state);

@@ -1,4 +1,7 @@
-/** Goal: a node's ways into and out of a swarm. How: real nodes on loopback with real certificates, logs and sockets; only the worker side is left out. */
+/**
+ * Tests how a node creates, joins and leaves a swarm. The nodes run on loopback with real
+ * certificates, logs and sockets. Only the agent is faked.
+ */
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -15,7 +18,7 @@ import type { NodeDescription } from "../model/node.ts";
 import type { AgentOptions } from "./agent-contract.ts";
 import { decodeBackup, summarizeBackup } from "./recovery/backup-content.ts";
 import { createSwarmNode, type SwarmNode } from "./swarm-node.ts";
-import { copiesAside, swarmFiles } from "./swarm-state.ts";
+import { listSafetyCopies, swarmFiles } from "./swarm-state.ts";
 
 const description: NodeDescription = {
   hostname: "test",
@@ -43,7 +46,7 @@ async function freePort(): Promise<number> {
   });
 }
 
-async function folder(): Promise<string> {
+async function tempDirectory(): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), "shoal-node-"));
   cleanups.push(() => rm(path, { recursive: true, force: true }));
   return path;
@@ -128,8 +131,8 @@ async function eventually(look: () => boolean): Promise<void> {
   }
 }
 
-test("init makes a cluster of one, once, and a restart goes on with it", async () => {
-  const root = await folder();
+test("init creates a single-node cluster only once, and a restart resumes it", async () => {
+  const root = await tempDirectory();
   const node = open(root);
   const nodeId = await node.init({
     ...initDefaults,
@@ -152,8 +155,13 @@ test("init makes a cluster of one, once, and a restart goes on with it", async (
   expect(again.manager().store.digest()).toBe(before);
 }, 20_000);
 
-test("managers and a worker join by token; the swarm survives its leader; bad tokens are refused", async () => {
-  const roots = [await folder(), await folder(), await folder(), await folder()];
+test("managers and a worker join with tokens, the swarm survives losing its leader, and invalid tokens are rejected", async () => {
+  const roots = [
+    await tempDirectory(),
+    await tempDirectory(),
+    await tempDirectory(),
+    await tempDirectory(),
+  ];
   const nodes = roots.map(open);
   const [first, second, third, worker] = nodes as [SwarmNode, SwarmNode, SwarmNode, SwarmNode];
   const address = await init(first);
@@ -194,8 +202,13 @@ test("managers and a worker join by token; the swarm survives its leader; bad to
   expect(third.manager().store.digest()).toBe(second.manager().store.digest());
 }, 40_000);
 
-test("--force-new-cluster: one manager goes on alone with all that it has", async () => {
-  const roots = [await folder(), await folder(), await folder(), await folder()];
+test("--force-new-cluster: one manager continues alone with all of its state", async () => {
+  const roots = [
+    await tempDirectory(),
+    await tempDirectory(),
+    await tempDirectory(),
+    await tempDirectory(),
+  ];
   const nodes = roots.map(open);
   const [first, second, third, worker] = nodes as [SwarmNode, SwarmNode, SwarmNode, SwarmNode];
   const address = await init(first);
@@ -219,10 +232,10 @@ test("--force-new-cluster: one manager goes on alone with all that it has", asyn
   expect(second.state()?.raftId).not.toBe(raftId);
   expect(second.local()).toMatchObject({ managerCount: 1, nodeCount: 4, state: "active" });
   expect(tokens(second)).toEqual({ manager, worker: workerToken });
-  expect(await copiesAside(roots[1] ?? "")).toHaveLength(1);
+  expect(await listSafetyCopies(roots[1] ?? "")).toHaveLength(1);
 
-  // New managers join, and the cluster outlives a restart of this one.
-  const fourth = open(await folder());
+  // New managers join, and the cluster survives a restart of this one.
+  const fourth = open(await tempDirectory());
   await join2(fourth, manager, clusterAddress);
   await eventually(() => second.manager().raft.status().membership.voters.length === 2);
   await second.stop();
@@ -233,7 +246,7 @@ test("--force-new-cluster: one manager goes on alone with all that it has", asyn
 }, 40_000);
 
 test("--force-new-cluster gives a manager whose certificate has expired a new one", async () => {
-  const root = await folder();
+  const root = await tempDirectory();
   const node = open(root);
   await init(node);
   const { rootCa, id: clusterId } =
@@ -258,12 +271,12 @@ test("--force-new-cluster gives a manager whose certificate has expired a new on
   expect(again.local()).toMatchObject({ state: "active", nodeId, managerCount: 1 });
 }, 20_000);
 
-test("a backup makes the same swarm elsewhere, and is refused where there is one", async () => {
-  const node = open(await folder());
+test("a backup restores the swarm on another node, and is refused on a node that is already in a swarm", async () => {
+  const node = open(await tempDirectory());
   const address = await init(node);
-  const second = open(await folder());
+  const second = open(await tempDirectory());
   await join2(second, tokens(node).manager, address);
-  const workerRoot = await folder();
+  const workerRoot = await tempDirectory();
   const first = open(workerRoot);
   await join2(first, tokens(node).worker, address);
   const workerId = first.state()?.nodeId;
@@ -281,7 +294,7 @@ test("a backup makes the same swarm elsewhere, and is refused where there is one
   );
   await node.stop();
   await second.stop();
-  const root = await folder();
+  const root = await tempDirectory();
   const elsewhere = open(root);
   expect(await elsewhere.restore(decodeBackup(content), addresses)).toBe(nodeId);
   expect(tokens(elsewhere)).toEqual(before);
@@ -290,7 +303,7 @@ test("a backup makes the same swarm elsewhere, and is refused where there is one
   const again = open(root);
   await again.resume();
   await again.manager().raft.linearize();
-  // A node of the old swarm hears where the manager is now, and stays who it is.
+  // A node of the old swarm learns the manager's new address and keeps its identity.
   await worker.resume();
   unreachable = "no manager answers";
   await join2(worker, before.worker, there);
@@ -298,8 +311,8 @@ test("a backup makes the same swarm elsewhere, and is refused where there is one
   expect(worker.state()).toMatchObject({ nodeId: workerId, managers: [there] });
 }, 60_000);
 
-test("a node that the swarm refuses says so wherever it is asked, and leaves without force", async () => {
-  const node = open(await folder());
+test("a node that the swarm rejects reports that for every request, and can leave without force", async () => {
+  const node = open(await tempDirectory());
   const address = await init(node);
   const agent = agents.at(-1);
   agent?.onRefused("duplicate");
@@ -308,7 +321,7 @@ test("a node that the swarm refuses says so wherever it is asked, and leaves wit
     controlAvailable: false,
     error: expect.stringContaining("another machine uses this node's identity"),
   });
-  // Its twin is a manager of the same name, and Raft must hear one.
+  // Its clone is a manager with the same ID, and only one of them may take part in Raft.
   await eventually(() => node.managerOrNull() === null);
   const raftId = node.state()?.raftId ?? null;
   agent?.onMembership({
@@ -330,7 +343,7 @@ test("a node that the swarm refuses says so wherever it is asked, and leaves wit
   expect(node.local().state).toBe("inactive");
 }, 20_000);
 
-/** Starts the node on `root` again, as after a restart of the machine. */
+/** Starts the node on `root` again, as after a host reboot. */
 async function restart(node: SwarmNode, root: string): Promise<SwarmNode> {
   await node.stop();
   const again = open(root);
@@ -338,8 +351,8 @@ async function restart(node: SwarmNode, root: string): Promise<SwarmNode> {
   return again;
 }
 
-test("autolock: a restarted manager needs the key, takes over a new one, and leaves by force", async () => {
-  const roots = [await folder(), await folder()];
+test("autolock: a restarted manager needs the key, adopts a new key, and can leave with force", async () => {
+  const roots = [await tempDirectory(), await tempDirectory()];
   const [first, second] = roots.map(open) as [SwarmNode, SwarmNode];
   const address = `127.0.0.1:${await freePort()}`;
   await first.init({
@@ -371,7 +384,7 @@ test("autolock: a restarted manager needs the key, takes over a new one, and lea
   await again.manager().raft.linearize();
   expect(again.local().state).toBe("active");
 
-  // Another key: both managers take it over, and the old one opens neither.
+  // Rotate the key. Both managers adopt the new one, and the old one unlocks neither.
   const [cluster] = first.manager().store.view().table("clusters").all();
   const { meta, ...row } = cluster ?? (undefined as never);
   const unlockKey = `SWMKEY-1-${"B".repeat(43)}`;

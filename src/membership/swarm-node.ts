@@ -1,4 +1,7 @@
-/** This node's place in a swarm: none, joining, worker or manager; and the ways between them. */
+/**
+ * Tracks whether this node is outside a swarm, joining one, a worker or a manager, and implements
+ * the transitions between these states.
+ */
 
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
@@ -41,55 +44,74 @@ export interface SwarmNodeOptions
     MembershipOptions,
     "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal"
   > {
-  /** The daemon's `--slowdown`. Absent: 1. */
+  /** The daemon's `--slowdown` factor. The default is 1. */
   readonly slowdown?: number | undefined;
   readonly taskLogs: (query: URLSearchParams, signal: AbortSignal) => AsyncIterable<string>;
-  /** This node's images for others. */
+  /** Serves this node's image blobs to other nodes. */
   readonly blobs: ClusterHandlers["blobs"];
-  /** Answers nodes that ask this manager for an image by its name. */
+  /** Looks up an image by name for nodes that request it from this manager. */
   readonly findImage: FindImage;
-  /** Another manager's connection to this node's API. */
+  /** Accepts a manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
-  /** Gives back what containers of users have of the swarm, while its managers can still be asked. */
+  /**
+   * Releases the swarm resources of standalone containers while the managers are still reachable.
+   */
   readonly beforeLeave: () => Promise<void>;
 }
 export interface SwarmNode {
-  /** Goes on with the swarm that this node was in. Throws naming the file when what it kept is damaged. */
+  /**
+   * Resumes the node's saved swarm membership. Throws an error that names the file if the saved
+   * state is corrupt.
+   */
   resume(): Promise<void>;
-  /** Resolves with the id of this node. */
+  /** Creates a swarm and returns this node's ID. */
   init(request: InitRequest): Promise<string>;
-  /** Takes the place of the manager that took the backup. Resolves with its id. */
+  /**
+   * Restores a backup, taking over the identity of the manager that created it. Returns that node
+   * ID.
+   */
   restore(backup: BackupContent, addresses: AdvertisedAddresses): Promise<string>;
   join(request: JoinSwarmRequest): Promise<void>;
   leave(force: boolean): Promise<void>;
-  /** Gives the unlock key of a locked manager. Throws docker's words when it is another one. */
+  /** Unlocks a locked manager. Throws Docker's error if the key is wrong. */
   unlock(unlockKey: string): Promise<void>;
   local(): LocalSwarm;
-  /** This node's manager. Throws docker's "This node is not a swarm manager. …". */
+  /**
+   * Returns this node's manager. Throws Docker's "This node is not a swarm manager" error if there
+   * is none.
+   */
   manager(): Manager;
   managerOrNull(): Manager | null;
-  /** For calls to other nodes. */
+  /** Returns the TLS identity for requests to other nodes. */
   identity(): TlsIdentity;
   state(): SwarmState | null;
-  /** The answer of the first manager that can be asked; null outside of a swarm. Rejects unavailable before resume() has looked. */
-  askManagers<T>(ask: (address: string, identity: TlsIdentity) => Promise<T>): Promise<T | null>;
-  /** Told when a manager was opened or closed here. */
+  /**
+   * Sends a request to the first available manager. Returns null outside a swarm. Rejects with
+   * "unavailable" if `resume` has not loaded the saved state yet.
+   */
+  askManagers<T>(
+    request: (address: string, identity: TlsIdentity) => Promise<T>,
+  ): Promise<T | null>;
+  /** Calls `observe` when the local manager is opened, and with null when it is closed. */
   onManager(observe: (manager: Manager | null) => void): void;
-  /** Returns the agent's steps of a host shutdown, or null outside of a swarm. */
+  /** Returns the agent's host shutdown operations, or null outside a swarm. */
   hostShutdown(): SwarmMembership["hostShutdown"];
   stop(): Promise<void>;
 }
 
-/** The node's swarm side; resume() or init() or join() sets it going. */
+/**
+ * Creates the swarm membership component of a node. It is inactive until `resume`, `init` or `join`
+ * is called.
+ */
 export function createSwarmNode(options: SwarmNodeOptions): SwarmNode {
-  return new NodeInSwarm(options);
+  return new DefaultSwarmNode(options);
 }
 
-class NodeInSwarm implements SwarmNode {
+class DefaultSwarmNode implements SwarmNode {
   readonly #options: MembershipOptions;
   readonly #beforeLeave: SwarmNodeOptions["beforeLeave"];
-  /** Init, join, leave, promotion and demotion wait for each other. */
+  /** Serializes init, join, leave, promotion and demotion. */
   readonly #changes = new SerialQueue();
   readonly #managerObservers: ((manager: Manager | null) => void)[] = [];
   #membership: SwarmMembership | null = null;
@@ -104,7 +126,7 @@ class NodeInSwarm implements SwarmNode {
       timeouts: new Timeouts(options.clock, options.slowdown),
       handlers: clusterHandlers({
         caPem: () => this.identity().caPem,
-        options: () => this.#membership?.opened ?? null,
+        openedManager: () => this.#membership?.opened ?? null,
         anyManager: () => {
           const state = this.state();
           return state?.managers.find((address) => address !== state.clusterAddress) ?? null;
@@ -161,8 +183,8 @@ class NodeInSwarm implements SwarmNode {
       } catch (error) {
         keyFile.forgetUnlockKey();
         await this.#resumeSaved();
-        const why = errorMessage(error);
-        throw failure("internal", `swarm component could not be started: ${why}`, error);
+        const reason = errorMessage(error);
+        throw failure("internal", `swarm component could not be started: ${reason}`, error);
       }
     });
   }
@@ -172,33 +194,39 @@ class NodeInSwarm implements SwarmNode {
       const membership = this.#membership;
       if (membership !== null) {
         if (!request.forceNewCluster) throw failure("unavailable", alreadyInSwarmText);
-        return await this.#goOnAlone(membership, request);
+        return await this.#forceNewCluster(membership, request);
       }
       const { state, identity, rows } = await prepareNewCluster(request, this.#options);
-      await this.#begin(state, identity, (membership) => membership.found(rows));
+      await this.#startMembership(state, identity, (membership) => membership.createCluster(rows));
       return state.nodeId;
     });
   }
 
-  /** `--force-new-cluster`: this manager leads a cluster of one, with all that it knows. Whatever fails, the node goes on with what is on its disk. */
-  async #goOnAlone(before: SwarmMembership, request: InitRequest): Promise<string> {
+  /**
+   * Implements `--force-new-cluster`, which makes this node the only manager and keeps all of its
+   * state. Whether or not that succeeds, the node then resumes from the state on its disk.
+   */
+  async #forceNewCluster(previous: SwarmMembership, request: InitRequest): Promise<string> {
     const { files, log, random, clock } = this.#options;
-    const { raftId } = before.state;
+    const { raftId } = previous.state;
     if (raftId === null) throw failure("unavailable", workerText);
-    if (before.isLocked) throw failure("unavailable", lockedText);
+    if (previous.isLocked) throw failure("unavailable", lockedText);
     const addresses = resolveSingleManagerAddresses(
       request,
-      before.state,
+      previous.state,
       await thisHost.interfaces(),
     );
     const state = { ...addresses, raftId: random.id(), raftBegun: true };
-    // Containers go on: the worker's database says which are whose.
-    await before.close();
+    // Containers keep running, because the worker's database records which tasks they belong to.
+    await previous.close();
     try {
-      const copy = await files.copyAside(clock.now());
-      log.warn({ copy }, "making a cluster of this manager alone; its state was copied before");
-      const kept = await readManagerLog(raftId, this.#options);
-      await initializeAsOnlyManager(kept, state, givenSpec(request), this.#options);
+      const copy = await files.createSafetyCopy(clock.now());
+      log.warn(
+        { copy },
+        "creating a new cluster with only this manager; its previous state has been copied",
+      );
+      const savedCluster = await readManagerLog(raftId, this.#options);
+      await initializeAsOnlyManager(savedCluster, state, requestedSpec(request), this.#options);
     } finally {
       await this.#resumeSaved();
     }
@@ -211,8 +239,8 @@ class NodeInSwarm implements SwarmNode {
       if (this.#membership !== null) throw failure("unavailable", alreadyInSwarmText);
       const { files, random } = this.#options;
       const { id: clusterId, dataPathPort } = requireCluster(backup.store.view());
-      const founding = await firstManagerState({ ...addresses, dataPathPort }, random);
-      const state = { ...founding, nodeId: backup.nodeId, clusterId };
+      const initialState = await firstManagerState({ ...addresses, dataPathPort }, random);
+      const state = { ...initialState, nodeId: backup.nodeId, clusterId };
       await files.erase();
       try {
         await initializeAsOnlyManager(backup, state, {}, this.#options);
@@ -229,27 +257,31 @@ class NodeInSwarm implements SwarmNode {
   join(request: JoinSwarmRequest): Promise<void> {
     return this.#changes.run(async () => {
       const membership = this.#membership;
-      if (membership !== null) return await this.#findManagers(membership, request);
+      if (membership !== null) return await this.#reconnectToManagers(membership, request);
       this.#joining = true;
       try {
         const { state, identity } = await joinCluster(request, this.#options.timeouts);
-        await this.#begin(state, identity, (membership) => membership.enter());
+        await this.#startMembership(state, identity, (membership) => membership.startAfterJoin());
       } finally {
         this.#joining = false;
       }
     });
   }
 
-  /** Joining the swarm that it is in tells a node that has lost its managers where they are: its id, labels and tasks stay. */
-  async #findManagers(before: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
-    if (before.isLocked || !before.isAlone) throw failure("unavailable", alreadyInSwarmText);
+  /**
+   * Gives a node that has lost contact with its managers their new address, when it joins the swarm
+   * that it is already in. Its ID, labels and tasks are kept.
+   */
+  async #reconnectToManagers(previous: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
+    if (previous.isLocked || !previous.isDisconnected)
+      throw failure("unavailable", alreadyInSwarmText);
     const digest = parseTokenDigest(request.joinToken);
-    if (digest !== rootDigest(before.identity.caPem))
+    if (digest !== rootDigest(previous.identity.caPem))
       throw failure("unavailable", alreadyInSwarmText);
     const address = await firstManager(request.remoteAddresses, digest);
-    await before.close();
+    await previous.close();
     try {
-      await this.#options.files.saveState({ ...before.state, managers: [address] });
+      await this.#options.files.saveState({ ...previous.state, managers: [address] });
     } finally {
       await this.#resumeSaved();
     }
@@ -307,7 +339,8 @@ class NodeInSwarm implements SwarmNode {
       nodeCount: nodes.length,
       managerCount: nodes.filter((row) => row.manager !== null).length,
       cluster: cluster ?? null,
-      // The warnings scan whole tables. Only `docker info` reads them, whereas every ping reads the rest.
+      // Compute the warnings lazily, because they scan whole tables. Only `docker info` reads them,
+      // whereas every ping reads the other fields.
       get warnings() {
         const rows = manager?.store.view();
         if (rows === undefined) return [];
@@ -348,11 +381,11 @@ class NodeInSwarm implements SwarmNode {
   }
 
   async askManagers<T>(
-    ask: (address: string, identity: TlsIdentity) => Promise<T>,
+    request: (address: string, identity: TlsIdentity) => Promise<T>,
   ): Promise<T | null> {
-    if (this.#membership !== null) return await this.#membership.askManagers(ask);
+    if (this.#membership !== null) return await this.#membership.askManagers(request);
     if (this.#hasResumed) return null;
-    throw failure("unavailable", "this node is about to take up its place in the swarm");
+    throw failure("unavailable", "this node is still loading its swarm state; try again");
   }
 
   onManager(observe: (manager: Manager | null) => void): void {
@@ -366,8 +399,8 @@ class NodeInSwarm implements SwarmNode {
     return this.#membership.refusal === null ? "active" : "error";
   }
 
-  /** Starts a new membership; takes everything back when a part cannot start. */
-  async #begin(
+  /** Starts a new membership, and rolls everything back if a component fails to start. */
+  async #startMembership(
     state: SwarmState,
     identity: TlsIdentity,
     start: (membership: SwarmMembership) => Promise<void>,
@@ -385,8 +418,11 @@ class NodeInSwarm implements SwarmNode {
   }
 }
 
-/** Settings that go with `--force-new-cluster`. Docker's command sends autolock as off when nobody named it. */
-function givenSpec({ spec }: InitRequest): InitRequest["spec"] {
-  const { autoLockManagers, ...given } = spec;
-  return autoLockManagers === true ? spec : given;
+/**
+ * Returns the spec changes for `--force-new-cluster`. A disabled autolock is ignored, because the
+ * Docker CLI sends that value when the flag is not set.
+ */
+function requestedSpec({ spec }: InitRequest): InitRequest["spec"] {
+  const { autoLockManagers, ...rest } = spec;
+  return autoLockManagers === true ? spec : rest;
 }

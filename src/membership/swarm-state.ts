@@ -1,4 +1,7 @@
-/** The node's swarm state over restarts: its identity, and the managers' addresses. Files under DATA_ROOT/swarm. */
+/**
+ * Persists a node's swarm state, such as its identity and the managers' addresses, in
+ * DATA_ROOT/swarm.
+ */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isRoot, isValidChain, parseIdentity } from "../io/cluster/certificates.ts";
@@ -14,13 +17,16 @@ import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
 import type { RightsSummary } from "../wire/node-rights.ts";
 
-/** How a node's addresses were asked for when it came into the swarm. */
-export interface AskedAddresses {
-  /** `--advertise-addr` as it was given; empty: none was. */
+/** The addresses that the user specified when the node joined or created the swarm. */
+export interface RequestedAddresses {
+  /** The value of `--advertise-addr`, or an empty string if it was not set. */
   readonly advertise: string;
-  /** `--data-path-addr` likewise. */
+  /** The value of `--data-path-addr`, or an empty string if it was not set. */
   readonly dataPath: string;
-  /** The advertised address was one of this machine's own. Otherwise it is one outside that leads here, and stays. */
+  /**
+   * True if the advertised address belonged to this host. Otherwise it is an external address that
+   * routes to this host, and it is never changed automatically.
+   */
   readonly here: boolean;
 }
 
@@ -30,44 +36,56 @@ export interface SwarmState {
   readonly clusterId: string;
   readonly role: NodeRole;
   readonly raftId: string | null;
-  /** The log of `raftId` was made, and this manager may have voted: without it, it has lost what others rely on. */
+  /**
+   * True once the log of `raftId` has been created. From then on this manager may have voted, so a
+   * missing log is an error.
+   */
   readonly raftBegun: boolean;
-  /** `host:port` of the managers, as last heard. */
+  /** The last known `host:port` addresses of the managers. */
   readonly managers: readonly string[];
   readonly listenHost: string;
   readonly listenPort: number;
-  /** `host:port` under which others reach this node. */
+  /** The `host:port` at which other nodes reach this one. */
   readonly clusterAddress: string;
-  /** IPv4 for VXLAN frames. */
+  /** The IPv4 address for VXLAN traffic. */
   readonly dataPathAddress: string;
   readonly dataPathPort: number;
-  /** Absent in the state of earlier releases: the addresses stay as they are. */
-  readonly asked?: AskedAddresses;
-  /** The managers and the removed nodes, as last heard. Absent under a leader of an earlier release. */
+  /**
+   * The addresses that the user specified. Absent in state from earlier releases, in which case the
+   * addresses are never changed automatically.
+   */
+  readonly asked?: RequestedAddresses;
+  /** The last known managers and removed nodes. Absent if the leader runs an earlier release. */
   readonly rights?: RightsSummary | undefined;
 }
 export interface SwarmFiles {
-  /** The identity is null while the key file is locked. */
+  /**
+   * Loads the saved state, or returns null outside a swarm. The identity is null while the key file
+   * is locked.
+   */
   load(): Promise<{ readonly state: SwarmState; readonly identity: TlsIdentity | null } | null>;
   saveState(state: SwarmState): Promise<void>;
   saveIdentity(identity: TlsIdentity): Promise<void>;
-  /** Forgets the swarm: certificates, Raft log, worker database. */
+  /** Removes the swarm's state, certificates, Raft log and worker database. */
   erase(): Promise<void>;
-  /** Copies what a manager is made of, but not its worker's database, to a new folder beside the swarm's; answers its path. */
-  copyAside(now: InstantMs): Promise<string>;
-  /** The log of one Raft id: another id never reads it. */
+  /**
+   * Copies the swarm directory, without the worker database, to a new directory next to it. Returns
+   * the copy's path.
+   */
+  createSafetyCopy(now: InstantMs): Promise<string>;
+  /** Returns the log directory of a Raft ID. A log is never reused under another ID. */
   raftDirectory(raftId: string): string;
-  /** Removes the logs of Raft ids that this node no longer has; null: all. */
+  /** Removes the logs of all Raft IDs except `raftId`. Null removes all logs. */
   removeOtherLogs(raftId: string | null): Promise<void>;
   readonly workerDirectory: string;
-  /** This node's key and certificate, and the data keys of its Raft log. */
+  /** The file with this node's key and certificate, and the data keys of its Raft log. */
   readonly keyFile: LockableKeyFile;
 }
 
 const copyPrefix = "swarm-before-";
 
-/** Paths of the copies that copyAside() made and nobody removed. */
-export async function copiesAside(dataRoot: string): Promise<readonly string[]> {
+/** Returns the paths of the existing copies that `createSafetyCopy` made. */
+export async function listSafetyCopies(dataRoot: string): Promise<readonly string[]> {
   const names = await readdir(dataRoot);
   return names
     .filter((name) => name.startsWith(copyPrefix) && !name.endsWith(partSuffix))
@@ -75,14 +93,14 @@ export async function copiesAside(dataRoot: string): Promise<readonly string[]> 
     .map((name) => join(dataRoot, name));
 }
 
-/** The swarm's files below `dataRoot`. */
+/** Provides access to the swarm's files in `dataRoot`. */
 export function swarmFiles(dataRoot: string): SwarmFiles {
   const root = join(dataRoot, "swarm");
   const statePath = join(root, "state.json");
   const certificates = join(root, "certificates");
   const paths = {
     ca: join(certificates, "swarm-root-ca.crt"),
-    // Key and certificate in one file: a crash leaves a pair that belongs together.
+    // The key and the certificate share one file, so that a crash cannot leave a mismatched pair.
     node: join(certificates, "swarm-node.pem"),
   };
   const keyFile = nodeKeyFile(paths.node);
@@ -90,7 +108,7 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
     keyFile,
     raftDirectory: (raftId) => join(root, `raft-${raftId}`),
     async removeOtherLogs(raftId) {
-      // First the keys: what of the files is not overwritten on the device is unreadable then.
+      // Remove the keys first, so that any log data that remains on the device is unreadable.
       if (raftId === null) await keyFile.saveDataKeys(null);
       for (const name of await ownEntries(root, "swarm")) {
         if (name.startsWith("raft-") && name !== `raft-${raftId}`) {
@@ -116,17 +134,17 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
       await writeFileAtomic(paths.ca, identity.caPem, 0o644);
       await keyFile.saveIdentity(identity.keyPem, identity.certificatePem);
     },
-    async copyAside(now) {
-      const moment = new Date(now)
+    async createSafetyCopy(now) {
+      const timestamp = new Date(now)
         .toISOString()
         .replace(/\.\d+Z$/, "Z")
         .replaceAll(":", "");
-      const copy = join(dataRoot, `${copyPrefix}${moment}`);
+      const copy = join(dataRoot, `${copyPrefix}${timestamp}`);
       await copyDurably(root, copy, (path) => path !== join(root, "worker"));
       return copy;
     },
     async erase() {
-      // The state goes first: without it the rest means nothing.
+      // Remove the state first, because the other files are ignored without it.
       await removeDurably(statePath);
       for (const name of await ownEntries(certificates, "swarm/certificates")) {
         await removeDurably(join(certificates, name));
@@ -134,7 +152,7 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
       for (const name of await ownEntries(root, "swarm")) {
         if (name !== "certificates") await removeDurably(join(root, name));
       }
-      // Files that the operator keeps here stay, and so does a disk that is mounted here.
+      // Keep any files that the operator has stored here, and any disk that is mounted here.
       await removeIfEmpty(certificates);
       await removeIfEmpty(root);
       keyFile.forgetUnlockKey();
@@ -148,10 +166,10 @@ function splitPem(
 ): { readonly keyPem: string; readonly certificatePem: string } {
   const block = (kind: string): string => {
     const pattern = new RegExp(`-----BEGIN ${kind}-----[^-]+-----END ${kind}-----\\n?`, "g");
-    // Bridges between root certificates follow the node's own one.
+    // Cross-signed root certificates may follow the node's own certificate.
     const found = text.match(pattern);
     if (found !== null) return found.join("");
-    throw unusable(path, `it holds no ${kind.toLowerCase()}`);
+    throw invalidCertificateFileError(path, `it holds no ${kind.toLowerCase()}`);
   };
   return { keyPem: block("PRIVATE KEY"), certificatePem: block("CERTIFICATE") };
 }
@@ -160,35 +178,42 @@ async function read(path: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
-    throw unusable(path, errorMessage(error), error);
+    throw invalidCertificateFileError(path, errorMessage(error), error);
   }
 }
 
-/** A flipped bit or a file of another node is found here, not by the handshake of some peer much later. */
+/**
+ * Detects a corrupt file or another node's certificate at startup, instead of much later in a TLS
+ * handshake.
+ */
 function checkIdentity(
   identity: TlsIdentity,
   state: SwarmState,
   paths: { readonly ca: string; readonly node: string },
 ): void {
-  if (!isRoot(identity.caPem)) throw unusable(paths.ca, "it is damaged, or no root certificate");
+  if (!isRoot(identity.caPem))
+    throw invalidCertificateFileError(paths.ca, "it is damaged, or is not a root certificate");
   const { certificatePem, keyPem, caPem } = identity;
   if (!isValidChain(caPem, certificatePem, keyPem)) {
-    throw unusable(
+    throw invalidCertificateFileError(
       paths.node,
-      `its key or certificate is damaged, or not of the root in ${paths.ca}`,
+      `its key or certificate is damaged, or was not issued by the root in ${paths.ca}`,
     );
   }
   const holder = parseIdentity(certificatePem);
   if (holder?.nodeId !== state.nodeId || holder.clusterId !== state.clusterId) {
-    throw unusable(paths.node, `it is the certificate of another node than ${state.nodeId}`);
+    throw invalidCertificateFileError(
+      paths.node,
+      `the certificate does not belong to node ${state.nodeId}`,
+    );
   }
 }
 
-/** Why a certificate's file cannot be used, and the two ways out. */
-function unusable(path: string, why: string, cause?: unknown): ShoalError {
+/** Returns the error for an unusable certificate file, including the two ways to recover. */
+function invalidCertificateFileError(path: string, reason: string, cause?: unknown): ShoalError {
   return failure(
     "internal",
-    `reading ${path}: ${why}; this node cannot prove who it is in its swarm. Restore the file from a backup, or remove ${join(path, "../..")} and join again as a new node (then remove the old one with \`docker node rm\`)`,
+    `reading ${path}: ${reason}; this node cannot authenticate to its swarm. Restore the file from a backup, or remove ${join(path, "../..")} and join again as a new node (then remove the old one with \`docker node rm\`)`,
     cause,
   );
 }
@@ -204,7 +229,7 @@ function checkState(value: unknown, path: string): asserts value is SwarmState {
   ) {
     throw failure(
       "internal",
-      `reading ${path}: it is damaged or of another version; restore it from a backup, or remove ${path} to leave the swarm (the node must then be removed with \`docker node rm\` and join again)`,
+      `reading ${path}: it is damaged or has an unsupported version; restore it from a backup, or remove ${path} to leave the swarm (the node must then be removed with \`docker node rm\` and join again)`,
     );
   }
 }

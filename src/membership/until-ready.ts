@@ -1,14 +1,17 @@
-/** When `swarm init` and `swarm join` may answer. */
+/** Waits until a node is ready, so that `swarm init` and `swarm join` can return. */
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { AgentHandle } from "./agent-contract.ts";
 
-/** How long init and join wait for the node to be working before they say so. */
+/** How long init and join wait for the node to become ready before they report an error. */
 const readyTimeoutMs = 20_000;
 
-/** Waits until the cluster has on record that this node is ready, and, on a manager, until the cluster's state is here. */
+/**
+ * Waits until the cluster has recorded this node as ready and, on a manager, until the cluster's
+ * state has arrived.
+ */
 export async function untilReady(
   agent: Pick<AgentHandle, "connected"> | null,
   manager: Manager | undefined,
@@ -17,21 +20,21 @@ export async function untilReady(
   timeouts: Timeouts,
 ): Promise<void> {
   const waitMs = timeouts.scaled(readyTimeoutMs);
-  const state =
+  const clusterLoaded =
     manager === undefined
       ? Promise.resolve()
       : new Promise<void>((resolve) => {
-          const look = () => [...manager.store.view().table("clusters").all()].length > 0;
-          if (look()) return resolve();
+          const hasCluster = () => [...manager.store.view().table("clusters").all()].length > 0;
+          if (hasCluster()) return resolve();
           const unwatch = manager.store.watch(() => {
-            if (!look()) return;
+            if (!hasCluster()) return;
             unwatch();
             resolve();
           });
         });
-  let forget: () => void = () => {};
+  let cancelTimeout: () => void = () => {};
   const timeout = new Promise<never>((_, reject) => {
-    forget = clock.wakeAt(after(clock.now(), waitMs), () =>
+    cancelTimeout = clock.wakeAt(after(clock.now(), waitMs), () =>
       reject(
         failure(
           "unavailable",
@@ -41,8 +44,8 @@ export async function untilReady(
     );
   });
   try {
-    await Promise.race([Promise.all([agent?.connected, state]), timeout]);
+    await Promise.race([Promise.all([agent?.connected, clusterLoaded]), timeout]);
   } finally {
-    forget();
+    cancelTimeout();
   }
 }

@@ -61,7 +61,7 @@ test("saved data is loaded again after reopening", async () => {
 
 test("a second process is refused", async () => {
   const db = await openWorkerDb(directory);
-  await expect(openWorkerDb(directory)).rejects.toThrow("another shoald uses it");
+  await expect(openWorkerDb(directory)).rejects.toThrow("another shoald is using it");
   await db.close();
 });
 

@@ -24,8 +24,8 @@ test("each kind of damage has its own error", async () => {
   flipped[1_000] = (flipped[1_000] ?? 0) ^ 1;
   const later = Buffer.from(file.toString("latin1").replace("format 1\n", "format 2\n"), "latin1");
   const cases: readonly (readonly [Uint8Array, string | null, string])[] = [
-    [new Uint8Array(), null, "it is no backup of a swarm"],
-    [Buffer.from("PK\x03\x04"), null, "it is no backup of a swarm"],
+    [new Uint8Array(), null, "it is not a swarm backup"],
+    [Buffer.from("PK\x03\x04"), null, "it is not a swarm backup"],
     [later, null, "it has format 2, and this release reads 1"],
     [file.subarray(0, 30), null, "its beginning is cut off or changed"],
     [file.subarray(0, 2_000), null, `it is cut off: it has 2000 of ${file.length} bytes`],

@@ -1,4 +1,4 @@
-/** A manager's Raft log as a daemon leaves it, below a data root of its own. */
+/** Creates a manager's Raft log in a data root, as a daemon would leave it. */
 import { join } from "node:path";
 import { lockDirectory } from "../../io/files/directory-lock.ts";
 import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
@@ -6,7 +6,10 @@ import { openRaftLog } from "../../io/raft-log/raft-log.ts";
 import { silentLog } from "../../lib/log.ts";
 import { swarmFiles } from "../swarm-state.ts";
 
-/** Makes the log of `raftId` with `count` entries of term 1, one save each; returns its first segment's path. */
+/**
+ * Creates the log of `raftId` with `count` entries of term 1, each in its own save. Returns the
+ * path of the first segment.
+ */
 export async function makeLog(dataRoot: string, raftId: string, count: number): Promise<string> {
   const files = swarmFiles(dataRoot);
   const directory = files.raftDirectory(raftId);
@@ -24,7 +27,7 @@ export async function makeLog(dataRoot: string, raftId: string, count: number): 
   return join(directory, "segment-0000000000000001");
 }
 
-/** Takes the log's directory as a running daemon does. */
+/** Locks the log's directory as a running daemon does. */
 export async function lockLog(directory: string): Promise<() => Promise<void>> {
   return await lockDirectory(directory);
 }

@@ -1,4 +1,7 @@
-/** Real nodes on loopback for tests: certificates, logs, sockets and agents are real, tasks and networks are not. */
+/**
+ * A test fixture that runs nodes on loopback. Certificates, logs, sockets and agents are real,
+ * while tasks and networks are faked.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -25,22 +28,24 @@ const description: NodeDescription = {
   routes: [],
 };
 
-export class WholeNodes {
-  /** Why sessions of agents ended. */
-  readonly ends: string[] = [];
+export class LoopbackNodes {
+  /** The reasons why agent sessions ended. */
+  readonly sessionEndReasons: string[] = [];
   readonly #cleanups: (() => Promise<void>)[] = [];
 
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0).reverse()) await cleanup();
   }
 
-  async folder(): Promise<string> {
+  async tempDirectory(): Promise<string> {
     const path = await mkdtemp(join(tmpdir(), "shoal-node-"));
     this.#cleanups.push(() => rm(path, { recursive: true, force: true }));
     return path;
   }
 
-  /** A node over `dataRoot`, in no swarm until resume(), init() or join(). */
+  /**
+   * Creates a node on `dataRoot`. It is not in a swarm until `resume`, `init` or `join` is called.
+   */
   open(dataRoot: string): SwarmNode {
     const node = createSwarmNode({
       beforeLeave: async () => {},
@@ -64,7 +69,7 @@ export class WholeNodes {
           log: {
             ...silentLog,
             info: ({ reason }, message) => {
-              if (message === "session ended") this.ends.push(String(reason));
+              if (message === "session ended") this.sessionEndReasons.push(String(reason));
             },
           },
           onMembership: (membership) => options.onMembership({ kind: "membership", ...membership }),
@@ -97,7 +102,7 @@ export class WholeNodes {
     return node;
   }
 
-  /** Founds a swarm; answers where to join it. */
+  /** Creates a swarm and returns the address for joining it. */
   async init(node: SwarmNode): Promise<string> {
     const address = await freeAddress();
     await node.init({
@@ -137,11 +142,11 @@ async function freeAddress(): Promise<string> {
   });
 }
 
-/** Looks until it is so, for at most 20 s. */
-export async function eventually(what: string, look: () => boolean): Promise<void> {
+/** Polls `condition` until it is true, for at most 20 seconds. */
+export async function eventually(expectation: string, condition: () => boolean): Promise<void> {
   const deadline = Date.now() + 20_000;
-  while (!look()) {
-    if (Date.now() > deadline) throw new Error(`waited in vain: ${what}`);
-    await new Promise((next) => setTimeout(next, 20));
+  while (!condition()) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting for: ${expectation}`);
+    await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }
