@@ -1,4 +1,7 @@
-/** Behaviour that cannot be compared with docker's: waiting, hosts, streams, daemons that are not there. */
+/**
+ * Tests behavior that cannot be compared with the Docker CLI: waiting, host selection, streams and
+ * unreachable daemons.
+ */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -23,7 +26,7 @@ const none = {
   keyFile: null,
 };
 
-it("service scale waits until as many tasks run as are wanted, and says how far it is", async () => {
+it("service scale reports progress and waits until the desired number of tasks is running", async () => {
   let looks = 0;
   const spec = {
     ...webService.Spec,
@@ -69,7 +72,7 @@ it("service scale waits until as many tasks run as are wanted, and says how far 
   ]);
 });
 
-it("the wait for a job ends when all of its present run has completed", async () => {
+it("waiting for a job ends when all tasks of its current iteration have completed", async () => {
   let looks = 0;
   const task = (id: string, slot: number, iteration: number, state: string): object => ({
     ID: id,
@@ -114,7 +117,7 @@ it("the wait for a job ends when all of its present run has completed", async ()
   ]);
 });
 
-it("a paused update ends the wait with its reason", async () => {
+it("waiting stops and reports the reason when an update is paused", async () => {
   const paused = {
     ...webService,
     UpdateStatus: { State: "paused", Message: "update paused due to failure" },
@@ -133,7 +136,7 @@ it("a paused update ends the wait with its reason", async () => {
   });
 });
 
-it("service logs names each line's task, and keeps the streams apart", async () => {
+it("service logs prefixes each line with its task and keeps stdout and stderr separate", async () => {
   const line = (kind: number, text: string): Buffer => {
     const header = Buffer.from([kind, 0, 0, 0, 0, 0, 0, 0]);
     header.writeUInt32BE(Buffer.byteLength(text), 4);
@@ -156,7 +159,7 @@ it("service logs names each line's task, and keeps the streams apart", async () 
   expect((await engine.run("service", "logs", "--raw", "web")).out).toBe("hello there\n");
 });
 
-it("load sends the archive and shows what was loaded; an error in the stream is the command's", async () => {
+it("load sends the archive, prints the loaded images, and fails on an error in the stream", async () => {
   let sent: unknown = null;
   let answer = '{"stream":"Loaded image: a:1\\n"}\r\n';
   engine = await FixtureEngine.open({
@@ -175,7 +178,7 @@ it("load sends the archive and shows what was loaded; an error in the stream is 
   expect(absent.err).toBe("open /no/such.tar: no such file or directory\n");
 });
 
-it("import sends its changes and prints the id", async () => {
+it("import sends its changes and prints the image ID", async () => {
   engine = await FixtureEngine.open({ "POST /images/create": { json: { status: "sha256:1" } } });
   const ran = await runWords(
     ["import", "-c", "CMD a", "-c", "ENV b=c", "-", "web:1"],
@@ -188,7 +191,7 @@ it("import sends its changes and prints the id", async () => {
   expect([query.get("fromSrc"), query.get("repo"), query.get("tag")]).toEqual(["-", "web", "1"]);
 });
 
-it("no daemon, an error that is not JSON, and an old daemon are each told", async () => {
+it("reports an unreachable daemon, a non-JSON error and an outdated daemon", async () => {
   const absent = await runWords(["node", "ls"], { SHOAL_HOST: "unix:///no/such.sock" });
   expect(absent).toEqual({
     code: 1,
@@ -205,7 +208,7 @@ it("no daemon, an error that is not JSON, and an old daemon are each told", asyn
   expect((await engine.run("network", "ls")).err).toBe("Error response from daemon: plain\n");
 });
 
-it("hosts are docker's", () => {
+it("parses host addresses like the Docker CLI", () => {
   expect(resolveEndpoint(none, {})).toMatchObject({ kind: "unix", path: "/run/shoal/shoal.sock" });
   expect(
     resolveEndpoint(none, { DOCKER_HOST: "unix:///a", SHOAL_HOST: "unix:///b" }),
@@ -247,7 +250,7 @@ it("help and version are printed, and exit with 0", async () => {
   );
 });
 
-it("machine commands say what is missing", async () => {
+it("machine commands report what is missing", async () => {
   const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
   const env = { MACHINE_STORAGE_PATH: storage };
@@ -271,10 +274,10 @@ it("machine commands say what is missing", async () => {
   );
 });
 
-it("machine commands take docker-machine's global flags before their name, and its filters", async () => {
+it("machine commands accept docker-machine's filters, and its global flags before the command name", async () => {
   const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
-  // Were the flag lost, the folder that the variable names could not be made.
+  // If the flag were ignored, the command would fail to create the directory in this variable.
   const env = { MACHINE_STORAGE_PATH: "/proc/none" };
   for (const words of [
     ["-s", storage, "ls", "-q"],
@@ -294,13 +297,13 @@ it("machine commands take docker-machine's global flags before their name, and i
   }
 });
 
-it("a removal that nobody answers for is refused", async () => {
+it("refuses a removal that is not confirmed", async () => {
   const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
   expect((await runWords(["machine", "-s", storage, "rm", "a"], {})).code).toBe(1);
 });
 
-it("the addresses that no proxy serves get the machine's once", () => {
+it("adds the machine's address to NO_PROXY only once", () => {
   expect(noProxy({}, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
   expect(noProxy({ no_proxy: "a,b" }, "10.0.0.1")).toEqual({ no_proxy: "a,b,10.0.0.1" });
   expect(noProxy({ NO_PROXY: "10.0.0.1" }, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });

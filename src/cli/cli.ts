@@ -1,4 +1,7 @@
-/** The dependencies of a command: the engine, the terminal, the environment. Handed in, so that a test can give its own. */
+/**
+ * The dependencies of a command: the engine client, the terminal and the environment. They are
+ * injected so that tests can replace them.
+ */
 import type { Readable, Writable } from "node:stream";
 import type { EngineClient } from "./client.ts";
 import { escapeLine, escapeText, templateColours } from "./output/escape.ts";
@@ -10,7 +13,10 @@ export interface Terminal {
     readonly rows?: number | undefined;
   };
   readonly err: Writable;
-  /** Opened at the first call: that takes Node as long as a tenth of a short command. */
+  /**
+   * Returns stdin. It is opened lazily, because opening it takes about a tenth of a short command's
+   * run time.
+   */
   input(): Readable & { readonly isTTY?: boolean; setRawMode?(raw: boolean): unknown };
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Milliseconds since the epoch. */
@@ -25,7 +31,10 @@ export interface Cli extends Omit<Terminal, "out" | "err"> {
   readonly err: TextOutput;
   /** The streams without escaping, for container logs and for moving the cursor. */
   readonly raw: Pick<Terminal, "out" | "err">;
-  /** Connected on first use. Throws `invalid` when the daemon's address is not one. */
+  /**
+   * Returns the client, which is created on first use. Throws `invalid` if the daemon address is
+   * malformed.
+   */
   engine(): EngineClient;
   /** Whether the command line selects a daemon with `--host`. */
   hasHostFlag?(): boolean;
@@ -33,17 +42,19 @@ export interface Cli extends Omit<Terminal, "out" | "err"> {
   readonly signal: AbortSignal;
 }
 
-/** Width of the terminal; null where the output is none, and lines may be of any length. */
-export function columnsOf({ out }: Cli): number | null {
+/**
+ * Returns the terminal width, or null if stdout is not a terminal and lines may have any length.
+ */
+export function terminalWidth({ out }: Cli): number | null {
   return out.isTTY === true ? (out.columns ?? null) : null;
 }
 
-/** The outputs of a command that was called with `words`. */
-export function outputsOf(
+/** Creates the output streams for a command that was invoked with `args`. */
+export function createOutputs(
   { out, err }: Terminal,
-  words: readonly string[],
+  args: readonly string[],
 ): Pick<Cli, "out" | "err" | "raw"> {
-  const colours = templateColours(words);
+  const colours = templateColours(args);
   return {
     out: {
       write: (text) => void out.write(escapeText(text, colours)),
@@ -60,16 +71,19 @@ export function outputsOf(
   };
 }
 
-/** Writes one line to the output. Line feeds at its start and end make empty lines, and others are escaped. */
-export function say(cli: Pick<Cli, "out">, line: string): void {
+/**
+ * Writes one line to stdout. A leading or trailing line feed produces an empty line, and any other
+ * line feed is escaped.
+ */
+export function printLine(cli: Pick<Cli, "out">, line: string): void {
   const [, before, text = "", after] = /^(\n?)(.*?)(\n?)$/s.exec(line) ?? [];
   cli.out.write(`${before}${escapeLine(text)}${after}\n`);
 }
-/** Writes text that may have several lines to the output, and ends its last line. */
-export function sayLines(cli: Pick<Cli, "out">, text: string): void {
+/** Writes multi-line text to stdout, followed by a line feed. */
+export function printLines(cli: Pick<Cli, "out">, text: string): void {
   cli.out.write(`${text}\n`);
 }
-/** Writes a message to the error output. It may have several lines. */
+/** Writes a message, which may have several lines, to stderr. */
 export function warn(cli: Pick<Cli, "err">, message: string): void {
   cli.err.write(`${message}\n`);
 }

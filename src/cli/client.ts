@@ -1,4 +1,7 @@
-/** A small client of the Engine API: one request at a time over node:http, with docker's words for what goes wrong. */
+/**
+ * A minimal Engine API client built on node:http. Its error messages follow those of the Docker
+ * CLI.
+ */
 
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from "node:http";
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
@@ -7,26 +10,26 @@ import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import type { Endpoint } from "./host.ts";
 import { escapeLine } from "./output/escape.ts";
 
-/** Newest API version that this client speaks (docker 28.2.2 has the same). */
+/** The newest API version that this client supports, which is the same as in Docker 28.2.2. */
 const apiVersion = "1.50";
-/** Longest JSON answer that is read. */
-const answerBytesMax = 256 * 1024 * 1024;
+/** The maximum size of a JSON response. */
+const responseBytesMax = 256 * 1024 * 1024;
 
 export interface RequestOptions {
   readonly query?: Readonly<Record<string, string | null | undefined>>;
-  /** Sent as JSON. */
+  /** The request body, which is serialized as JSON. */
   readonly body?: unknown;
-  /** Sent as it is; wins over `body`. */
+  /** A raw request body. It takes precedence over `body`. */
   readonly stream?: Readable;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
 }
 
-/** Answers of the daemon that are errors carry its HTTP status. */
+/** An error response from the daemon, with its HTTP status. */
 export class DaemonError extends ShoalError {
   readonly status: number;
   constructor(status: number, message: string) {
-    super(codeOf(status), `Error response from daemon: ${escapeLine(message)}`);
+    super(errorCodeForStatus(status), `Error response from daemon: ${escapeLine(message)}`);
     this.status = status;
   }
 }
@@ -51,54 +54,57 @@ export class EngineClient {
           });
   }
 
-  /** Ends idle connections. */
+  /** Closes the client's connections. */
   close(): void {
     this.#agent.destroy();
   }
 
-  /** The API version that both sides speak, asked once with HEAD /_ping. */
+  /** Returns the API version that both sides support. It is negotiated once, with HEAD /_ping. */
   async version(): Promise<string> {
     this.#version ??= this.#negotiate();
     return await this.#version;
   }
 
-  /** The answer as JSON; null when it is empty. Throws DaemonError, or `unavailable` when there is no daemon. */
+  /**
+   * Returns the parsed JSON response, or null if it is empty. Throws DaemonError for an error
+   * response, or `unavailable` if the daemon is unreachable.
+   */
   async json<T>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
     return await readJson<T>(`${method} ${path}`, await this.stream(method, path, options));
   }
 
-  /** As `json`, for paths that have no API version in front: /_ping and Shoal's own. */
+  /** Like `json`, but for paths without an API version prefix: /_ping and Shoal's own routes. */
   async plainJson<T>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
-    const response = await this.#checked(await this.#send(method, path, options));
+    const response = await this.#checkStatus(await this.#send(method, path, options));
     return await readJson<T>(`${method} ${path}`, response);
   }
 
-  /** As `plainJson`, for an answer that is bytes. */
+  /** Like `plainJson`, but returns the raw response body. */
   async plainBytes(method: string, path: string): Promise<Uint8Array> {
-    const response = await this.#checked(await this.#send(method, path, {}));
-    const pieces: Buffer[] = [];
-    for await (const piece of response as AsyncIterable<Buffer>) pieces.push(piece);
-    return Buffer.concat(pieces);
+    const response = await this.#checkStatus(await this.#send(method, path, {}));
+    const chunks: Buffer[] = [];
+    for await (const chunk of response as AsyncIterable<Buffer>) chunks.push(chunk);
+    return Buffer.concat(chunks);
   }
 
-  /** Whether GET /_ping answers 200. */
+  /** Returns whether GET /_ping responds with status 200. */
   async ping(signal: AbortSignal): Promise<boolean> {
     const response = await this.#send("GET", "/_ping", { signal });
     response.resume();
     return response.statusCode === 200;
   }
 
-  /** The answer as it comes. Throws as `json`. */
+  /** Returns the response as a stream. Throws the same errors as `json`. */
   async stream(
     method: string,
     path: string,
     options: RequestOptions = {},
   ): Promise<IncomingMessage> {
     const version = await this.version();
-    return await this.#checked(await this.#send(method, `/v${version}${path}`, options));
+    return await this.#checkStatus(await this.#send(method, `/v${version}${path}`, options));
   }
 
-  async #checked(response: IncomingMessage): Promise<IncomingMessage> {
+  async #checkStatus(response: IncomingMessage): Promise<IncomingMessage> {
     const status = response.statusCode ?? 0;
     if (status >= 200 && status < 400) return response;
     throw new DaemonError(status, await errorMessage(response, status));
@@ -107,9 +113,9 @@ export class EngineClient {
   async #negotiate(): Promise<string> {
     const response = await this.#send("HEAD", "/_ping", {});
     response.resume();
-    const offered = response.headers["api-version"];
-    return typeof offered === "string" && compareVersions(offered, apiVersion) < 0
-      ? offered
+    const serverVersion = response.headers["api-version"];
+    return typeof serverVersion === "string" && compareVersions(serverVersion, apiVersion) < 0
+      ? serverVersion
       : apiVersion;
   }
 
@@ -134,16 +140,16 @@ export class EngineClient {
           }),
       ...options.headers,
     };
-    const where =
+    const target =
       endpoint.kind === "unix"
-        ? // A name is given, if none, because Node would look for one, with an expression that takes 10 ms to compile.
+        ? // Without an explicit server name, Node derives one with a regular expression that takes 10 ms to compile.
           { socketPath: endpoint.path, servername: "" }
         : { host: endpoint.address, port: endpoint.port };
     const send = endpoint.kind === "tcp" && endpoint.tls !== null ? httpsRequest : httpRequest;
     return new Promise((resolve, reject) => {
       const request = send(
         {
-          ...where,
+          ...target,
           method,
           path: query.size > 0 ? `${path}${path.includes("?") ? "&" : "?"}${query}` : path,
           headers,
@@ -152,7 +158,7 @@ export class EngineClient {
         },
         resolve,
       );
-      request.once("error", (error: NodeJS.ErrnoException) => reject(this.#unreachable(error)));
+      request.once("error", (error: NodeJS.ErrnoException) => reject(this.#connectionError(error)));
       if (options.stream !== undefined) {
         options.stream.once("error", (error) => request.destroy(error));
         options.stream.pipe(request);
@@ -162,7 +168,7 @@ export class EngineClient {
     });
   }
 
-  #unreachable(error: NodeJS.ErrnoException): Error {
+  #connectionError(error: NodeJS.ErrnoException): Error {
     const host = this.endpoint.host;
     switch (error.code) {
       case "ENOENT":
@@ -187,42 +193,43 @@ export class EngineClient {
   }
 }
 
-/** The `filters` parameter; null when there is none. */
+/** Serializes the `filters` query parameter. Returns null if there are no filters. */
 export function filterQuery(
   filters: Readonly<Record<string, Readonly<Record<string, true>>>> | null,
 ): string | null {
   return filters === null ? null : JSON.stringify(filters);
 }
 
-async function readJson<T>(what: string, response: IncomingMessage): Promise<T> {
-  const pieces: Buffer[] = [];
+async function readJson<T>(requestName: string, response: IncomingMessage): Promise<T> {
+  const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const piece of response as AsyncIterable<Buffer>) {
-    bytes += piece.length;
-    if (bytes > answerBytesMax) {
-      throw failure("internal", `${what}: the answer has more than ${answerBytesMax} bytes`);
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    bytes += chunk.length;
+    if (bytes > responseBytesMax) {
+      throw failure("internal", `${requestName}: the response exceeds ${responseBytesMax} bytes`);
     }
-    pieces.push(piece);
+    chunks.push(chunk);
   }
-  const text = Buffer.concat(pieces).toString("utf8");
+  const text = Buffer.concat(chunks).toString("utf8");
   return (text.trim() === "" ? null : JSON.parse(text)) as T;
 }
 
 async function errorMessage(response: IncomingMessage, status: number): Promise<string> {
-  const pieces: Buffer[] = [];
-  for await (const piece of response as AsyncIterable<Buffer>) pieces.push(piece);
-  const text = Buffer.concat(pieces).toString("utf8").trim();
+  const chunks: Buffer[] = [];
+  for await (const chunk of response as AsyncIterable<Buffer>) chunks.push(chunk);
+  const text = Buffer.concat(chunks).toString("utf8").trim();
   try {
     const { message } = JSON.parse(text) as { message?: unknown };
     if (typeof message === "string") return message.trim();
   } catch {
-    // Not JSON: a proxy, or not a daemon at all. Its text says more than nothing.
+    // A non-JSON body comes from a proxy or another kind of server. Its text is still useful to the
+    // user.
     return text === "" ? `request returned ${status} with no message; is it an Engine API?` : text;
   }
   return text;
 }
 
-function codeOf(status: number): ErrorCode {
+function errorCodeForStatus(status: number): ErrorCode {
   switch (status) {
     case 400:
       return "invalid";

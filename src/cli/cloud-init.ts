@@ -13,14 +13,17 @@ const installScript = [
   'file="$(mktemp -d)/shoal.deb"',
   'curl --fail --silent --show-error --location --retry 10 --output "$file" "$1"',
   'echo "$2  $file" | sha256sum --check',
-  // Automatic updates often hold the lock of dpkg during the first boot.
+  // Automatic updates often hold the dpkg lock during the first boot.
   'DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=600 install --yes "$file"',
   'rm -r "$(dirname "$file")"',
   "systemctl enable --now shoal",
 ].join("; ");
 
-/** Throws ShoalError("invalid") naming the flag that is missing or wrong. */
-export function packageSource(url: string | null, sha256: string | null): PackageSource {
+/**
+ * Validates the package flags. Throws ShoalError("invalid") with the name of a missing or invalid
+ * flag.
+ */
+export function parsePackageSource(url: string | null, sha256: string | null): PackageSource {
   if (url === null || !/^https?:\/\/\S+$/.test(url)) {
     throw failure(
       "invalid",

@@ -1,4 +1,7 @@
-/** Commands: commander takes the words apart, this file gives docker's wording, help and exit codes. */
+/**
+ * Defines CLI commands. Commander parses the arguments, and this module adds Docker-style error
+ * messages, help and exit codes.
+ */
 
 import { Command, CommanderError, Option } from "commander";
 import { errorMessage } from "../lib/errors.ts";
@@ -7,7 +10,7 @@ import { checkFlagValue, type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { commandHint } from "./suggestions.ts";
 
-export interface Call {
+export interface CommandContext {
   readonly cli: Cli;
   readonly args: readonly string[];
   readonly flags: Flags;
@@ -16,31 +19,37 @@ export interface Call {
 export interface CommandSpec {
   readonly name: string;
   readonly aliases?: readonly string[];
-  /** After the command's name, e.g. `[OPTIONS] SERVICE [SERVICE...]`. */
+  /** The usage text after the command name, such as `[OPTIONS] SERVICE [SERVICE...]`. */
   readonly usage: string;
   readonly summary: string;
   readonly flags?: readonly FlagSpec[];
-  /** Fewest and most arguments; most null is any number. */
+  /** The minimum and maximum number of arguments. A null maximum means unlimited. */
   readonly arguments: readonly [number, number | null];
-  /** Flags end at the first argument: what follows belongs to a program (`service create IMAGE CMD -x`). */
+  /** Whether flag parsing stops at the first argument, as in `service create IMAGE CMD -x`. */
   readonly flagsFirst?: boolean;
-  /** The lines of `Aliases:` in help, when there are others than the plain ones. */
+  /**
+   * The full command names to list under `Aliases:` in the help. The default is derived from
+   * `aliases`.
+   */
   readonly alsoCalled?: readonly string[];
-  /** Commands below it, for words that are none of its own arguments. */
+  /** Subcommands. A first argument that matches none of them is passed to this command. */
   readonly below?: readonly CommandSpec[];
-  /** Answers the exit code; nothing is 0. */
-  run(call: Call): Promise<number | undefined>;
+  /** Runs the command and returns its exit code. Undefined means 0. */
+  run(call: CommandContext): Promise<number | undefined>;
 }
 export interface GroupSpec {
   readonly name: string;
   readonly summary: string;
-  /** Flags that may also stand before the name of a command that has them; the others do nothing. */
+  /**
+   * Flags that may also appear before the subcommand name. Subcommands that do not define such a
+   * flag ignore it.
+   */
   readonly flags?: readonly FlagSpec[];
   readonly commands: readonly (CommandSpec | GroupSpec)[];
 }
 
-/** The command was called wrongly, or ended with a message of its own: what to print on stderr, and the exit code. */
-export class Refusal extends Error {
+/** A usage error or command failure, with the message for stderr and the exit code. */
+export class CommandError extends Error {
   override readonly name = "Refusal";
   readonly exitCode: number;
   constructor(message: string, exitCode: number) {
@@ -51,50 +60,61 @@ export class Refusal extends Error {
 
 const usageExitCode = 125;
 
-/** Builds the commander command of a spec. `path` is the words before it; `cli` is asked for once flags are known. */
+/**
+ * Builds the Commander command for a spec. `path` is the parent command's full name. `cli` is
+ * called after the flags have been parsed.
+ */
 export function buildCommand(
   spec: CommandSpec | GroupSpec,
   path: string,
   cli: () => Promise<Cli>,
   finish: (exitCode: number) => void,
 ): Command {
-  const full = `${path} ${spec.name}`;
+  const fullName = `${path} ${spec.name}`;
   if ("commands" in spec) {
     const group = quietCommand(new Command(spec.name));
-    group.helpInformation = () => groupHelp(spec, full);
+    group.helpInformation = () => groupHelp(spec, fullName);
     for (const flag of spec.flags ?? []) addFlag(group, flag);
-    for (const command of spec.commands) group.addCommand(buildCommand(command, full, cli, finish));
+    for (const command of spec.commands)
+      group.addCommand(buildCommand(command, fullName, cli, finish));
     group.argument("[words...]");
     group.action(async () => {
       const [word] = group.args;
       if (word !== undefined) {
         const known = spec.commands.map(({ name }) => name);
-        throw new Refusal(
-          `${path.split(" ")[0]}: unknown command: ${full} ${word}${commandHint(full, word, known)}\n\nUsage:  ${full}\n\nRun '${full} --help' for more information`,
+        throw new CommandError(
+          `${path.split(" ")[0]}: unknown command: ${fullName} ${word}${commandHint(fullName, word, known)}\n\nUsage:  ${fullName}\n\nRun '${fullName} --help' for more information`,
           1,
         );
       }
-      (await cli()).out.write(groupHelp(spec, full));
+      (await cli()).out.write(groupHelp(spec, fullName));
     });
     return group;
   }
-  return buildLeaf(spec, full, cli, finish);
+  return buildLeaf(spec, fullName, cli, finish);
 }
 
-/** The sentence and exit code of anything that a run threw, in docker's words. `commandPath` is what the user called. */
-export function refusalOf(error: unknown, command: { path: string; usage: string }): Refusal {
-  if (error instanceof Refusal) return error;
+/**
+ * Converts an error thrown by a command into a Docker-style message and exit code. `command` is the
+ * command that the user invoked.
+ */
+export function toCommandError(
+  error: unknown,
+  command: { path: string; usage: string },
+): CommandError {
+  if (error instanceof CommandError) return error;
   if (error instanceof CommanderError) {
-    return new Refusal(`${flagSentence(error)}${usageTail(command)}`, usageExitCode);
+    return new CommandError(`${flagErrorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
-  // The value of a flag with a grammar of its own (--mount) is read late, and refused as if it had been read with the flags.
+  // Flags with their own syntax (--mount) are parsed later, but their errors are reported like
+  // other flag errors.
   if (/^invalid argument .* for ".*" flag: /s.test(errorMessage(error))) {
-    return new Refusal(`${errorMessage(error)}${usageTail(command)}`, usageExitCode);
+    return new CommandError(`${errorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
-  return new Refusal(errorMessage(error), 1);
+  return new CommandError(errorMessage(error), 1);
 }
 
-/** Turns off commander's own printing and leaving; help and errors are this program's. */
+/** Stops Commander from printing errors and exiting, because the CLI handles both itself. */
 export function quietCommand(command: Command): Command {
   command.exitOverride();
   command.enablePositionalOptions();
@@ -106,12 +126,13 @@ export function quietCommand(command: Command): Command {
   return command;
 }
 
-/** Adds a flag; a bool also takes `--NAME=true` and `--NAME=false`, see LeafCommand. */
+/** Adds a flag. A boolean flag also accepts `--NAME=true` and `--NAME=false` (see LeafCommand). */
 export function addFlag(command: Command, flag: FlagSpec): void {
   const dashes = flag.short === undefined ? "" : `-${flag.short}, `;
   const value = flag.kind === "bool" ? "" : ` <${flag.shown ?? flag.kind}>`;
   const option = new Option(`${dashes}--${flag.name}${value}`, flag.help);
-  // Commander reads `--no-x` as "x is off"; docker's `--no-trunc` is a flag like any other.
+  // Commander treats `--no-x` as the negation of `--x`, but Docker's `--no-trunc` is an ordinary
+  // flag.
   option.negate = false;
   option.attributeName = () => flag.name;
   if (flag.kind === "bool") {
@@ -121,16 +142,16 @@ export function addFlag(command: Command, flag: FlagSpec): void {
     command.addOption(option).addOption(off);
     return;
   }
-  option.argParser((text: string, before: unknown) => {
+  option.argParser((text: string, previous: unknown) => {
     checkFlagValue(flag, text);
-    return Array.isArray(before) ? [...before, text] : [text];
+    return Array.isArray(previous) ? [...previous, text] : [text];
   });
   command.addOption(option);
 }
 
 function buildLeaf(
   spec: CommandSpec,
-  full: string,
+  fullName: string,
   cli: () => Promise<Cli>,
   finish: (exitCode: number) => void,
 ): Command {
@@ -138,37 +159,41 @@ function buildLeaf(
   for (const alias of spec.aliases ?? []) command.alias(alias);
   if (spec.flagsFirst === true) command.passThroughOptions();
   for (const flag of spec.flags ?? []) addFlag(command, flag);
-  for (const one of spec.below ?? []) command.addCommand(buildCommand(one, full, cli, finish));
+  for (const subcommand of spec.below ?? [])
+    command.addCommand(buildCommand(subcommand, fullName, cli, finish));
   command.argument("[args...]");
-  command.helpInformation = () => commandHelp(spec, full);
+  command.helpInformation = () => commandHelp(spec, fullName);
   command.action(async () => {
     const args = command.args;
-    checkCount(spec, full, args.length);
-    const given: Record<string, unknown> = {};
+    checkArgumentCount(spec, fullName, args.length);
+    const flagValues: Record<string, unknown> = {};
     for (const flag of spec.flags ?? []) {
-      const holder = holderOf(command, flag.name);
-      if (holder !== null) given[flag.name] = holder.getOptionValue(flag.name);
+      const owner = findFlagOwner(command, flag.name);
+      if (owner !== null) flagValues[flag.name] = owner.getOptionValue(flag.name);
     }
     try {
-      finish((await spec.run({ cli: await cli(), args, flags: new Flags(given) })) ?? 0);
+      finish((await spec.run({ cli: await cli(), args, flags: new Flags(flagValues) })) ?? 0);
     } catch (error) {
-      throw refusalOf(error, { path: full, usage: spec.usage });
+      throw toCommandError(error, { path: fullName, usage: spec.usage });
     }
   });
   return command;
 }
 
-/** The command that was given the flag, or the nearest group of it; not the program, whose flags mean something else. */
-function holderOf(command: Command, flag: string): Command | null {
-  let at: Command | null = command;
-  while (at !== null && at.parent !== null) {
-    if (at.getOptionValueSource(flag) === "cli") return at;
-    at = at.parent;
+/**
+ * Returns the command or nearest parent group on which the flag was set. The root command is
+ * skipped, because its flags have different meanings.
+ */
+function findFlagOwner(command: Command, flag: string): Command | null {
+  let current: Command | null = command;
+  while (current !== null && current.parent !== null) {
+    if (current.getOptionValueSource(flag) === "cli") return current;
+    current = current.parent;
   }
   return null;
 }
 
-/** A command with a run: knows pflag's `--bool=false`, which commander does not. */
+/** An executable command. It supports pflag's `--bool=false` syntax, which Commander does not. */
 class LeafCommand extends Command {
   readonly #spec: CommandSpec;
   constructor(spec: CommandSpec) {
@@ -180,41 +205,43 @@ class LeafCommand extends Command {
   }
 }
 
-/** `--detach=false` becomes the hidden `--detach:false`; words that are not this command's flags stay as they are. */
+/**
+ * Rewrites `--detach=false` to the hidden option `--detach:false`. Other arguments are unchanged.
+ */
 function rewriteBools(argv: readonly string[], spec: CommandSpec): string[] {
   const flags = spec.flags ?? [];
   const result: string[] = [];
-  for (let at = 0; at < argv.length; at += 1) {
-    const word = argv[at] ?? "";
+  for (let index = 0; index < argv.length; index += 1) {
+    const word = argv[index] ?? "";
     if (word === "--" || (!word.startsWith("-") && spec.flagsFirst === true)) {
-      return [...result, ...argv.slice(at)];
+      return [...result, ...argv.slice(index)];
     }
     const [dashed = "", value] = word.split(/=(.*)/s);
     const flag = flags.find(({ name, short }) => dashed === `--${name}` || dashed === `-${short}`);
     if (flag?.kind === "bool" && value !== undefined) {
       if (!/^(1|t|true|0|f|false)$/i.test(value)) {
-        const sentence = `invalid argument ${JSON.stringify(value)} for "--${flag.name}" flag: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`;
-        throw new CommanderError(usageExitCode, "shoal.value", sentence);
+        const message = `invalid argument ${JSON.stringify(value)} for "--${flag.name}" flag: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`;
+        throw new CommanderError(usageExitCode, "shoal.value", message);
       }
       result.push(/^[1t]/i.test(value) ? `--${flag.name}` : `--${flag.name}:false`);
       continue;
     }
     result.push(word);
-    const isAlone = flag !== undefined && flag.kind !== "bool" && value === undefined;
-    if (isAlone && at + 1 < argv.length) {
-      at += 1;
-      result.push(argv[at] ?? "");
+    const takesNextArgument = flag !== undefined && flag.kind !== "bool" && value === undefined;
+    if (takesNextArgument && index + 1 < argv.length) {
+      index += 1;
+      result.push(argv[index] ?? "");
     }
   }
   return result;
 }
 
-function checkCount(spec: CommandSpec, full: string, count: number): void {
+function checkArgumentCount(spec: CommandSpec, fullName: string, count: number): void {
   const [min, max] = spec.arguments;
   if (count >= min && (max === null || count <= max)) return;
-  const program = full.split(" ")[0];
+  const program = fullName.split(" ")[0];
   const plural = (n: number): string => (n === 1 ? "argument" : "arguments");
-  const needs =
+  const requirement =
     max === 0
       ? "accepts no arguments"
       : min === max
@@ -222,17 +249,17 @@ function checkCount(spec: CommandSpec, full: string, count: number): void {
         : count < min
           ? `requires at least ${min} ${plural(min)}`
           : `requires at most ${max} ${plural(max ?? 0)}`;
-  throw new Refusal(
-    `${program}: '${full}' ${needs}\n\nUsage:  ${full} ${spec.usage}\n\n${needs.startsWith("requires at least") ? "See" : "Run"} '${full} --help' for more information`,
+  throw new CommandError(
+    `${program}: '${fullName}' ${requirement}\n\nUsage:  ${fullName} ${spec.usage}\n\n${requirement.startsWith("requires at least") ? "See" : "Run"} '${fullName} --help' for more information`,
     1,
   );
 }
 
-function usageTail(command: { path: string; usage: string }): string {
+function usageFooter(command: { path: string; usage: string }): string {
   return `\n\nUsage:  ${command.path} ${command.usage}\n\nRun '${command.path} --help' for more information`;
 }
 
-function flagSentence(error: CommanderError): string {
+function flagErrorMessage(error: CommanderError): string {
   const quoted = /'([^']*)'/.exec(error.message)?.[1] ?? "";
   switch (error.code) {
     case "commander.unknownOption": {
@@ -248,22 +275,22 @@ function flagSentence(error: CommanderError): string {
   }
 }
 
-/** `--help` of one command, laid out as docker's. */
-function commandHelp(spec: CommandSpec, full: string): string {
-  const parts = [`Usage:  ${full} ${spec.usage}`.trimEnd(), spec.summary];
-  const parent = full.split(" ").slice(0, -1).join(" ");
-  const also = spec.alsoCalled ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
-  if (also.length > 0)
-    parts.push(`Aliases:\n  ${[full, ...also.filter((a) => a !== full)].join(", ")}`);
+/** Formats a command's `--help` text in the layout of the Docker CLI. */
+function commandHelp(spec: CommandSpec, fullName: string): string {
+  const parts = [`Usage:  ${fullName} ${spec.usage}`.trimEnd(), spec.summary];
+  const parent = fullName.split(" ").slice(0, -1).join(" ");
+  const aliases = spec.alsoCalled ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
+  if (aliases.length > 0)
+    parts.push(`Aliases:\n  ${[fullName, ...aliases.filter((a) => a !== fullName)].join(", ")}`);
   if (spec.below !== undefined) parts.push(`Commands:\n${commandLines(spec.below)}`);
   if ((spec.flags ?? []).length > 0) parts.push(`Options:\n${flagHelp(spec.flags ?? [])}`);
   return `${parts.join("\n\n")}\n`;
 }
 
-/** `--help` of a group of commands. */
-function groupHelp(spec: GroupSpec, full: string): string {
+/** Formats the `--help` text of a command group. */
+function groupHelp(spec: GroupSpec, fullName: string): string {
   const options = spec.flags === undefined ? "" : `Options:\n${flagHelp(spec.flags)}\n\n`;
-  return `Usage:  ${full} COMMAND\n\n${spec.summary}\n\n${options}Commands:\n${commandLines(spec.commands)}\n\nRun '${full} COMMAND --help' for more information on a command.\n`;
+  return `Usage:  ${fullName} COMMAND\n\n${spec.summary}\n\n${options}Commands:\n${commandLines(spec.commands)}\n\nRun '${fullName} COMMAND --help' for more information on a command.\n`;
 }
 
 function commandLines(commands: readonly (CommandSpec | GroupSpec)[]): string {

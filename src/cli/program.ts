@@ -2,16 +2,16 @@
 
 import { Command, CommanderError } from "commander";
 import { defaultDataRoot } from "../model/defaults.ts";
-import { type Cli, outputsOf, type Terminal } from "./cli.ts";
+import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
 import {
   addFlag,
   buildCommand,
+  CommandError,
   type CommandSpec,
   type GroupSpec,
   quietCommand,
-  Refusal,
-  refusalOf,
+  toCommandError,
 } from "./command.ts";
 import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
@@ -129,7 +129,7 @@ export async function runShoal(
   let engine: EngineClient | null = null;
   const cli: Cli = {
     ...terminal,
-    ...outputsOf(terminal, words),
+    ...createOutputs(terminal, words),
     get env() {
       const directory = new Flags(root.opts()).text("config");
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
@@ -158,7 +158,7 @@ export async function runShoal(
     const [word] = root.args;
     if (word !== undefined) {
       const known = [...groups, ...commands].map(({ name }) => name);
-      throw new Refusal(
+      throw new CommandError(
         `shoal: unknown command: shoal ${word}${commandHint("shoal", word, known)}\n\nRun 'shoal --help' for more information`,
         1,
       );
@@ -172,7 +172,7 @@ export async function runShoal(
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0;
     if (signal.aborted) return 130;
-    const refusal = refusalOf(error, called(root, specs, words));
+    const refusal = toCommandError(error, called(root, specs, words));
     cli.err.write(`${refusal.message}${await serviceHint(cli, refusal.message)}\n`);
     return refusal.exitCode;
   } finally {

@@ -1,7 +1,7 @@
 /** `shoal top` without a container: the swarm live in a terminal, once as plain text elsewhere. */
 
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
-import { type Cli, sayLines } from "./cli.ts";
+import { type Cli, printLines } from "./cli.ts";
 import { escapeLine, escapeText } from "./output/escape.ts";
 import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
 
@@ -19,7 +19,7 @@ const quitKeys = ["q", "Q", "\x03"];
 export async function showSwarm(cli: Cli): Promise<number> {
   const { out } = cli.raw;
   if (out.isTTY !== true) {
-    sayLines(cli, swarmTop(await read(cli), { rows: null, columns: null }, cli.now()));
+    printLines(cli, swarmTop(await read(cli), { rows: null, columns: null }, cli.now()));
     return 0;
   }
   // The first look may fail, which is told on the usual screen.

@@ -1,4 +1,4 @@
-/** `shoal machine cluster`: a whole swarm of machines in one command. */
+/** `shoal machine cluster` creates and manages a whole swarm of machines. */
 import { statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { failure } from "../../lib/errors.ts";
@@ -13,8 +13,8 @@ import {
 import { readClusterPlan, requestOf } from "../../machine/cluster-file.ts";
 import { clusterStatus, mendUpgrade, upgradeCluster } from "../../machine/cluster-upgrade.ts";
 import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
-import { type Cli, say, warn } from "../cli.ts";
-import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
+import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { driverName, openMachines } from "../machines.ts";
 import { renderTable } from "../output/table.ts";
@@ -25,7 +25,7 @@ import { engineFlags, engineSettings, machineFlags, sizeFlags } from "./machine-
 const create: CommandSpec = {
   name: "create",
   usage: "[OPTIONS] NAME | -f FILE",
-  summary: "Create machines and make them one swarm",
+  summary: "Create machines and join them into a swarm",
   arguments: [0, 1],
   flags: [
     machineFlags.storage,
@@ -35,7 +35,12 @@ const create: CommandSpec = {
     ...engineFlags,
     ...sizeFlags,
     machineFlags.package,
-    { name: "file", short: "f", kind: "string", help: "Read the cluster from this file" },
+    {
+      name: "file",
+      short: "f",
+      kind: "string",
+      help: "Read the cluster definition from this file",
+    },
     { name: "managers", short: "m", kind: "uint", help: "Number of managers", default: "3" },
     { name: "workers", short: "w", kind: "uint", help: "Number of workers", default: "2" },
     { name: "load", kind: "list", shown: "FILE", help: "Load this image archive on every machine" },
@@ -43,7 +48,8 @@ const create: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const startedAt = cli.now();
     const file = flags.text("file");
-    const request = file === null ? fromFlags(cli, args, flags) : await fromFile(file, args, flags);
+    const request =
+      file === null ? requestFromFlags(cli, args, flags) : await requestFromFile(file, args, flags);
     const { name, managers, workers } = request;
     for (const image of request.images) {
       if (statSync(image, { throwIfNoEntry: false }) === undefined) {
@@ -56,22 +62,22 @@ const create: CommandSpec = {
         say: (line) => warn(cli, line),
       });
     } catch (error) {
-      if (error instanceof PreCreateFailure) throw new Refusal(error.message, 3);
+      if (error instanceof PreCreateFailure) throw new CommandError(error.message, 3);
       throw error;
     }
     const seconds = ((cli.now() - startedAt) / 1000).toFixed(1);
     warn(cli, `Cluster ${name}: ${managers} managers and ${workers} workers in ${seconds} s.`);
-    warn(cli, "To point your docker command at it, run:");
+    warn(cli, "To connect the Docker CLI to the cluster, run:");
     const storage = flags.text("storage-path");
-    const where = storage === null ? "" : `--storage-path ${storage} `;
-    say(cli, `eval "$(shoal machine env ${where}${name}-m1)"`);
+    const storageOption = storage === null ? "" : `--storage-path ${storage} `;
+    printLine(cli, `eval "$(shoal machine env ${storageOption}${name}-m1)"`);
     return 0;
   },
 };
 
-function fromFlags(cli: Cli, args: readonly string[], flags: Flags): ClusterRequest {
+function requestFromFlags(cli: Cli, args: readonly string[], flags: Flags): ClusterRequest {
   const [name] = args;
-  if (name === undefined) throw failure("invalid", "say the cluster's NAME, or -f FILE");
+  if (name === undefined) throw failure("invalid", "specify a cluster NAME or -f FILE");
   return {
     name,
     driver: driverName(cli, flags),
@@ -83,17 +89,23 @@ function fromFlags(cli: Cli, args: readonly string[], flags: Flags): ClusterRequ
   };
 }
 
-/** Paths in the file count from its folder. */
-async function fromFile(
+/** Reads a cluster file. Paths in the file are relative to its directory. */
+async function requestFromFile(
   file: string,
   args: readonly string[],
   flags: Flags,
 ): Promise<ClusterRequest> {
   const allowed = ["file", "storage-path", "keep-on-failure", "package"];
-  const other = create.flags?.find((flag) => !allowed.includes(flag.name) && flags.has(flag.name));
-  if (other !== undefined || args.length > 0) {
-    const what = other === undefined ? `the name ${args[0]}` : `--${other.name}`;
-    throw failure("invalid", `${what} belongs into ${file}, which describes the whole cluster`);
+  const conflictingFlag = create.flags?.find(
+    (flag) => !allowed.includes(flag.name) && flags.has(flag.name),
+  );
+  if (conflictingFlag !== undefined || args.length > 0) {
+    const argument =
+      conflictingFlag === undefined ? `the name ${args[0]}` : `--${conflictingFlag.name}`;
+    throw failure(
+      "invalid",
+      `${argument} must be set in ${file}, which describes the whole cluster`,
+    );
   }
   const text = decodeYaml(readUserFile(file), file);
   const { readLocatedYaml } = await import("../../daemon/yaml.ts");
@@ -103,15 +115,18 @@ async function fromFile(
 const status: CommandSpec = {
   name: "status",
   usage: "[OPTIONS] NAME",
-  summary: "Show the machines of a cluster and what its swarm says of them",
+  summary: "Show the machines of a cluster and their status in the swarm",
   arguments: [1, 1],
   flags: [machineFlags.storage],
   run: async ({ cli, args, flags }) => {
     const machines = openMachines(cli, flags);
     const name = args[0] ?? "";
     if (await mendUpgrade(machines, name)) {
-      warn(cli, `An upgrade of cluster ${name} was interrupted: its heartbeat period is put back.`);
-      warn(cli, `Go on with "shoal machine cluster upgrade ${name}".`);
+      warn(
+        cli,
+        `An upgrade of cluster ${name} was interrupted. Its heartbeat period has been restored.`,
+      );
+      warn(cli, `To resume, run "shoal machine cluster upgrade ${name}".`);
     }
     const members = await clusterStatus(machines, name);
     cli.out.write(
@@ -134,7 +149,7 @@ const status: CommandSpec = {
 const upgrade: CommandSpec = {
   name: "upgrade",
   usage: "[OPTIONS] NAME",
-  summary: "Give a cluster the Shoal of this box, one machine after the other",
+  summary: "Upgrade a cluster to this host's Shoal version, one machine at a time",
   arguments: [1, 1],
   flags: [machineFlags.storage, machineFlags.package],
   run: async ({ cli, args, flags }) => {
@@ -156,7 +171,7 @@ const ls: CommandSpec = {
   ],
   run: async ({ cli, flags }) => {
     const clusters = await listClusters(openMachines(cli, flags));
-    if (flags.on("quiet")) for (const { name } of clusters) say(cli, name);
+    if (flags.on("quiet")) for (const { name } of clusters) printLine(cli, name);
     else {
       cli.out.write(
         renderTable(
@@ -182,18 +197,18 @@ const rm: CommandSpec = {
   arguments: [1, null],
   flags: [machineFlags.storage, ...removeFlags],
   run: async ({ cli, args, flags }) => {
-    say(cli, `About to remove every machine of ${args.join(", ")}`);
+    printLine(cli, `About to remove every machine of ${args.join(", ")}`);
     if (!(await confirmed(cli, flags))) return 1;
     const machines = openMachines(cli, flags);
     for (const name of args) {
       await removeCluster(machines, name, flags.on("force"));
-      say(cli, `Successfully removed ${name}`);
+      printLine(cli, `Successfully removed ${name}`);
     }
     return 0;
   },
 };
 
-function power(name: "start" | "stop", done: string): CommandSpec {
+function powerCommand(name: "start" | "stop", pastTense: string): CommandSpec {
   return {
     name,
     usage: "[OPTIONS] NAME",
@@ -206,10 +221,10 @@ function power(name: "start" | "stop", done: string): CommandSpec {
         try {
           await machines[name](record.name);
         } catch (error) {
-          // Machines in that state already need nothing.
+          // A machine that is already in the target state is not an error.
           if (!(error instanceof AlreadyInState)) throw error;
         }
-        warn(cli, `Machine "${record.name}" was ${done}.`);
+        warn(cli, `Machine "${record.name}" was ${pastTense}.`);
       });
       return 0;
     },
@@ -219,5 +234,13 @@ function power(name: "start" | "stop", done: string): CommandSpec {
 export const clusterGroup: GroupSpec = {
   name: "cluster",
   summary: "Manage clusters of machines",
-  commands: [create, ls, rm, status, upgrade, power("start", "started"), power("stop", "stopped")],
+  commands: [
+    create,
+    ls,
+    rm,
+    status,
+    upgrade,
+    powerCommand("start", "started"),
+    powerCommand("stop", "stopped"),
+  ],
 };

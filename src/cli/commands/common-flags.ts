@@ -1,7 +1,7 @@
-/** Flags that many commands have, with docker's words. */
+/** Flags that are shared by many commands. Their help texts follow the Docker CLI. */
 import type { FlagSpec } from "../flag.ts";
 
-const go =
+const templateDocsHint =
   "Refer to https://docs.docker.com/go/formatting/ for more information about formatting output with templates";
 
 export const filterFlag: FlagSpec = {
@@ -13,13 +13,13 @@ export const filterFlag: FlagSpec = {
 export const listFormatFlag: FlagSpec = {
   name: "format",
   kind: "string",
-  help: `Format output using a custom template: 'table', 'table TEMPLATE', 'json' or 'TEMPLATE'. ${go}`,
+  help: `Format output using a custom template: 'table', 'table TEMPLATE', 'json' or 'TEMPLATE'. ${templateDocsHint}`,
 };
 export const inspectFormatFlag: FlagSpec = {
   name: "format",
   short: "f",
   kind: "string",
-  help: `Format output using a custom template: 'json' or 'TEMPLATE'. ${go}`,
+  help: `Format output using a custom template: 'json' or 'TEMPLATE'. ${templateDocsHint}`,
 };
 export const noTruncFlag: FlagSpec = {
   name: "no-trunc",
@@ -43,7 +43,7 @@ export const prettyFlag: FlagSpec = {
   help: "Print the information in a human friendly format",
 };
 
-/** `--quiet` with what it shows. */
+/** Creates a `--quiet` flag with the given help text. */
 export function quietFlag(help: string): FlagSpec {
   return { name: "quiet", short: "q", kind: "bool", help };
 }

@@ -1,4 +1,4 @@
-/** Containers of one node: `ps`, `logs`, `top`, and `inspect` of anything. */
+/** The container commands `ps`, `logs` and `top`, and the generic `inspect` command. */
 import { failure } from "../../lib/errors.ts";
 import type { ContainerSummaryJson } from "../../specs/engine-types.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
@@ -17,7 +17,7 @@ import {
   logFlags,
   quietFlag,
 } from "./common-flags.ts";
-import { localTime } from "./image.ts";
+import { formatUtcTime } from "./image.ts";
 
 const commandLengthMax = 20;
 
@@ -106,7 +106,7 @@ const logs: CommandSpec = {
       signal: cli.signal,
     });
     if (container.Config?.Tty === true) {
-      for await (const piece of source as AsyncIterable<Buffer>) cli.raw.out.write(piece);
+      for await (const chunk of source as AsyncIterable<Buffer>) cli.raw.out.write(chunk);
     } else {
       for await (const { stream, payload } of readFrames(source)) {
         (stream === "stdout" ? cli.raw.out : cli.raw.err).write(payload);
@@ -119,7 +119,7 @@ const logs: CommandSpec = {
 const top: CommandSpec = {
   name: "top",
   usage: "[CONTAINER [ps OPTIONS]]",
-  summary: "Display the swarm live, or the running processes of a container",
+  summary: "Display a live view of the swarm, or the running processes of a container",
   arguments: [0, null],
   flagsFirst: true,
   run: async ({ cli, args }) => {
@@ -137,8 +137,8 @@ const top: CommandSpec = {
   },
 };
 
-/** Kinds that `inspect` tries, in docker's order, and where each is found. */
-const kinds: Readonly<Record<string, (reference: string) => string>> = {
+/** The API path for each object type that `inspect` accepts, in the order of the Docker CLI. */
+const inspectPaths: Readonly<Record<string, (reference: string) => string>> = {
   container: (reference) => `/containers/${reference}/json`,
   image: (reference) => `/images/${reference.replaceAll("%2F", "/")}/json`,
   network: (reference) => `/networks/${reference}`,
@@ -150,8 +150,8 @@ const kinds: Readonly<Record<string, (reference: string) => string>> = {
   secret: (reference) => `/secrets/${reference}`,
   config: (reference) => `/configs/${reference}`,
 };
-/** Types that this version supports; the others are refused by name when asked for with --type. */
-const triedKinds = ["container", "image", "network", "service", "task", "node"];
+/** The object types that `inspect` searches if --type is not set. */
+const defaultKinds = ["container", "image", "network", "service", "task", "node"];
 
 const inspect: CommandSpec = {
   name: "inspect",
@@ -170,15 +170,15 @@ const inspect: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const type = flags.text("type") ?? "";
-    if (type !== "" && !(type in kinds)) {
-      const known = Object.keys(kinds)
+    if (type !== "" && !(type in inspectPaths)) {
+      const known = Object.keys(inspectPaths)
         .sort()
         .map((kind) => JSON.stringify(kind))
         .join(", ");
       throw failure("invalid", `unknown type: ${JSON.stringify(type)}: must be one of ${known}`);
     }
     return await inspectAll(cli, args, flags.text("format"), (reference) =>
-      inspectAny(cli, reference, type === "" ? triedKinds : [type], type === ""),
+      inspectAny(cli, reference, type === "" ? defaultKinds : [type], type === ""),
     );
   },
 };
@@ -188,18 +188,20 @@ export const containerCommands: readonly CommandSpec[] = [ps, logs, top, inspect
 async function inspectAny(
   cli: Cli,
   reference: string,
-  tried: readonly string[],
-  isAny: boolean,
+  kindsToTry: readonly string[],
+  searchesAllKinds: boolean,
 ): Promise<unknown> {
-  for (const kind of tried) {
-    const path = kinds[kind]?.(encodeURIComponent(reference)) ?? "";
+  for (const kind of kindsToTry) {
+    const path = inspectPaths[kind]?.(encodeURIComponent(reference)) ?? "";
     try {
       return await cli.engine().json<unknown>("GET", path);
     } catch (error) {
-      // 503: not a manager, so nothing of the swarm can be it. Otherwise only "no such" goes on to the next kind.
-      const goesOn =
-        error instanceof DaemonError && (error.status === 404 || (isAny && error.status === 503));
-      if (!goesOn || !isAny) throw error;
+      // Try the next type after a 404. When searching all types, also skip a 503, which means that
+      // this node is not a manager.
+      const canTryNext =
+        error instanceof DaemonError &&
+        (error.status === 404 || (searchesAllKinds && error.status === 503));
+      if (!canTryNext || !searchesAllKinds) throw error;
     }
   }
   throw failure("not-found", `error: no such object: ${reference}`);
@@ -228,12 +230,12 @@ function layout(cli: Cli, noTrunc: boolean, withSize: boolean): ListLayout<Conta
       },
       Image: { header: "IMAGE", value: image },
       Command: { header: "COMMAND", value: ({ Command }) => command(Command) },
-      CreatedAt: { header: "CREATED AT", value: ({ Created }) => localTime(Created) },
+      CreatedAt: { header: "CREATED AT", value: ({ Created }) => formatUtcTime(Created) },
       RunningFor: { header: "CREATED", value: ({ Created }) => ago(Created, cli.now()) },
-      Ports: { header: "PORTS", value: portsOf },
+      Ports: { header: "PORTS", value: formatPorts },
       State: { header: "STATE", value: ({ State }) => State },
       Status: { header: "STATUS", value: ({ Status }) => Status },
-      Size: { header: "SIZE", value: sizeOf },
+      Size: { header: "SIZE", value: formatSize },
       Labels: {
         header: "LABELS",
         value: ({ Labels }) =>
@@ -263,11 +265,13 @@ function layout(cli: Cli, noTrunc: boolean, withSize: boolean): ListLayout<Conta
     quiet: "ID",
   };
 }
-function sizeOf({ SizeRw, SizeRootFs }: ContainerSummaryJson): string {
-  const own = humanSize(SizeRw ?? 0);
-  return (SizeRootFs ?? 0) > 0 ? `${own} (virtual ${humanSize(SizeRootFs ?? 0)})` : own;
+function formatSize({ SizeRw, SizeRootFs }: ContainerSummaryJson): string {
+  const writableSize = humanSize(SizeRw ?? 0);
+  return (SizeRootFs ?? 0) > 0
+    ? `${writableSize} (virtual ${humanSize(SizeRootFs ?? 0)})`
+    : writableSize;
 }
-function portsOf({ Ports }: ContainerSummaryJson): string {
+function formatPorts({ Ports }: ContainerSummaryJson): string {
   return (Ports ?? [])
     .map((port) =>
       port.PublicPort

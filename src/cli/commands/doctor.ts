@@ -1,7 +1,7 @@
 /** `shoal doctor`: checks the host on which it runs. */
 import { hostname } from "node:os";
 import { failure } from "../../lib/errors.ts";
-import { say } from "../cli.ts";
+import { printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { hostDoctorJson, hostDoctorText } from "../output/host-doctor.ts";
 
@@ -44,7 +44,7 @@ export const doctor: CommandSpec = {
         dataRoot: flags.text("data-root"),
       }),
     );
-    if (format === "json") say(cli, hostDoctorJson(findings));
+    if (format === "json") printLine(cli, hostDoctorJson(findings));
     else cli.out.write(hostDoctorText(findings, hostname(), flags.on("verbose")));
     return findings.some(({ status }) => status === "failed") ? 1 : 0;
   },

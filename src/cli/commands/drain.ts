@@ -1,59 +1,74 @@
-/** `shoal node drain`: takes a node out of service, and waits until its tasks have stopped. */
+/** `shoal node drain` takes a node out of service and waits until its tasks have stopped. */
 
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
 import { ellipsis } from "../output/units.ts";
 
-/** Time between two looks at the node's tasks. */
-const lookMs = 500;
-const ended = new Set(["complete", "shutdown", "failed", "rejected", "remove", "orphaned"]);
+/** The interval at which the node's tasks are polled. */
+const pollIntervalMs = 500;
+const terminalStates = new Set([
+  "complete",
+  "shutdown",
+  "failed",
+  "rejected",
+  "remove",
+  "orphaned",
+]);
 
-/** Waits until no task is left on the node. Throws when `timeoutMs` is over first; Ctrl-C ends the waiting, not the drain. */
-export async function untilDrained(cli: Cli, node: NodeJson, timeoutMs: number): Promise<void> {
+/**
+ * Waits until no task is left on the node, and throws after `timeoutMs`. Ctrl-C stops the wait but
+ * does not cancel the drain.
+ */
+export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: number): Promise<void> {
   const name = escapeLine(node.Description?.Hostname ?? node.ID);
   const deadline = cli.now() + timeoutMs;
-  let told = "";
+  let lastReport = "";
   for (;;) {
-    const left = (await tasks(cli, { node: { [node.ID]: true } })).filter(
-      ({ Status: status }) => !ended.has(status.State),
+    const remaining = (await listTasks(cli, { node: { [node.ID]: true } })).filter(
+      ({ Status: status }) => !terminalStates.has(status.State),
     );
-    if (left.length === 0) {
-      say(cli, `${name} is drained`);
+    if (remaining.length === 0) {
+      printLine(cli, `${name} is drained`);
       return;
     }
-    const reasons = await waitsOf(cli, left);
-    const news = [`${tasksAre(left.length)} left on ${name}`, ...reasons];
-    if (news.join() !== told) for (const line of news) say(cli, line);
-    told = news.join();
+    const reasons = await pendingReasons(cli, remaining);
+    const report = [`${formatTaskCount(remaining.length)} left on ${name}`, ...reasons];
+    if (report.join() !== lastReport) for (const line of report) printLine(cli, line);
+    lastReport = report.join();
     if (cli.now() >= deadline) {
       throw failure(
         "unavailable",
-        `node drain: ${tasksAre(left.length)} still on ${name} after ${timeoutMs / 1000} s; the node stays drained, and they stop when their replacements run`,
+        `node drain: ${formatTaskCount(remaining.length)} still on ${name} after ${timeoutMs / 1000} s; the node remains in drain mode, and its tasks will stop once their replacements are running`,
       );
     }
-    if (await pauseOrAbort(lookMs, cli.signal)) return;
+    if (await pauseOrAbort(pollIntervalMs, cli.signal)) return;
   }
 }
 
-/** "1 task is", "2 tasks are". */
-export function tasksAre(count: number): string {
+/** Formats a count as "1 task is" or "2 tasks are". */
+export function formatTaskCount(count: number): string {
   return count === 1 ? "1 task is" : `${count} tasks are`;
 }
 
-/** Why replacements of these tasks do not run yet. */
-async function waitsOf(cli: Cli, left: readonly TaskJson[]): Promise<readonly string[]> {
-  const services = Object.fromEntries(left.map(({ ServiceID: id }) => [id ?? "", true as const]));
-  const reasons = (await tasks(cli, { service: services }))
+/** Returns the reasons why the replacements for these tasks are still pending. */
+async function pendingReasons(
+  cli: Cli,
+  remaining: readonly TaskJson[],
+): Promise<readonly string[]> {
+  const services = Object.fromEntries(
+    remaining.map(({ ServiceID: id }) => [id ?? "", true as const]),
+  );
+  const reasons = (await listTasks(cli, { service: services }))
     .filter(({ Status: status }) => status.State === "pending" && status.Err)
-    .map((task) => `  ${ellipsis(task.ID, 12)} waits: ${task.Status.Err}`);
+    .map((task) => `  ${ellipsis(task.ID, 12)} is pending: ${task.Status.Err}`);
   return [...new Set(reasons)].sort();
 }
 
-async function tasks(
+async function listTasks(
   cli: Cli,
   filters: Readonly<Record<string, Readonly<Record<string, true>>>>,
 ): Promise<readonly TaskJson[]> {

@@ -1,19 +1,19 @@
-/** Does one thing to each argument, also after one failed; failures are told at the end. */
+/** Runs an operation on each argument, reporting failures and continuing with the next argument. */
 
 import { errorMessage } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
 import { serviceHint } from "../suggestions.ts";
 
-/** Answers the exit code: 1 when one failed. */
+/** Returns exit code 1 if any operation failed, and 0 otherwise. */
 export async function forEach(
   cli: Cli,
   items: readonly string[],
-  work: (item: string) => Promise<void>,
+  operation: (item: string) => Promise<void>,
 ): Promise<number> {
   let code = 0;
   for (const item of items) {
     try {
-      await work(item);
+      await operation(item);
     } catch (error) {
       const message = errorMessage(error);
       warn(cli, `${message}${await serviceHint(cli, message)}`);

@@ -1,10 +1,10 @@
-/** Images: `images`, `load`, `import`, `rmi` and the group `image`. */
+/** The image commands: `images`, `load`, `import`, `rmi` and the `image` group. */
 import { createReadStream, statSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { failure } from "../../lib/errors.ts";
 import type { ImageSummaryJson } from "../../specs/engine-types.ts";
 import { filterMap } from "../../specs/values.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import { inspectAll } from "../output/inspect.ts";
@@ -54,7 +54,7 @@ const list: Omit<CommandSpec, "name"> = {
       },
     });
     const showDigests = flags.on("digests");
-    const rows = images.flatMap((image) => rowsOf(image, showDigests));
+    const rows = images.flatMap((image) => imageRows(image, showDigests));
     cli.out.write(
       renderList(layout(cli, flags.on("no-trunc"), showDigests), rows, {
         format: flags.text("format"),
@@ -115,22 +115,22 @@ const importImage: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const [source = "", reference = ""] = args;
     const isUrl = /^https?:\/\//.test(source);
-    const at = reference.lastIndexOf(":");
-    const isTagged = at > reference.lastIndexOf("/");
+    const colonIndex = reference.lastIndexOf(":");
+    const isTagged = colonIndex > reference.lastIndexOf("/");
     const changes = flags.list("change").map((change) => `changes=${encodeURIComponent(change)}`);
     const path = `/images/create${changes.length > 0 ? `?${changes.join("&")}` : ""}`;
     const response = await cli.engine().stream("POST", path, {
       query: {
         fromSrc: isUrl ? source : "-",
-        repo: isTagged ? reference.slice(0, at) : reference || null,
-        tag: isTagged ? reference.slice(at + 1) : null,
+        repo: isTagged ? reference.slice(0, colonIndex) : reference || null,
+        tag: isTagged ? reference.slice(colonIndex + 1) : null,
         message: flags.text("message"),
         platform: flags.text("platform"),
       },
       ...(isUrl ? {} : { stream: source === "-" ? cli.input() : openFile(source) }),
       headers: { "content-type": "text/plain" },
     });
-    await showLines(cli, response, false);
+    await printProgress(cli, response, false);
     return 0;
   },
 };
@@ -145,7 +145,7 @@ const remove: Omit<CommandSpec, "name"> = {
   ],
   run: async ({ cli, args, flags }) =>
     await forEach(cli, args, async (image) => {
-      const gone = await cli
+      const removed = await cli
         .engine()
         .json<{ Untagged?: string; Deleted?: string }[]>("DELETE", `/images/${imagePath(image)}`, {
           query: {
@@ -153,8 +153,11 @@ const remove: Omit<CommandSpec, "name"> = {
             noprune: flags.on("no-prune") ? "1" : null,
           },
         });
-      for (const { Untagged, Deleted } of gone ?? []) {
-        say(cli, Deleted === undefined ? `Untagged: ${Untagged ?? ""}` : `Deleted: ${Deleted}`);
+      for (const { Untagged, Deleted } of removed ?? []) {
+        printLine(
+          cli,
+          Deleted === undefined ? `Untagged: ${Untagged ?? ""}` : `Deleted: ${Deleted}`,
+        );
       }
     }),
 };
@@ -178,12 +181,12 @@ const tag: CommandSpec = {
   arguments: [2, 2],
   run: async ({ cli, args }) => {
     const [source = "", target = ""] = args;
-    const at = target.lastIndexOf(":");
-    const isTagged = at > target.lastIndexOf("/");
+    const colonIndex = target.lastIndexOf(":");
+    const isTagged = colonIndex > target.lastIndexOf("/");
     await cli.engine().json("POST", `/images/${imagePath(source)}/tag`, {
       query: {
-        repo: isTagged ? target.slice(0, at) : target,
-        tag: isTagged ? target.slice(at + 1) : "latest",
+        repo: isTagged ? target.slice(0, colonIndex) : target,
+        tag: isTagged ? target.slice(colonIndex + 1) : "latest",
       },
     });
     return 0;
@@ -210,7 +213,10 @@ export const imageCommands: readonly CommandSpec[] = [
   { ...tag, alsoCalled: ["shoal image tag"] },
 ];
 
-/** Sends an archive to the daemon and shows what it says. Throws the error that it says in the stream. */
+/**
+ * Uploads an archive to the daemon and prints the response. Throws if the response stream contains
+ * an error.
+ */
 export async function loadArchive(
   cli: Pick<Cli, "engine" | "out">,
   archive: Readable,
@@ -221,10 +227,13 @@ export async function loadArchive(
     stream: archive,
     headers: { "content-type": "application/x-tar" },
   });
-  await showLines(cli, response, options.quiet);
+  await printProgress(cli, response, options.quiet);
 }
 
-/** Opens a file for sending. Throws `invalid` as docker's "open FILE: no such file or directory". */
+/**
+ * Opens a file for upload. Throws `invalid` with Docker's message "open FILE: no such file or
+ * directory" if it is missing.
+ */
 export function openFile(path: string): Readable {
   try {
     if (statSync(path).isDirectory()) throw failure("invalid", `read ${path}: is a directory`);
@@ -235,18 +244,25 @@ export function openFile(path: string): Readable {
   return createReadStream(path);
 }
 
-async function showLines(cli: Pick<Cli, "out">, source: Readable, quiet: boolean): Promise<void> {
+async function printProgress(
+  cli: Pick<Cli, "out">,
+  source: Readable,
+  quiet: boolean,
+): Promise<void> {
   for await (const line of readJsonLines<StreamLine>(source)) {
     const error = line.errorDetail?.message ?? line.error;
     if (error !== undefined) throw failure("internal", error);
-    // docker load -q still says what was loaded.
+    // `docker load -q` still prints the loaded images.
     if (line.stream !== undefined && (!quiet || line.stream.startsWith("Loaded")))
       cli.out.write(line.stream);
     else if (line.status !== undefined) cli.out.write(`${line.status}\n`);
   }
 }
 
-/** A reference in a path: its slashes are part of the route. */
+/**
+ * Encodes an image reference for a URL path. Slashes stay unescaped, because the route expects
+ * them.
+ */
 function imagePath(reference: string): string {
   return encodeURIComponent(reference)
     .replace(/%2F/g, "/")
@@ -254,17 +270,22 @@ function imagePath(reference: string): string {
     .replace(/%40/g, "@");
 }
 
-function rowsOf(image: ImageSummaryJson, digests: boolean): ImageRow[] {
+function imageRows(image: ImageSummaryJson, digests: boolean): ImageRow[] {
   const tags = image.RepoTags ?? [];
-  const digestOf = (repository: string): string =>
+  const findDigest = (repository: string): string =>
     (image.RepoDigests ?? []).find((entry) => entry.startsWith(`${repository}@`))?.split("@")[1] ??
     "<none>";
   const rows = tags
     .filter((reference) => reference !== "<none>:<none>")
     .map((reference) => {
-      const at = reference.lastIndexOf(":");
-      const repository = reference.slice(0, at);
-      return { image, repository, tag: reference.slice(at + 1), digest: digestOf(repository) };
+      const colonIndex = reference.lastIndexOf(":");
+      const repository = reference.slice(0, colonIndex);
+      return {
+        image,
+        repository,
+        tag: reference.slice(colonIndex + 1),
+        digest: findDigest(repository),
+      };
     });
   if (rows.length > 0) return rows;
   const [repository = "<none>", digest = "<none>"] = (image.RepoDigests ?? [])[0]?.split("@") ?? [];
@@ -278,7 +299,7 @@ function layout(cli: Cli, noTrunc: boolean, digests: boolean): ListLayout<ImageR
         header: "CONTAINERS",
         value: ({ image }) => ((image.Containers ?? -1) < 0 ? "N/A" : String(image.Containers)),
       },
-      CreatedAt: { header: "CREATED AT", value: ({ image }) => localTime(image.Created) },
+      CreatedAt: { header: "CREATED AT", value: ({ image }) => formatUtcTime(image.Created) },
       CreatedSince: { header: "CREATED", value: ({ image }) => ago(image.Created, cli.now()) },
       Digest: { header: "DIGEST", value: ({ digest }) => digest },
       ID: { header: "IMAGE ID", value: ({ image }) => (noTrunc ? image.Id : shortId(image.Id)) },
@@ -296,7 +317,7 @@ function layout(cli: Cli, noTrunc: boolean, digests: boolean): ListLayout<ImageR
   };
 }
 
-/** `2026-11-20 15:01:07 +0000 UTC` of Unix seconds. */
-export function localTime(seconds: number): string {
+/** Formats Unix seconds as `2026-11-20 15:01:07 +0000 UTC`. */
+export function formatUtcTime(seconds: number): string {
   return `${new Date(seconds * 1000).toISOString().slice(0, 19).replace("T", " ")} +0000 UTC`;
 }

@@ -1,11 +1,14 @@
-/** How a docker command reaches a machine: `shoal machine env`, `config` and `context`. */
+/**
+ * `shoal machine env`, `config` and `context` print the settings that connect the Docker CLI to a
+ * machine.
+ */
 import { failure } from "../../lib/errors.ts";
 import { envText, shellName, unsetText } from "../../machine/env.ts";
 import type { Machines } from "../../machine/provision.ts";
 import { requireProvisioned } from "../../machine/provision.ts";
 import type { MachineRecord } from "../../machine/record.ts";
 import { shellQuote } from "../../machine/shell-quote.ts";
-import { say } from "../cli.ts";
+import { printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { machineNames, openMachines, runningMachine } from "../machines.ts";
@@ -14,12 +17,12 @@ export const storageFlag: FlagSpec = {
   name: "storage-path",
   short: "s",
   kind: "string",
-  help: "Where machines are kept (MACHINE_STORAGE_PATH, default ~/.shoal/machine)",
+  help: "Directory in which machines are stored (MACHINE_STORAGE_PATH, default ~/.shoal/machine)",
 };
 const swarmFlag: FlagSpec = {
   name: "swarm",
   kind: "bool",
-  help: "The machine must be a manager, whose API is that of the whole swarm",
+  help: "Require the machine to be a swarm manager",
 };
 const env: CommandSpec = {
   name: "env",
@@ -40,9 +43,9 @@ const env: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const shell = shellName(flags.text("shell"), cli.env["SHELL"]);
     const storage = flags.text("storage-path");
-    const where = storage === null ? "" : ` --storage-path ${shellQuote(storage)}`;
+    const storageOption = storage === null ? "" : ` --storage-path ${shellQuote(storage)}`;
     if (flags.on("unset")) {
-      cli.out.write(unsetText(shell, envNames, `shoal machine env${where} -u`));
+      cli.out.write(unsetText(shell, envNames, `shoal machine env${storageOption} -u`));
       return 0;
     }
     const machines = openMachines(cli, flags);
@@ -63,7 +66,7 @@ const env: CommandSpec = {
       DOCKER_MACHINE_NAME: name,
       ...(flags.on("no-proxy") ? noProxy(cli.env, driver.address(record)) : {}),
     };
-    cli.out.write(envText(shell, variables, `shoal machine env${where} ${name}`));
+    cli.out.write(envText(shell, variables, `shoal machine env${storageOption} ${name}`));
     return 0;
   },
 };
@@ -81,14 +84,14 @@ const config: CommandSpec = {
     requireProvisioned(record);
     if (flags.on("swarm")) await requireManager(machines, record);
     const url = machines.driver(record.driver).url(record);
-    const folder = machines.store.certificates;
+    const certDirectory = machines.store.certificates;
     if (url.startsWith("tcp://")) {
-      say(cli, "--tlsverify");
-      say(cli, `--tlscacert="${folder}/ca.pem"`);
-      say(cli, `--tlscert="${folder}/cert.pem"`);
-      say(cli, `--tlskey="${folder}/key.pem"`);
+      printLine(cli, "--tlsverify");
+      printLine(cli, `--tlscacert="${certDirectory}/ca.pem"`);
+      printLine(cli, `--tlscert="${certDirectory}/cert.pem"`);
+      printLine(cli, `--tlskey="${certDirectory}/key.pem"`);
     }
-    say(cli, `-H=${url}`);
+    printLine(cli, `-H=${url}`);
     return 0;
   },
 };
@@ -96,7 +99,7 @@ const config: CommandSpec = {
 const context: CommandSpec = {
   name: "context",
   usage: "[OPTIONS] [NAME]",
-  summary: "Display the command that makes a docker context for a machine",
+  summary: "Display the command that creates a Docker context for a machine",
   arguments: [0, 1],
   flags: [storageFlag],
   run: async ({ cli, args, flags }) => {
@@ -104,12 +107,12 @@ const context: CommandSpec = {
     const [name = ""] = await machineNames(machines, args);
     const record = await machines.store.get(name);
     const url = machines.driver(record.driver).url(record);
-    const folder = machines.store.certificates;
+    const certDirectory = machines.store.certificates;
     const files = url.startsWith("tcp://")
-      ? `,ca=${folder}/ca.pem,cert=${folder}/cert.pem,key=${folder}/key.pem`
+      ? `,ca=${certDirectory}/ca.pem,cert=${certDirectory}/cert.pem,key=${certDirectory}/key.pem`
       : "";
     const words = ["docker", "context", "create", name, "--docker", `host=${url}${files}`];
-    say(cli, words.map(shellQuote).join(" "));
+    printLine(cli, words.map(shellQuote).join(" "));
     return 0;
   },
 };
@@ -125,7 +128,10 @@ async function requireManager(machines: Machines, record: MachineRecord): Promis
   );
 }
 
-/** The variable that the caller has, with the machine's address added once; in capitals when there is none. */
+/**
+ * Returns the caller's `no_proxy` variable with the machine's address added if it is missing. Uses
+ * `NO_PROXY` if `no_proxy` is not set.
+ */
 export function noProxy(
   env: Readonly<Record<string, string | undefined>>,
   address: string,
@@ -135,11 +141,11 @@ export function noProxy(
   return { [name]: hosts.includes(address) ? hosts.join(",") : [...hosts, address].join(",") };
 }
 
-/** Variables for an API over TCP; none for a socket. */
+/** Returns the TLS variables for a TCP endpoint. A Unix socket needs none. */
 function tlsVariables(machines: Machines, url: string): Readonly<Record<string, string>> {
   if (!url.startsWith("tcp://")) return {};
   return { DOCKER_TLS_VERIFY: "1", DOCKER_CERT_PATH: machines.store.certificates };
 }
 
-/** Commands that say how to reach a machine. */
+/** The commands that print a machine's connection settings. */
 export const connectCommands: readonly CommandSpec[] = [env, config, context];

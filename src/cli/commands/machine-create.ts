@@ -1,4 +1,4 @@
-/** `shoal machine create`, and the flags that `cluster create` shares with it. */
+/** `shoal machine create` and the flags that it shares with `cluster create`. */
 import { failure } from "../../lib/errors.ts";
 import { PreCreateFailure } from "../../machine/provision.ts";
 import {
@@ -11,7 +11,7 @@ import {
   stepWords,
 } from "../../machine/record.ts";
 import { type Cli, warn } from "../cli.ts";
-import { type CommandSpec, Refusal } from "../command.ts";
+import { CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { driverName, openMachines as open } from "../machines.ts";
 import { storageFlag } from "./machine-connect.ts";
@@ -30,12 +30,12 @@ const driverFlag: FlagSpec = {
 const keepFlag: FlagSpec = {
   name: "keep-on-failure",
   kind: "bool",
-  help: "Leave a machine whose create failed running, to look at it",
+  help: "Keep the machine running for debugging if creation fails",
 };
 const subnetFlag: FlagSpec = {
   name: "subnet",
   kind: "string",
-  help: "Subnet of the machines of this storage path (default 10.77.0.0/24)",
+  help: "Subnet for the machines in this storage path (default 10.77.0.0/24)",
 };
 const engineOptFlag: FlagSpec = {
   name: "engine-opt",
@@ -47,7 +47,7 @@ const engineEnvFlag: FlagSpec = {
   kind: "list",
   help: "Specify environment variables to set in the engine",
 };
-/** docker-machine's names for settings that --engine-opt can say too. */
+/** Maps docker-machine's flags to the equivalent --engine-opt settings. */
 const engineOptions: Readonly<Record<string, string>> = {
   "engine-label": "label",
   "engine-insecure-registry": "insecure-registry",
@@ -75,19 +75,19 @@ export const sizeFlags: readonly FlagSpec[] = [
     name: "memory",
     kind: "string",
     shown: "SIZE",
-    help: "Memory of a machine with hardware of its own, as 1g or 768m (default 512m)",
+    help: "Memory size of a qemu machine, such as 1g or 768m (default 512m)",
   },
   {
     name: "cpus",
     kind: "uint",
-    help: "Processors of a machine with hardware of its own",
+    help: "Number of CPUs of a qemu machine",
     default: "1",
   },
   {
     name: "disk",
     kind: "string",
     shown: "SIZE",
-    help: "A disk of its own for a netns machine, as 2g; its fault full-disk needs one",
+    help: "Size of a dedicated disk for a netns machine, such as 2g (required for the full-disk fault)",
   },
 ];
 const packageFlag: FlagSpec = {
@@ -122,12 +122,12 @@ export const create: CommandSpec = {
       name: "resume",
       kind: "string",
       shown: "NAME",
-      help: "Go on with a create that failed or was interrupted",
+      help: "Resume a failed or interrupted machine creation",
     },
     {
       name: "swarm-init",
       kind: "bool",
-      help: "Make a swarm with this machine as its first manager",
+      help: "Initialize a swarm with this machine as its first manager",
     },
   ],
   run: async ({ cli, args, flags }) => {
@@ -164,7 +164,8 @@ export const create: CommandSpec = {
         );
       }
     } catch (error) {
-      if (error instanceof PreCreateFailure) throw new Refusal(error.message, preCreateExitCode);
+      if (error instanceof PreCreateFailure)
+        throw new CommandError(error.message, preCreateExitCode);
       throw error;
     }
     if (!isProvisioned(await machines.store.get(name))) {
@@ -186,7 +187,7 @@ export const machineFlags: Readonly<
   subnet: subnetFlag,
   package: packageFlag,
 };
-/** The values of --engine-opt, --engine-env, --memory, --cpus and --disk, for the record. */
+/** Parses the --engine-* flags, --memory, --cpus and --disk into fields of the machine record. */
 export function engineSettings(
   cli: Cli,
   flags: Flags,
@@ -198,7 +199,7 @@ export function engineSettings(
 } {
   for (const variable of flags.list("engine-env")) {
     if (!/^[A-Za-z_]\w*=/.test(variable)) {
-      throw failure("invalid", `--engine-env ${variable}: say NAME=VALUE`);
+      throw failure("invalid", `--engine-env ${variable}: expected NAME=VALUE`);
     }
   }
   return {
@@ -209,38 +210,39 @@ export function engineSettings(
       ),
     ],
     daemonEnvironment: flags.list("engine-env"),
-    size: sizeOf(cli, flags),
-    diskMb: diskOf(cli, flags),
+    size: parseSizeFlags(cli, flags),
+    diskMb: parseDiskFlag(cli, flags),
   };
 }
 
-function diskOf(cli: Cli, flags: Flags): number | null {
+function parseDiskFlag(cli: Cli, flags: Flags): number | null {
   const diskMb = parseDisk(flags.text("disk"));
   const driver = driverName(cli, flags);
   if (diskMb === null || driver === "netns") return diskMb;
-  throw failure("invalid", `--disk belongs to the netns driver, not to ${driver}`);
+  throw failure("invalid", `--disk requires the netns driver, not ${driver}`);
 }
 
-function sizeOf(cli: Cli, flags: Flags): MachineSize | null {
+function parseSizeFlags(cli: Cli, flags: Flags): MachineSize | null {
   const size = parseSize(flags.text("memory"), flags.number("cpus"));
   const driver = driverName(cli, flags);
   if (size === null || driver === "qemu") return size;
-  throw failure("invalid", `--memory and --cpus belong to the qemu driver, not to ${driver}`);
+  throw failure("invalid", `--memory and --cpus require the qemu driver, not ${driver}`);
 }
 
 function swarmPlan(flags: Flags): SwarmPlan | null {
   const join = flags.text("join");
   if (join !== null && flags.on("swarm-init")) {
-    throw failure("invalid", "--join and --swarm-init exclude each other");
+    throw failure("invalid", "--join and --swarm-init cannot be used together");
   }
   if (flags.on("swarm-init")) return { kind: "init" };
   if (join === null) return null;
-  const at = join.indexOf("@");
-  if (at <= 0 || at === join.length - 1) throw failure("invalid", `--join ${join}: say TOKEN@ADDR`);
-  const remote = join.slice(at + 1);
+  const separatorIndex = join.indexOf("@");
+  if (separatorIndex <= 0 || separatorIndex === join.length - 1)
+    throw failure("invalid", `--join ${join}: expected TOKEN@ADDR`);
+  const remote = join.slice(separatorIndex + 1);
   return {
     kind: "join",
-    token: join.slice(0, at),
+    token: join.slice(0, separatorIndex),
     remote: /:\d+$/.test(remote) ? remote : `${remote}:2377`,
   };
 }

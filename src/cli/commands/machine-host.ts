@@ -1,4 +1,6 @@
-/** Flags of `machine create` for a host that is there already, with docker-machine's names. */
+/**
+ * The `machine create` flags for an existing host. They have the same names as in docker-machine.
+ */
 import { homedir } from "node:os";
 import { resolve } from "node:path";
 import { failure } from "../../lib/errors.ts";
@@ -14,36 +16,44 @@ export const hostFlags: readonly FlagSpec[] = [
     help: "IP address of the host, for the ssh driver",
   },
   { name: "generic-ssh-user", kind: "string", help: "SSH user", default: "root" },
-  { name: "generic-ssh-key", kind: "string", help: "SSH private key path (default: ssh's own)" },
+  {
+    name: "generic-ssh-key",
+    kind: "string",
+    help: "SSH private key path (default: the SSH client's default keys)",
+  },
   { name: "generic-ssh-port", kind: "uint", help: "SSH port", default: "22" },
   { name: "generic-engine-port", kind: "uint", help: "Port of the host's API", default: "2376" },
 ];
 
-/** Null unless the driver is ssh. Throws `invalid` when the flags do not fit it. */
+/**
+ * Returns the SSH settings, or null for other drivers. Throws `invalid` if the flags do not match
+ * the driver.
+ */
 export function hostAccess(cli: Cli, flags: Flags): HostAccess | null {
   const isSsh = driverName(cli, flags) === "ssh";
-  const foreign = hostFlags.find(({ name }) => flags.has(name));
+  const sshOnlyFlag = hostFlags.find(({ name }) => flags.has(name));
   if (!isSsh) {
-    if (foreign === undefined) return null;
-    throw failure("invalid", `--${foreign.name} belongs to the ssh driver: say --driver ssh`);
+    if (sshOnlyFlag === undefined) return null;
+    throw failure("invalid", `--${sshOnlyFlag.name} requires the ssh driver: specify --driver ssh`);
   }
   const address = flags.text("generic-ip-address");
   if (address === null || !/^[A-Za-z0-9][A-Za-z0-9.:-]*$/.test(address)) {
-    throw failure("invalid", "the ssh driver needs a host: say --generic-ip-address ADDRESS");
+    throw failure("invalid", "the ssh driver needs a host: specify --generic-ip-address ADDRESS");
   }
   const key = flags.text("generic-ssh-key");
   const user = flags.text("generic-ssh-user") ?? "root";
   if (!/^[a-z_][a-z0-9_-]*$/i.test(user)) throw failure("invalid", `invalid SSH user ${user}`);
   return {
     user,
-    sshPort: portOf(flags, "generic-ssh-port", 22),
-    apiPort: portOf(flags, "generic-engine-port", 2376),
+    sshPort: parsePortFlag(flags, "generic-ssh-port", 22),
+    apiPort: parsePortFlag(flags, "generic-engine-port", 2376),
     keyFile: key === null ? null : resolve(key.replace(/^~(?=\/)/, homedir())),
   };
 }
 
-function portOf(flags: Flags, name: string, usual: number): number {
-  const port = flags.number(name) ?? usual;
-  if (port < 1 || port > 65535) throw failure("invalid", `--${name} ${port}: ports are 1 to 65535`);
+function parsePortFlag(flags: Flags, name: string, defaultPort: number): number {
+  const port = flags.number(name) ?? defaultPort;
+  if (port < 1 || port > 65535)
+    throw failure("invalid", `--${name} ${port}: the port must be between 1 and 65535`);
   return port;
 }

@@ -11,7 +11,7 @@ import { isProvisioned, labelsOf } from "../../machine/record.ts";
 import { forgetClient } from "../../machine/remote/certificates.ts";
 import { parsePlace, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
-import { type Cli, say, warn } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import {
@@ -184,14 +184,14 @@ const version: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const [name] = args;
     if (name === undefined) {
-      say(cli, `shoal machine version ${shoalVersion}`);
+      printLine(cli, `shoal machine version ${shoalVersion}`);
       return 0;
     }
     const machines = open(cli, flags);
     const record = await running(machines, name);
     requireProvisioned(record);
     const summary = await machines.api.summary(machines.driver(record.driver).url(record));
-    say(cli, summary.version.replace(/^v/, ""));
+    printLine(cli, summary.version.replace(/^v/, ""));
     return 0;
   },
 };
@@ -204,12 +204,12 @@ const rm: CommandSpec = {
   flags: [storageFlag, ...forceRmFlags],
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
-    say(cli, `About to remove ${args.join(", ")}`);
-    say(cli, "WARNING: This action will delete both local reference and remote instance.");
+    printLine(cli, `About to remove ${args.join(", ")}`);
+    printLine(cli, "WARNING: This action will delete both local reference and remote instance.");
     if (!(await confirmed(cli, flags))) return 1;
     return await eachMachine(cli, args, async (name) => {
       await machines.remove(name, flags.on("force"));
-      say(cli, `Successfully removed ${name}`);
+      printLine(cli, `Successfully removed ${name}`);
     });
   },
 };
@@ -233,7 +233,7 @@ const active: CommandSpec = {
     const url = activeUrl(cli);
     for (const record of await machines.store.list(() => {})) {
       if (machines.driver(record.driver).url(record) === url) {
-        say(cli, record.name);
+        printLine(cli, record.name);
         return 0;
       }
     }
@@ -291,7 +291,7 @@ const regenerateCerts: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
     const names = await namesOrDefault(machines, args);
-    say(cli, "Regenerate TLS machine certs?  Warning: this is irreversible.");
+    printLine(cli, "Regenerate TLS machine certs?  Warning: this is irreversible.");
     if (!(await confirmed(cli, flags))) return 1;
     warn(cli, "Regenerating TLS certificates");
     if (!flags.on("client-certs")) {
@@ -328,7 +328,7 @@ function ask(
       let code = 0;
       for (const machine of await namesOrDefault(machines, args)) {
         try {
-          say(cli, await answer(machines, machine));
+          printLine(cli, await answer(machines, machine));
         } catch (error) {
           warn(cli, errorMessage(error));
           code = 1;

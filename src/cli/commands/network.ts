@@ -3,7 +3,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
 import { filterMap, labelMap } from "../../specs/values.ts";
-import { say } from "../cli.ts";
+import { printLine } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import { doctorText } from "../output/doctor.ts";
@@ -118,7 +118,7 @@ const create: CommandSpec = {
       Labels: labelMap(flags.list("label")),
     };
     const { Id } = await cli.engine().json<{ Id: string }>("POST", "/networks/create", { body });
-    say(cli, Id);
+    printLine(cli, Id);
     return 0;
   },
 };
@@ -185,7 +185,7 @@ const rm: CommandSpec = {
         if (flags.on("force") && error instanceof DaemonError && error.status === 404) return;
         throw error;
       }
-      say(cli, network);
+      printLine(cli, network);
     }),
 };
 
@@ -209,7 +209,7 @@ const doctor: CommandSpec = {
         query: { network: args[0] ?? null },
       });
     const failed = checks.filter(({ Problem }) => Problem !== null);
-    if (format === "json") say(cli, goJson(checks));
+    if (format === "json") printLine(cli, goJson(checks));
     else cli.out.write(doctorText(checks, flags.on("verbose")));
     return failed.length > 0 ? 1 : 0;
   },

@@ -2,7 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { filterMap, labelMap } from "../../specs/values.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import { inspectAll } from "../output/inspect.ts";
@@ -19,7 +19,7 @@ import {
   prettyFlag,
   quietFlag,
 } from "./common-flags.ts";
-import { untilDrained } from "./drain.ts";
+import { waitUntilDrained } from "./drain.ts";
 import { forEach } from "./each.ts";
 
 /** How long `drain --wait` waits unless it is told. */
@@ -133,7 +133,7 @@ const update: CommandSpec = {
         Availability: flags.text("availability") ?? node.Spec.Availability,
       };
     });
-    say(cli, reference);
+    printLine(cli, reference);
     return 0;
   },
 };
@@ -151,14 +151,14 @@ const drain: CommandSpec = {
     const reference = args[0] ?? "";
     await changeNode(cli, reference, (node) => ({ ...node.Spec, Availability: "drain" }));
     if (!flags.on("wait")) {
-      say(cli, reference);
+      printLine(cli, reference);
       return 0;
     }
     const node = await cli
       .engine()
       .json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
     const timeoutNs = flags.ns("timeout");
-    await untilDrained(cli, node, timeoutNs === null ? drainMsMax : timeoutNs / 1e6);
+    await waitUntilDrained(cli, node, timeoutNs === null ? drainMsMax : timeoutNs / 1e6);
     return 0;
   },
 };
@@ -202,7 +202,7 @@ const rm: CommandSpec = {
       await cli.engine().json("DELETE", `/nodes/${encodeURIComponent(node)}`, {
         query: { force: flags.on("force") ? "1" : null },
       });
-      say(cli, node);
+      printLine(cli, node);
     }),
 };
 
@@ -255,8 +255,11 @@ async function changeRole(
     return node.Spec.Role === role ? null : { ...node.Spec, Role: role };
   });
   if (isChanged)
-    say(cli, role === "manager" ? `Node ${reference} ${done}` : `Manager ${reference} ${done}`);
-  else say(cli, `Node ${nodeId} ${already}`);
+    printLine(
+      cli,
+      role === "manager" ? `Node ${reference} ${done}` : `Manager ${reference} ${done}`,
+    );
+  else printLine(cli, `Node ${nodeId} ${already}`);
 }
 
 function hostname(node: NodeJson): string {

@@ -6,8 +6,8 @@ import {
   type RaftFiles,
   repairRaft,
 } from "../../membership/recovery/raft-offline.ts";
-import { say, sayLines } from "../cli.ts";
-import { type Call, type CommandSpec, Refusal } from "../command.ts";
+import { printLine, printLines } from "../cli.ts";
+import { type CommandContext, CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { raftReport } from "../output/raft-report.ts";
 import { readSecret } from "../read-secret.ts";
@@ -44,10 +44,10 @@ const check: CommandSpec = {
   run: async (call) => {
     const format = call.flags.text("format") ?? "text";
     if (format !== "text" && format !== "json") {
-      throw new Refusal(`unknown format "${format}": text or json`, unreadableExitCode);
+      throw new CommandError(`unknown format "${format}": text or json`, unreadableExitCode);
     }
     const report = await readable(async () => checkRaft(await filesOf(call)));
-    if (format === "json") sayLines(call.cli, JSON.stringify(report, null, 2));
+    if (format === "json") printLines(call.cli, JSON.stringify(report, null, 2));
     else call.cli.out.write(raftReport(report));
     return exitCodeOf(report);
   },
@@ -74,28 +74,28 @@ const repair: CommandSpec = {
     const outcome = await readable(async () =>
       repairRaft(await filesOf(call), (directory, steps) => {
         count = steps.length;
-        if (count === 0) say(cli, `${directory}: nothing to repair`);
-        else say(cli, `${directory}: repairing means to`);
+        if (count === 0) printLine(cli, `${directory}: nothing to repair`);
+        else printLine(cli, `${directory}: repairing means to`);
         for (const { what, loses } of steps) {
-          say(cli, `  ${what}`);
-          say(cli, `    loses: ${loses}`);
+          printLine(cli, `  ${what}`);
+          printLine(cli, `    loses: ${loses}`);
         }
         return flags.on("yes");
       }),
     );
     if (count === 0) return 0;
     if (outcome.done) {
-      say(cli, "Repaired.");
+      printLine(cli, "Repaired.");
       return 0;
     }
-    say(cli, "Nothing was changed. To do it, run this again with --yes.");
+    printLine(cli, "Nothing was changed. To do it, run this again with --yes.");
     return problemsExitCode;
   },
 };
 
 export const raftCommands: readonly CommandSpec[] = [check, repair];
 
-async function filesOf({ cli, args, flags }: Call): Promise<RaftFiles> {
+async function filesOf({ cli, args, flags }: CommandContext): Promise<RaftFiles> {
   const given = flags.text("unlock-key");
   const unlockKey = given === "-" ? await readSecret(cli, "Enter unlock key: ") : given;
   return { path: args[0] ?? null, keyFile: flags.text("key-file"), unlockKey };
@@ -111,6 +111,6 @@ async function readable<T>(work: () => Promise<T>): Promise<T> {
     return await work();
   } catch (error) {
     const refused = (error as { readonly code?: unknown } | null)?.code === "failed-precondition";
-    throw new Refusal(errorMessage(error), refused ? problemsExitCode : unreadableExitCode);
+    throw new CommandError(errorMessage(error), refused ? problemsExitCode : unreadableExitCode);
   }
 }

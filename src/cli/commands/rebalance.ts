@@ -1,11 +1,11 @@
 /** `shoal service rebalance`: moves running tasks to nodes that joined or came back. */
 
 import type { RebalanceJson } from "../../specs/engine-types.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { pauseOrAbort } from "../output/progress.ts";
 import { renderTable } from "../output/table.ts";
-import { tasksAre } from "./drain.ts";
+import { formatTaskCount } from "./drain.ts";
 
 /** Time between two looks at the moves. */
 const lookMs = 500;
@@ -23,9 +23,9 @@ export const rebalance: CommandSpec = {
     const isDry = flags.on("dry-run");
     const plan = await ask(cli, isDry ? "GET" : "POST", args);
     if (plan.Moves.length === 0) {
-      say(
+      printLine(
         cli,
-        plan.Moving > 0 ? `${tasksAre(plan.Moving)} on the move already` : "Nothing to move",
+        plan.Moving > 0 ? `${formatTaskCount(plan.Moving)} on the move already` : "Nothing to move",
       );
     } else {
       const rows = plan.Moves.map((move) => [move.TaskName, move.From, move.To, move.Reason]);
@@ -53,7 +53,8 @@ async function untilMoved(cli: Cli, services: readonly string[], planned: number
   for (;;) {
     const { Moves: moves, Moving: moving, Asked: asked } = await ask(cli, "GET", services);
     const left = asked || moving > 0 ? Math.max(moves.length, moving) : 0;
-    if (left !== told) say(cli, left === 0 ? "All have moved" : `${tasksAre(left)} left to move`);
+    if (left !== told)
+      printLine(cli, left === 0 ? "All have moved" : `${formatTaskCount(left)} left to move`);
     told = left;
     if (!asked && moving === 0) return;
     if (await pauseOrAbort(lookMs, cli.signal)) return;

@@ -10,9 +10,9 @@ import type {
 } from "../../specs/engine-types.ts";
 import { parseNetwork } from "../../specs/service-values.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
-import { type Cli, columnsOf, say, sayLines, warn } from "../cli.ts";
+import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
-import { type CommandSpec, type GroupSpec, Refusal } from "../command.ts";
+import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine, escapeValues } from "../output/escape.ts";
@@ -68,7 +68,7 @@ const create: CommandSpec = {
         headers: authHeaders(cli, flags, spec),
       });
     sayWarnings(cli, created.Warnings);
-    say(cli, created.ID);
+    printLine(cli, created.ID);
     if (!flags.on("detach")) await waitForService(cli, created.ID, flags.on("quiet"));
     return 0;
   },
@@ -235,7 +235,7 @@ const scale: CommandSpec = {
     const wanted = args.map((argument) => {
       const at = argument.indexOf("=");
       if (at < 0) {
-        throw new Refusal(
+        throw new CommandError(
           `invalid scale specifier '${argument}'.\nSee 'shoal service scale --help'.\n\nUsage:  shoal service scale SERVICE=REPLICAS [SERVICE=REPLICAS...]\n\nScale one or multiple replicated services`,
           1,
         );
@@ -301,7 +301,7 @@ const update: CommandSpec = {
       },
       authHeaders(cli, flags, spec),
     );
-    say(cli, reference);
+    printLine(cli, reference);
     if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
     return 0;
   },
@@ -316,7 +316,7 @@ const rm: CommandSpec = {
   run: async ({ cli, args }) =>
     await forEach(cli, args, async (service) => {
       await cli.engine().json("DELETE", `/services/${encodeURIComponent(service)}`);
-      say(cli, service);
+      printLine(cli, service);
     }),
 };
 
@@ -330,7 +330,7 @@ const rollback: CommandSpec = {
     const reference = args[0] ?? "";
     const service = await getService(cli, reference);
     await post(cli, service, service.Spec, { rollback: "previous" });
-    say(cli, reference);
+    printLine(cli, reference);
     if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
     return 0;
   },
@@ -354,12 +354,12 @@ const explain: CommandSpec = {
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
     const { Tasks } = await cli.engine().plainJson<{ Tasks: ExplanationJson[] }>("GET", path);
     const format = flags.text("format");
-    if (format === "json") say(cli, goJson(Tasks));
+    if (format === "json") printLine(cli, goJson(Tasks));
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
-      for (const task of Tasks) sayLines(cli, template(task));
+      for (const task of Tasks) printLines(cli, template(task));
     } else {
-      cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now(), columnsOf(cli)));
+      cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now(), terminalWidth(cli)));
     }
     return 0;
   },
@@ -429,7 +429,7 @@ async function scaleOne(cli: Cli, reference: string, replicas: number): Promise<
     spec.Mode.ReplicatedJob.TotalCompletions = replicas;
   else throw failure("invalid", "scale can only be used with replicated or replicated-job mode");
   await post(cli, service, spec, {});
-  say(cli, `${reference} scaled to ${replicas}`);
+  printLine(cli, `${reference} scaled to ${replicas}`);
   return service.ID;
 }
 

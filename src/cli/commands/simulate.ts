@@ -1,7 +1,7 @@
 /** `shoal simulate`: what the loss of nodes would do, tried on a copy of the cluster's state. */
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
-import { type Cli, columnsOf, say } from "../cli.ts";
+import { type Cli, printLine, terminalWidth } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { renderFitted } from "../output/table.ts";
 
@@ -46,14 +46,14 @@ function tell(
 ): number {
   const lost = without.join(", ");
   if (!KeepsMajority) {
-    say(
+    printLine(
       cli,
       `Without ${lost} the managers that are left are no majority: tasks on other nodes go on, and nothing moves or can be changed until a majority is back.`,
     );
     return 1;
   }
   if (Tasks.length === 0) {
-    say(cli, `No task runs on ${lost}.`);
+    printLine(cli, `No task runs on ${lost}.`);
     return 0;
   }
   const rows = Tasks.map((task) => [
@@ -65,10 +65,10 @@ function tell(
       .filter((text) => text !== "")
       .join("; "),
   ]);
-  cli.out.write(renderFitted(["TASK", "FROM", "TO", "AFTER", "NOTE"], rows, columnsOf(cli)));
+  cli.out.write(renderFitted(["TASK", "FROM", "TO", "AFTER", "NOTE"], rows, terminalWidth(cli)));
   const moved = Tasks.flatMap(({ AfterMs }) => (AfterMs === null ? [] : [AfterMs]));
   const time = moved.length === 0 ? "" : ` within ${seconds(Math.max(...moved))}`;
-  say(cli, `\n${moved.length} of ${Tasks.length} tasks run elsewhere${time}.`);
+  printLine(cli, `\n${moved.length} of ${Tasks.length} tasks run elsewhere${time}.`);
   return moved.length === Tasks.length ? 0 : 1;
 }
 

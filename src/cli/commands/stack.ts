@@ -9,7 +9,7 @@ import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
 import { type Stack, stackLabel, stackOf } from "../../specs/stack/stack.ts";
 import { readStack } from "../../specs/stack/stack-file.ts";
-import { type Cli, say, warn } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
@@ -108,7 +108,7 @@ const rm: CommandSpec = {
           .engine()
           .json<StackRowJson[]>("GET", `/${noun}s`, { query: { filters } });
         for (const row of rows) {
-          say(cli, `Removing ${noun} ${row.Spec?.Name ?? row.Name ?? ""}`);
+          printLine(cli, `Removing ${noun} ${row.Spec?.Name ?? row.Name ?? ""}`);
           await cli.engine().json("DELETE", `/${noun}s/${row.ID ?? row.Id ?? ""}`);
           found += 1;
         }

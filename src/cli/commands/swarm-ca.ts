@@ -3,7 +3,7 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, SwarmJson } from "../../specs/engine-types.ts";
-import { type Cli, sayLines, warn } from "../cli.ts";
+import { type Cli, printLines, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { readExternalCa, readPem } from "../external-ca.ts";
 import type { Flags } from "../flag.ts";
@@ -71,7 +71,7 @@ export const ca: CommandSpec = {
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const root = swarm.TLSInfo?.TrustRoot ?? "";
     if (root === "") throw failure("not-found", "No CA information available");
-    sayLines(cli, root.trimEnd());
+    printLines(cli, root.trimEnd());
     return 0;
   },
 };

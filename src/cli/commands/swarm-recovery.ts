@@ -5,8 +5,8 @@ import { resolve } from "node:path";
 import { Readable } from "node:stream";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
-import { type Cli, say, sayLines, warn } from "../cli.ts";
-import { type Call, type CommandSpec, Refusal } from "../command.ts";
+import { type Cli, printLine, printLines, warn } from "../cli.ts";
+import { type CommandContext, CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { escapeValues } from "../output/escape.ts";
 import { backupText, recoveryText } from "../output/recovery.ts";
@@ -55,7 +55,7 @@ export const recover: CommandSpec = {
     cli.out.write(recoveryText(escapeValues(preview), cli.now()));
     if (flags.on("dry-run")) return 0;
     if (!flags.on("yes")) {
-      say(cli, "\nNothing was changed. To do it, run this again with --yes.");
+      printLine(cli, "\nNothing was changed. To do it, run this again with --yes.");
       return notDoneExitCode;
     }
     await engine.json("POST", "/swarm/init", {
@@ -65,14 +65,14 @@ export const recover: CommandSpec = {
     const copy = (Array.isArray(Warnings) ? Warnings.map(String) : [])
       .map((text) => /^WARNING: (\S+) holds the swarm's state/.exec(text)?.[1])
       .findLast((path) => path !== undefined);
-    say(cli, "\nThis node is the swarm's only manager. Join or promote others soon.");
-    if (copy !== undefined) say(cli, `The state from before is in ${copy} of this manager.`);
+    printLine(cli, "\nThis node is the swarm's only manager. Join or promote others soon.");
+    if (copy !== undefined) printLine(cli, `The state from before is in ${copy} of this manager.`);
     return 0;
   },
 };
 
 /** The fields of `swarm init` that say where this node is reached. */
-function addressBody({ flags }: Pick<Call, "flags">): object {
+function addressBody({ flags }: Pick<CommandContext, "flags">): object {
   return {
     ListenAddr: flags.text("listen-addr") ?? "",
     AdvertiseAddr: flags.text("advertise-addr") ?? "",
@@ -100,20 +100,23 @@ export const backup: CommandSpec = {
     const [first = "", second] = call.args;
     if (second === undefined) return await writeBackup(call, first);
     if (first !== "inspect") {
-      throw new Refusal("shoal swarm backup takes one FILE, or inspect and a FILE", 1);
+      throw new CommandError("shoal swarm backup takes one FILE, or inspect and a FILE", 1);
     }
     return await inspectBackup(call, second);
   },
 };
 
-async function writeBackup({ cli, flags }: Call, path: string): Promise<number> {
+async function writeBackup({ cli, flags }: CommandContext, path: string): Promise<number> {
   const passphrase = await passphraseOf(flags.text("passphrase-file"));
   const { saveBackup, summaryOf } = await import("../../membership/recovery/backup.ts");
   const engine = cli.engine();
   const content = await engine.plainBytes("POST", "/shoal/v1/swarm/backup");
   const bytes = await saveBackup(resolve(path), content, passphrase);
   const summary = summaryOf(content);
-  say(cli, `${path}: ${bytes} bytes, the swarm ${summary.ClusterID} at entry ${summary.Index}`);
+  printLine(
+    cli,
+    `${path}: ${bytes} bytes, the swarm ${summary.ClusterID} at entry ${summary.Index}`,
+  );
   if (!summary.Current) {
     warn(cli, "WARNING: the swarm has no leader; what other managers know may be missing here.");
   }
@@ -126,14 +129,14 @@ async function writeBackup({ cli, flags }: Call, path: string): Promise<number> 
   return 0;
 }
 
-async function inspectBackup({ cli, flags }: Call, path: string): Promise<number> {
+async function inspectBackup({ cli, flags }: CommandContext, path: string): Promise<number> {
   const format = flags.text("format") ?? "text";
   if (format !== "text" && format !== "json") {
-    throw new Refusal(`unknown format "${format}": text or json`, 1);
+    throw new CommandError(`unknown format "${format}": text or json`, 1);
   }
   const { summaryOf } = await import("../../membership/recovery/backup.ts");
   const summary = summaryOf(await contentOf(path, flags.text("passphrase-file")));
-  if (format === "json") sayLines(cli, JSON.stringify(summary, null, 2));
+  if (format === "json") printLines(cli, JSON.stringify(summary, null, 2));
   else cli.out.write(backupText(escapeValues(summary), cli.now()));
   return 0;
 }
@@ -155,8 +158,8 @@ export const restore: CommandSpec = {
       "data-path-addr": flags.text("data-path-addr"),
     });
     const info = await cli.engine().json<InfoJson>("GET", "/info");
-    say(cli, `\nThis node is the swarm's only manager, at ${info.Swarm?.NodeAddr ?? "?"}.`);
-    say(
+    printLine(cli, `\nThis node is the swarm's only manager, at ${info.Swarm?.NodeAddr ?? "?"}.`);
+    printLine(
       cli,
       "Nodes that reach it at the old address come back by themselves. On the others run what `docker swarm join-token` prints.",
     );

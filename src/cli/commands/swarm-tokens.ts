@@ -2,8 +2,8 @@
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { labelMap } from "../../specs/values.ts";
-import { say } from "../cli.ts";
-import { cloudConfig, type PackageSource, packageSource } from "../cloud-init.ts";
+import { printLine } from "../cli.ts";
+import { cloudConfig, type PackageSource, parsePackageSource } from "../cloud-init.ts";
 import type { CommandSpec } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -79,7 +79,7 @@ const create: CommandSpec = {
       },
     });
     if (flags.on("quiet")) {
-      say(cli, made.Token ?? "");
+      printLine(cli, made.Token ?? "");
       return 0;
     }
     const { Swarm } = await cli.engine().json<InfoJson>("GET", "/info");
@@ -89,8 +89,8 @@ const create: CommandSpec = {
       return 0;
     }
     const manager = Swarm?.RemoteManagers?.find(({ NodeID }) => NodeID === Swarm.NodeID);
-    say(cli, `To add a ${made.Role} to this swarm, run the following command:\n`);
-    say(cli, `    docker swarm join --token ${made.Token} ${manager?.Addr ?? ""}\n`);
+    printLine(cli, `To add a ${made.Role} to this swarm, run the following command:\n`);
+    printLine(cli, `    docker swarm join --token ${made.Token} ${manager?.Addr ?? ""}\n`);
     return 0;
   },
 };
@@ -115,7 +115,7 @@ function cloudInitSource(flags: Flags, role: string): PackageSource | null {
       "user data stays readable on the machine, also by containers; join as a worker and promote it, or add --allow-manager",
     );
   }
-  return packageSource(flags.text("package-url"), flags.text("package-sha256"));
+  return parsePackageSource(flags.text("package-url"), flags.text("package-sha256"));
 }
 
 const ls: CommandSpec = {
@@ -142,7 +142,7 @@ const rm: CommandSpec = {
   run: async ({ cli, args }) =>
     await forEach(cli, args, async (reference) => {
       await cli.engine().json("DELETE", `${path}/${encodeURIComponent(reference)}`);
-      say(cli, reference);
+      printLine(cli, reference);
     }),
 };
 

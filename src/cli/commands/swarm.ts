@@ -2,7 +2,7 @@
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import { readExternalCa } from "../external-ca.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
@@ -131,9 +131,9 @@ const init: CommandSpec = {
       },
     };
     const nodeId = await engine.json<string>("POST", "/swarm/init", request).catch(addressHint);
-    say(cli, `Swarm initialized: current node (${nodeId}) is now a manager.\n`);
+    printLine(cli, `Swarm initialized: current node (${nodeId}) is now a manager.\n`);
     await sayJoinCommand(cli, nodeId, "worker");
-    say(
+    printLine(
       cli,
       "To add a manager to this swarm, run 'docker swarm join-token manager' and follow the instructions.",
     );
@@ -177,7 +177,7 @@ const join: CommandSpec = {
     });
     const info = await engine.json<InfoJson>("GET", "/info");
     const role = info.Swarm?.ControlAvailable === true ? "manager" : "worker";
-    say(cli, `This node joined a swarm as a ${role}.`);
+    printLine(cli, `This node joined a swarm as a ${role}.`);
     return 0;
   },
 };
@@ -202,10 +202,10 @@ const joinToken: CommandSpec = {
         worker: role === "worker",
         manager: role === "manager",
       });
-      if (!flags.on("quiet")) say(cli, `Successfully rotated ${role} join token.\n`);
+      if (!flags.on("quiet")) printLine(cli, `Successfully rotated ${role} join token.\n`);
     }
     if (flags.on("quiet")) {
-      say(cli, tokenOf(await engine.json<SwarmJson>("GET", "/swarm"), role));
+      printLine(cli, tokenOf(await engine.json<SwarmJson>("GET", "/swarm"), role));
       return 0;
     }
     const info = await engine.json<InfoJson>("GET", "/info");
@@ -231,7 +231,7 @@ const leave: CommandSpec = {
     await cli
       .engine()
       .json("POST", "/swarm/leave", { query: { force: flags.on("force") ? "1" : null } });
-    say(cli, "Node left the swarm.");
+    printLine(cli, "Node left the swarm.");
     return 0;
   },
 };
@@ -268,7 +268,7 @@ const update: CommandSpec = {
     }
     if (flags.has("autolock")) spec.EncryptionConfig = { AutoLockManagers: flags.on("autolock") };
     await postSpec(cli, swarm, spec, { worker: false, manager: false });
-    say(cli, "Swarm updated.");
+    printLine(cli, "Swarm updated.");
     if (flags.on("autolock") && !wasLocked) await sayUnlockKey(cli);
     return 0;
   },
@@ -290,11 +290,11 @@ const unlockKey: CommandSpec = {
         throw failure("invalid", "cannot rotate because autolock is not turned on");
       }
       await postSpec(cli, swarm, swarm.Spec, { worker: false, manager: false, unlockKey: true });
-      if (!flags.on("quiet")) say(cli, "Successfully rotated manager unlock key.\n");
+      if (!flags.on("quiet")) printLine(cli, "Successfully rotated manager unlock key.\n");
     }
     const { UnlockKey } = await cli.engine().json<{ UnlockKey: string }>("GET", "/swarm/unlockkey");
     if (UnlockKey === "") throw failure("not-found", "no unlock key is set");
-    if (flags.on("quiet")) say(cli, UnlockKey);
+    if (flags.on("quiet")) printLine(cli, UnlockKey);
     else cli.out.write(unlockText(UnlockKey));
     return 0;
   },
@@ -376,8 +376,8 @@ async function sayJoinCommand(cli: Cli, nodeId: string, role: "worker" | "manage
   const node = await cli.engine().json<NodeJson>("GET", `/nodes/${nodeId}`);
   const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
   if (!node.ManagerStatus) return;
-  say(cli, `To add a ${role} to this swarm, run the following command:\n`);
-  say(
+  printLine(cli, `To add a ${role} to this swarm, run the following command:\n`);
+  printLine(
     cli,
     `    docker swarm join --token ${tokenOf(swarm, role)} ${node.ManagerStatus.Addr ?? ""}\n`,
   );

@@ -3,7 +3,7 @@
 import { errorMessage } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { filterMap, timestamp } from "../../specs/values.ts";
-import { say, sayLines, warn } from "../cli.ts";
+import { printLine, printLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { escapeValues } from "../output/escape.ts";
@@ -67,9 +67,9 @@ const version: CommandSpec = {
       problem = error;
     }
     const format = flags.text("format");
-    if (format === "json") say(cli, goJson({ Client: client, Server: server }));
+    if (format === "json") printLine(cli, goJson({ Client: client, Server: server }));
     else if (format !== null)
-      sayLines(cli, parseTemplate(format)({ Client: client, Server: server }));
+      printLines(cli, parseTemplate(format)({ Client: client, Server: server }));
     else {
       const lines = [
         ["Client: Shoal"],
@@ -97,8 +97,8 @@ const info: CommandSpec = {
   run: async ({ cli, flags }) => {
     const value = await cli.engine().json<InfoJson>("GET", "/info");
     const format = flags.text("format");
-    if (format === "json") say(cli, goJson(value));
-    else if (format !== null) sayLines(cli, parseTemplate(format)(value));
+    if (format === "json") printLine(cli, goJson(value));
+    else if (format !== null) printLines(cli, parseTemplate(format)(value));
     else cli.out.write(infoText(escapeValues(value)));
     return 0;
   },
@@ -129,9 +129,9 @@ const events: CommandSpec = {
     });
     try {
       for await (const event of readJsonLines<EventJson>(source)) {
-        if (format === "json") say(cli, goJson(event));
-        else if (template === null) say(cli, eventLine(event));
-        else sayLines(cli, template(event));
+        if (format === "json") printLine(cli, goJson(event));
+        else if (template === null) printLine(cli, eventLine(event));
+        else printLines(cli, template(event));
       }
     } catch (error) {
       if (!cli.signal.aborted) throw error;

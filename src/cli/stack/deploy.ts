@@ -4,7 +4,7 @@ import { type DeployClient, Deployment } from "../../deploy/deployment.ts";
 import { failure } from "../../lib/errors.ts";
 import { toDesiredStack } from "../../specs/stack/desired-stack.ts";
 import type { Stack } from "../../specs/stack/stack.ts";
-import { type Cli, say, warn } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import { DaemonError } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
@@ -32,7 +32,7 @@ export async function deployStack(
         .json(method, path, { ...request, headers: credentials.get(withoutDigest(image)) ?? {} }),
     getStatus: (error) => (error instanceof DaemonError ? error.status : null),
     createError: (message, cause) => failure("invalid", message, cause),
-    progress: (message) => say(cli, message),
+    progress: (message) => printLine(cli, message),
     warn: (message) => warn(cli, escapeLine(message)),
   };
   const deployment = new Deployment(client, desired, options);

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../../specs/stack/stack.ts";
-import { type Cli, say } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { progressOf, type ServiceProgress } from "./progress.ts";
@@ -27,7 +27,7 @@ export async function waitForStack(
   for (;;) {
     const all = await look(cli, stack);
     for (const { name, text } of all) {
-      if (!quiet && shown.get(name) !== text) say(cli, `${name}: ${text}`);
+      if (!quiet && shown.get(name) !== text) printLine(cli, `${name}: ${text}`);
       shown.set(name, text);
     }
     const failed = all.filter(({ state }) => state === "failed");
@@ -37,7 +37,7 @@ export async function waitForStack(
     const open = all.filter(({ state }) => state === "open");
     doneAt = open.length > 0 ? null : (doneAt ?? cli.now());
     if (doneAt !== null && cli.now() - doneAt >= stableMs) {
-      if (!quiet) say(cli, `Stack ${stack} converged`);
+      if (!quiet) printLine(cli, `Stack ${stack} converged`);
       return;
     }
     if (cli.now() >= until) {
