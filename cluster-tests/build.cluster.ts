@@ -223,7 +223,7 @@ test("a client that goes away ends its build; so does the end of the daemon", as
   (await begin()).kill("SIGINT");
   await until("the build to be gone", clean);
   const Dockerfile = "FROM busybox\nRUN echo begun; sleep 600\n";
-  await runClientBuild(node.socket, { files: { Dockerfile }, leavesAt: "begun" });
+  await runClientBuild(node.socket, { files: { Dockerfile }, disconnectsAt: "begun" });
   await until("the build to be gone", clean);
   await begin();
   await node.stop("KILL");

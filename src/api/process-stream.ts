@@ -1,7 +1,7 @@
 /** Connects a client's connection to the standard streams of a container or exec process. */
 import { pipeline, Transform, type Writable } from "node:stream";
 import { finished } from "node:stream/promises";
-import type { ProgramStream } from "../backend/containers.ts";
+import type { ProcessStream } from "../backend/containers.ts";
 import { detachFilter } from "./detach-keys.ts";
 import { frame } from "./logs.ts";
 import type { ClientStream } from "./upgrades.ts";
@@ -60,7 +60,7 @@ export function withoutFrames(output: Writable): Writable {
  * `framed` is true, terminal output is wrapped in Docker's frames.
  */
 export async function connectStreams(
-  { terminal, stream, untilRecorded }: ProgramStream,
+  { terminal, stream, untilRecorded }: ProcessStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,

@@ -8,7 +8,7 @@ import {
 } from "node:http";
 import type { Duplex } from "node:stream";
 import type { Operation } from "../backend/requests.ts";
-import type { ElsewhereBackend, PlaceOfContainer } from "../backend/services.ts";
+import type { ContainerLocation, TaskContainerLocator } from "../backend/services.ts";
 import { failure } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 
@@ -17,13 +17,13 @@ const execsMax = 10_000;
 /** Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which this server has already handled. */
 const unforwardedHeaders = ["connection", "keep-alive", "transfer-encoding", "upgrade", "expect"];
 
-type Node = NonNullable<PlaceOfContainer["node"]>;
+type Node = NonNullable<ContainerLocation["node"]>;
 
 export class TaskContainerProxy {
-  readonly #backend: ElsewhereBackend;
+  readonly #backend: TaskContainerLocator;
   readonly #execs = new Map<string, Node>();
 
-  constructor(backend: ElsewhereBackend) {
+  constructor(backend: TaskContainerLocator) {
     this.#backend = backend;
   }
 

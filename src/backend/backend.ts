@@ -9,12 +9,12 @@ import type { ImageBackend } from "./images.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend } from "./nodes.ts";
 import type { RegistryBackend } from "./registry.ts";
-import type { FileBackend } from "./secrets.ts";
+import type { SecretBackend } from "./secrets.ts";
 import type {
-  ElsewhereBackend,
   PlacementBackend,
   ServiceBackend,
   TaskBackend,
+  TaskContainerLocator,
 } from "./services.ts";
 import type { SwarmBackend } from "./swarm.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
@@ -32,13 +32,13 @@ export interface Backend {
   readonly placement: PlacementBackend;
   readonly tasks: TaskBackend;
   readonly networks: NetworkBackend;
-  readonly secrets: FileBackend;
-  readonly configs: FileBackend;
+  readonly secrets: SecretBackend;
+  readonly configs: SecretBackend;
   readonly images: ImageBackend;
   readonly registry: RegistryBackend;
   readonly builds: BuildBackend;
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
-  readonly elsewhere: ElsewhereBackend;
+  readonly elsewhere: TaskContainerLocator;
   readonly dashboard: DashboardBackend;
 }

@@ -1,4 +1,4 @@
-/** The contract of the Engine API with this node's containers. engine/ implements it. */
+/** The backend interface for this node's containers. It is implemented in src/engine. */
 import type { Duplex } from "node:stream";
 import type { Container } from "../model/container.ts";
 import type { ContainerRestart, EndpointConfig, HostConfig } from "../model/host-config.ts";
@@ -7,16 +7,22 @@ import type { Limits } from "../model/resources.ts";
 import type { ContainerSpec, TaskSpec } from "../model/task.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
-/** Character cells. */
+/** A terminal size, in character cells. */
 export interface TerminalSize {
   readonly rows: number;
   readonly columns: number;
 }
-/** A program's streams: its output comes out, in docker's frames unless it has a terminal; what goes in is its stdin. */
-export interface ProgramStream {
+/**
+ * The standard streams of a process. Writes to `stream` go to stdin. Reads return the output, which
+ * is in Docker's frames unless the process has a terminal.
+ */
+export interface ProcessStream {
   readonly terminal: boolean;
   readonly stream: Duplex;
-  /** Call it after the output has ended. If the program has exited, it resolves once the exit is recorded. */
+  /**
+   * Call this after the output has ended. If the process has exited, it resolves once the exit is
+   * recorded.
+   */
   readonly untilRecorded?: () => Promise<void>;
 }
 export interface AttachRequest {
@@ -25,18 +31,18 @@ export interface AttachRequest {
   readonly stderr: boolean;
 }
 export interface ExecRequest extends AttachRequest {
-  /** Program and arguments. */
+  /** The executable and its arguments. */
   readonly command: readonly string[];
   readonly terminal: boolean;
   readonly size: TerminalSize | null;
-  /** Over the container's. */
+  /** Variables that are added to or override the container's environment. */
   readonly env: readonly string[];
-  /** Empty: the container's. */
+  /** If empty, the container's setting is used. */
   readonly workingDir: string;
-  /** Empty: the container's. */
+  /** If empty, the container's setting is used. */
   readonly user: string;
   readonly privileged: boolean;
-  /** As docker writes them: `ctrl-p,ctrl-q`; empty: those. */
+  /** The detach sequence in Docker's syntax. If empty, the default is `ctrl-p,ctrl-q`. */
   readonly detachKeys: string;
 }
 export interface Exec {
@@ -45,35 +51,38 @@ export interface Exec {
   readonly request: ExecRequest;
   readonly state: "created" | "running" | "exited";
   readonly pid: number;
-  /** Null until it has ended. */
+  /** Null until the process has exited. */
   readonly exitCode: number | null;
-  /** The program never ran. */
+  /** Set if the process could not be started. */
   readonly startFailed?: true;
 }
 
-/** A container as `docker run` and `docker create` ask for it. */
+/** A request to create a container, from `docker run` or `docker create`. */
 export interface CreateRequest {
-  /** Empty: a random one. */
+  /** If empty, a random name is generated. */
   readonly name: string;
-  /** `OS/ARCHITECTURE`; null: the node's. */
+  /** The platform as `OS/ARCHITECTURE`, or null for the node's platform. */
   readonly platform: string | null;
   readonly spec: ContainerSpec;
   readonly limits: Limits;
-  /** Null: the daemon's default. */
+  /** Null selects the daemon's default log driver. */
   readonly logDriver: TaskSpec["logDriver"];
-  /** Its endpoints name networks as the user does: `networkId` is empty until the network is found. */
+  /**
+   * The endpoints refer to networks as the user specified them. `networkId` is empty until the
+   * network is resolved.
+   */
   readonly host: HostConfig;
 }
 export interface NetworkName {
   readonly id: string;
   readonly name: string;
 }
-/** References are an id, a unique id prefix or a name. */
+/** A reference is a container ID, a unique ID prefix or a name. */
 export interface ContainerBackend {
   list(): Promise<readonly Container[]>;
   get(reference: string): Promise<Container>;
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
-  /** `ps` of its processes: docker's titles and rows. */
+  /** Returns the `ps` output for the container's processes, as column titles and rows. */
   top(
     reference: string,
     psArguments: string,
@@ -84,37 +93,37 @@ export interface ContainerBackend {
   readonly execs: ExecBackend;
   readonly control: ContainerControl;
   readonly files: ContainerFiles;
-  /** Makes an image of it; answers the image's id. */
+  /** Creates an image from the container and returns the image ID. */
   commit(reference: string, request: CommitRequest): Promise<string>;
 }
 
 export interface CommitRequest {
-  /** Name of the image; null: none. */
+  /** The name of the new image, or null to leave it untagged. */
   readonly reference: string | null;
   readonly comment: string;
   readonly author: string;
-  /** True: it is held while its files are read. */
+  /** Whether to pause the container while its files are read. */
   readonly pause: boolean;
-  /** Instructions of a Dockerfile that change no file. */
+  /** Dockerfile instructions that change only the image configuration. */
   readonly changes: readonly string[];
-  /** Over the container's own; null: nothing. */
+  /** Overrides for the container's configuration, or null. */
   readonly config: ImageConfig | null;
 }
 
 export interface PathStatus {
   readonly name: string;
   readonly size: number;
-  /** As stat(2) has it. */
+  /** The stat(2) mode. */
   readonly mode: number;
   readonly modifiedMs: number;
-  /** Of a symbolic link. */
+  /** The target, if the path is a symlink. */
   readonly linkTarget: string;
 }
 export interface CopiedFile {
   readonly status: PathStatus;
-  /** A tar in which the last part of the path is the name. */
+  /** A tar archive whose top-level entry is named after the last component of the path. */
   readonly archive: AsyncIterable<Uint8Array>;
-  /** Call it in any case, read or not. */
+  /** Must always be called, even if the archive was not read. */
   close(): Promise<void>;
 }
 export interface FileChange {
@@ -122,63 +131,75 @@ export interface FileChange {
   readonly kind: "modified" | "added" | "deleted";
 }
 export interface ExtractOptions {
-  /** Gives the files to the container's user, if it has one, instead of the owners in the archive. */
+  /**
+   * Makes the container's user, if it has one, the owner of the files instead of the owners in the
+   * archive.
+   */
   readonly ownedByUser: boolean;
   /** Allows a file to replace an empty directory, and a directory to replace a file. */
   readonly replacesOtherTypes: boolean;
 }
-/** Files of a container, whether it runs or not. A link at the end of a path is not followed. */
+/**
+ * Access to the files of a running or stopped container. A symlink in the last path component is
+ * not followed.
+ */
 export interface ContainerFiles {
   status(reference: string, path: string): Promise<PathStatus>;
   read(reference: string, path: string): Promise<CopiedFile>;
-  /** Unpacks a tar in the directory `path`. */
+  /** Extracts a tar archive into the directory `path`. */
   write(
     reference: string,
     path: string,
     archive: AsyncIterable<Uint8Array>,
     options: ExtractOptions,
   ): Promise<void>;
-  /** The whole root as a tar. */
+  /** Returns the entire root filesystem as a tar archive. */
   export(reference: string): Promise<AsyncIterable<Uint8Array>>;
-  /** Bytes that it has written, and those of its whole root. */
+  /** Returns the sizes of the writable layer and of the entire root filesystem, in bytes. */
   sizes(reference: string): Promise<{ readonly written: number; readonly root: number }>;
-  /** Changes compared with its image. */
+  /** Lists the files that differ from the container's image. */
   changes(reference: string): Promise<readonly FileChange[]>;
 }
 
 export interface StopRequest {
-  /** Null: the container's own. */
+  /** Null selects the container's stop signal. */
   readonly signal: string | null;
-  /** How long it may take before it is killed. Null: the container's own; below 0: as long as it takes. */
+  /**
+   * How long to wait before the container is killed. Null selects the container's stop timeout, and
+   * a negative value waits indefinitely.
+   */
   readonly timeoutSeconds: number | null;
 }
-export interface ContainerEnd {
+export interface ContainerExitResult {
   readonly exitCode: number;
-  /** Why it could not run; empty otherwise. */
+  /** The reason why the container could not run, or "". */
   readonly error: string;
 }
-/** Resource limits and restart policy of a container; null stays as it is. Sizes in bytes, times in microseconds. */
+/**
+ * An update to a container's resource limits and restart policy. Null and absent fields are left
+ * unchanged. Sizes are in bytes and times in microseconds.
+ */
 export interface ResourceChange {
   readonly memoryBytes: number | null;
   readonly memoryReservationBytes: number | null;
-  /** Memory and swap together; -1: no limit. */
+  /** The limit for memory plus swap, or -1 for unlimited. */
   readonly memorySwapBytes: number | null;
   readonly nanoCpus: number | null;
   readonly cpuShares: number | null;
   readonly cpuQuota: number | null;
   readonly cpuPeriod: number | null;
   readonly cpus: string | null;
-  /** -1: no limit. */
+  /** The maximum number of processes, or -1 for unlimited. */
   readonly pids: number | null;
-  /** As `cpus`, for memory. Absent, as all below: as it is. */
+  /** The allowed NUMA memory nodes, in the same list format as `cpus`. */
   readonly memoryNodes?: string | null;
   readonly cpuRealtimePeriod?: number | null;
   readonly cpuRealtimeRuntime?: number | null;
-  /** 10 to 1000. */
+  /** The block I/O weight, from 10 to 1000. */
   readonly blockWeight?: number | null;
   readonly restart?: ContainerRestart | null;
 }
-/** Resource usage of a container; counters count from its start. */
+/** The resource usage of a container. Counters are cumulative since the container started. */
 export interface ContainerUsage {
   readonly readAtMs: number;
   readonly cpu: {
@@ -189,14 +210,14 @@ export interface ContainerUsage {
     readonly periods: number;
     readonly throttledPeriods: number;
   };
-  /** Time of all processors of the machine together. */
+  /** The total CPU time of the host, summed over all CPUs. */
   readonly systemCpuNs: number;
   readonly onlineCpus: number;
   readonly memory: {
     readonly usageBytes: number;
     readonly inactiveFileBytes: number;
     readonly limitBytes: number;
-    /** The kernel's `memory.stat`. Absent: unknown. */
+    /** The contents of the cgroup's `memory.stat`, if available. */
     readonly details?: Readonly<Record<string, number>>;
   };
   readonly pids: { readonly current: number; readonly limit: number | null };
@@ -218,21 +239,35 @@ export interface ContainerUsage {
     readonly txDropped: number;
   }[];
 }
-/** Operations of users on a container. One that was done already is no error: the result is false. */
+/**
+ * The user operations on a container. `start` and `stop` return false if the container is already
+ * in the requested state.
+ */
 export interface ContainerControl {
-  /** Makes a container that has not started. Throws ShoalError in docker's words; then nothing is left of it. */
+  /**
+   * Creates a container without starting it. On failure, it throws ShoalError with Docker's message
+   * and leaves nothing behind.
+   */
   create(
     request: CreateRequest,
   ): Promise<{ readonly id: string; readonly warnings: readonly string[] }>;
-  /** Connects the container to one more network, at once when it runs. `endpoint.networkId` is known. */
+  /**
+   * Connects the container to an additional network. If the container is running, this takes effect
+   * immediately.
+   */
   connect(reference: string, endpoint: EndpointConfig): Promise<void>;
-  /** With `force`, a container that is not there is fine. */
+  /**
+   * Disconnects the container from a network. With `force`, a missing container is not an error.
+   */
   disconnect(reference: string, network: NetworkName, force: boolean): Promise<void>;
   start(reference: string): Promise<boolean>;
-  stop(reference: string, how: StopRequest): Promise<boolean>;
-  /** A task's container is stopped, and its service starts the next one. */
-  restart(reference: string, how: StopRequest): Promise<void>;
-  /** Empty: SIGKILL. */
+  stop(reference: string, request: StopRequest): Promise<boolean>;
+  /**
+   * Restarts a container. The container of a task is only stopped, and its service starts a
+   * replacement.
+   */
+  restart(reference: string, request: StopRequest): Promise<void>;
+  /** Sends a signal to the container. An empty `signal` means SIGKILL. */
   kill(reference: string, signal: string): Promise<void>;
   pause(reference: string): Promise<void>;
   unpause(reference: string): Promise<void>;
@@ -240,35 +275,37 @@ export interface ContainerControl {
     reference: string,
     condition: "not-running" | "next-exit" | "removed",
     signal: AbortSignal,
-  ): Promise<ContainerEnd>;
+  ): Promise<ContainerExitResult>;
   rename(reference: string, name: string): Promise<void>;
-  /** Answers docker's warnings of what this machine cannot limit. */
+  /**
+   * Applies the change, and returns Docker's warnings for limits that this host does not support.
+   */
   update(reference: string, change: ResourceChange): Promise<readonly string[]>;
   remove(
     reference: string,
     options: { readonly force: boolean; readonly volumes: boolean },
   ): Promise<void>;
-  /** Takes away a `--link` of the default network; `path` is CONTAINER/ALIAS. */
+  /** Removes a `--link` on the default network. `path` is CONTAINER/ALIAS. */
   unlink(path: string): Promise<void>;
-  /** Null: it does not run. */
+  /** Returns null if the container is not running. */
   usage(reference: string): Promise<ContainerUsage | null>;
-  attach(reference: string, request: AttachRequest): Promise<ProgramStream>;
-  /** Its client has gone by its detach keys. */
+  attach(reference: string, request: AttachRequest): Promise<ProcessStream>;
+  /** Reports that a client detached from the container with the detach keys. */
   detached(reference: string): void;
   resize(reference: string, size: TerminalSize): Promise<void>;
 }
 export interface ExecBackend {
-  /** Prepares a further program in a running container; answers its id. */
+  /** Creates an exec in a running container and returns its ID. */
   create(reference: string, request: ExecRequest): Promise<string>;
   get(id: string): Promise<Exec>;
-  /** Ids of those of a container that have not ended. */
+  /** Returns the IDs of the container's execs that have not exited. */
   activeIds(containerId: string): readonly string[];
-  /** Null: detached, nobody hears it. */
+  /** Starts an exec. If `attached` is null, it runs detached and the result is null. */
   start(
     id: string,
     attached: { readonly size: TerminalSize | null } | null,
-  ): Promise<ProgramStream | null>;
-  /** Its client has gone by its detach keys, and it runs on. */
+  ): Promise<ProcessStream | null>;
+  /** Reports that the client detached with the detach keys. The process keeps running. */
   detached(id: string): void;
   resize(id: string, size: TerminalSize): Promise<void>;
 }

@@ -4,15 +4,28 @@ import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
 export type RemovedImage = { readonly untagged: string } | { readonly deleted: string };
 export interface ImageBackend {
   list(): Promise<readonly Image[]>;
-  /** With a platform (`linux/arm64`), an image for another one is not found; so in all that follows. */
+  /**
+   * Returns an image. In this and the following methods, a `platform` such as `linux/arm64` makes
+   * images for other platforms count as not found.
+   */
   get(reference: string, platform?: string | null): Promise<Image>;
-  /** docker-archive or OCI layout, a tar of any compression that docker takes. Yields a line for each image: "Loaded image: NAME". Throws on a broken archive; nothing of it stays. */
+  /**
+   * Loads a docker-archive or OCI layout tar in any compression that Docker supports. Yields
+   * "Loaded image: NAME" for each image. If the archive is corrupt, it throws and keeps nothing
+   * from it.
+   */
   load(archive: AsyncIterable<Uint8Array>, platform?: string | null): AsyncIterable<string>;
-  /** An archive that every docker loads. Here and in `load`, `platform` may list several, separated by commas. */
+  /**
+   * Returns an archive that any Docker version can load. Here and in `load`, `platform` may be a
+   * comma-separated list.
+   */
   save(references: readonly string[], platform: string | null): AsyncIterable<Uint8Array>;
-  /** Newest step first. */
+  /** Returns the image's history, newest step first. */
   history(reference: string, platform: string | null): Promise<readonly ImageStep[]>;
-  /** A root file system tar. Answers the image id. `changes`: instructions of a Dockerfile that change no file. */
+  /**
+   * Imports a root filesystem tar archive and returns the image ID. `changes` are Dockerfile
+   * instructions that change only the image configuration.
+   */
   importRoot(
     archive: AsyncIterable<Uint8Array>,
     options: {
@@ -27,16 +40,16 @@ export interface ImageBackend {
     reference: string,
     options: {
       readonly force: boolean;
-      /** Parents without name go, too. */
+      /** Whether to also remove untagged parent images. */
       readonly prune: boolean;
       readonly platform?: string | null;
     },
   ): Promise<readonly RemovedImage[]>;
-  /** Removes the images that fit and that no container and no other image needs. */
+  /** Removes the images that match `fits` and are not used by a container or another image. */
   prune(options: {
     readonly danglingOnly: boolean;
     readonly fits: (image: Image) => boolean;
   }): Promise<{ readonly removed: readonly RemovedImage[]; readonly reclaimedBytes: number }>;
-  /** By image id. */
+  /** Returns the usage of each image, keyed by image ID. */
   usage(): Promise<ReadonlyMap<string, ImageUsage>>;
 }

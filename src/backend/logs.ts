@@ -1,24 +1,24 @@
-/** The log query and the log line that containers, tasks and services share. */
+/** The log query and log line types that are shared by containers, tasks and services. */
 
 export interface TaskLogLine {
   readonly taskId: string;
   readonly serviceId: string;
   readonly nodeId: string;
   readonly stream: "stdout" | "stderr";
-  /** RFC 3339 with nanoseconds. */
+  /** The timestamp in RFC 3339 format with nanoseconds. */
   readonly time: string;
-  /** As written, with its line end. */
+  /** The raw line, including its line terminator. */
   readonly line: Uint8Array;
-  /** The tag, labels and variables that the log options select; absent: none. */
+  /** The tag, labels and environment variables selected by the log options, if any. */
   readonly attributes?: Readonly<Record<string, string>> | undefined;
 }
 export interface LogsQuery {
   readonly follow: boolean;
   readonly stdout: boolean;
   readonly stderr: boolean;
-  /** -1: all. */
+  /** The number of most recent lines to return, or -1 for all. */
   readonly tail: number;
-  /** Unix nanoseconds; null: from the start. */
+  /** The start time in Unix nanoseconds, or null to read from the beginning. */
   readonly sinceNs: bigint | null;
   readonly untilNs: bigint | null;
   readonly signal: AbortSignal;

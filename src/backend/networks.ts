@@ -2,36 +2,42 @@
 import type { Ipv4 } from "../lib/ipv4.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../model/network.ts";
 
-/** A network that exists on this node alone: `bridge`, `host`, `none`, and those that users make. */
+/** A node-local network: `bridge`, `host`, `none`, or one that a user created. */
 export interface LocalNetwork {
   readonly id: string;
   readonly name: string;
   readonly driver: string;
   readonly createdAtMs: number;
-  /** Null where there are no addresses to give. */
+  /** Null if the network does not allocate addresses. */
   readonly subnet: { readonly block: string; readonly gateway: string } | null;
-  /** Absent: it has IPv4 alone. */
+  /** Absent if the network is IPv4-only. */
   readonly ipv6?: { readonly subnet: string; readonly gateway: string };
-  /** The range that a predefined network allocates addresses from. Absent or null: its whole subnet. */
+  /**
+   * The range from which a predefined network allocates addresses. If absent or null, the whole
+   * subnet is used.
+   */
   readonly addressRange?: string | null;
-  /** As its user asked for it. Absent: predefined. */
+  /** The spec with which the user created the network. Absent for predefined networks. */
   readonly asked?: LocalNetworkSpec;
-  /** Of a predefined one, as docker tells them. */
+  /** The options that Docker reports for a predefined network. */
   readonly driverOptions?: Readonly<Record<string, string>>;
 }
-/** One check of `shoal network doctor`. */
+/** The result of one check by `shoal network doctor`. */
 export interface NetworkFinding {
   readonly node: string;
-  /** Null: it is about one node. */
+  /** The other node, or null if the check involves only one node. */
   readonly peer: string | null;
   readonly check: string;
-  /** Null: nothing is wrong. */
+  /** Null if the check passed. */
   readonly problem: { readonly what: string; readonly advice: string } | null;
 }
 export interface NetworkBackend {
-  /** Default driver options of new bridge networks. */
+  /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions?: Readonly<Record<string, string>>;
-  /** Swarm networks: all on a manager; on a worker those that its tasks use. */
+  /**
+   * Lists swarm networks. A manager returns all of them, and a worker returns those that its tasks
+   * use.
+   */
   list(): Promise<readonly Network[]>;
   local(): Promise<readonly LocalNetwork[]>;
   get(reference: string): Promise<Network | LocalNetwork>;
@@ -41,6 +47,9 @@ export interface NetworkBackend {
   remove(reference: string): Promise<void>;
   /** Returns the IPv4 addresses that the swarm has allocated on a network. Null on a worker, and for a local network. */
   usedAddresses(networkId: string): Promise<readonly Ipv4[] | null>;
-  /** Checks of the ways between all nodes; asked of managers. `reference`: a network of the swarm; null: all. */
+  /**
+   * Checks connectivity between all nodes. Available only on managers. `reference` selects one
+   * swarm network, and null selects all.
+   */
   examine(reference: string | null): Promise<readonly NetworkFinding[]>;
 }

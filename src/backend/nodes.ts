@@ -7,22 +7,22 @@ export interface ManagerStatus {
   readonly reachability: "reachable" | "unreachable" | "unknown";
   readonly address: string;
 }
-/** The outcome of losing some nodes. */
+/** The predicted outcome of losing some nodes. */
 export interface LossForecast {
-  /** False: no manager could lead any more, and every task stays where it is. */
+  /** False if the managers would lose quorum, in which case no task is rescheduled. */
   readonly keepsMajority: boolean;
-  /** Tasks of those nodes. */
+  /** The tasks on the lost nodes. */
   readonly tasks: readonly {
-    /** `SERVICE.SLOT`. */
+    /** The task name as `SERVICE.SLOT`. */
     readonly name: string;
     readonly fromNodeId: string;
-    /** Null: nowhere. */
+    /** The node that would run the replacement, or null if it cannot be placed. */
     readonly toNodeId: string | null;
-    /** From the loss until it runs there. */
+    /** The time from the loss until the replacement runs. */
     readonly afterMs: number | null;
-    /** Why it runs nowhere; empty where it does. */
+    /** The reason why the task cannot be placed, or "". */
     readonly reason: string;
-    /** Volumes of the lost node that it had; it begins without their content. */
+    /** The task's volumes on the lost node. The replacement starts without their data. */
     readonly volumes: readonly string[];
   }[];
 }
@@ -30,13 +30,16 @@ export interface NodeBackend {
   list(): Promise<readonly Node[]>;
   get(reference: string): Promise<Node>;
   managers(): Promise<readonly ManagerStatus[]>;
-  /** How busy nodes are, by id; those that did not say are missing. */
+  /** Returns the load of each node, keyed by ID. Nodes that have not reported it are omitted. */
   loads(): Promise<ReadonlyMap<string, NodeLoad>>;
-  /** Tries it on a copy of the cluster's state. */
+  /** Simulates the loss of the given nodes on a copy of the cluster state. */
   forecast(lost: readonly string[], signal: AbortSignal): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
 }
 
-/** The API path for the CPU and memory usage of all nodes. Only the leader has it, so followers request it there. */
+/**
+ * The API path for the CPU and memory usage of all nodes. Only the leader has this data, so
+ * followers request it from the leader.
+ */
 export const nodeLoadsPath = "/shoal/v1/nodes/load";

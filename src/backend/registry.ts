@@ -1,4 +1,4 @@
-/** The contract of the Engine API with registries; a part of backend.ts. */
+/** The registry section of the backend interface (see backend.ts). */
 import type {
   Distribution,
   PullProgress,
@@ -7,24 +7,29 @@ import type {
   SearchResult,
 } from "../model/registry.ts";
 
-/** Credentials are null where nobody is named. */
+/** Null credentials mean anonymous access. */
 export interface RegistryBackend {
-  /** Yields docker's lines, the first once the image is found. */
+  /**
+   * Pulls an image and yields Docker's progress lines. The first line is yielded after the image
+   * has been resolved.
+   */
   pull(request: {
     readonly name: string;
-    /** A tag or a digest; null with a name that has neither: all tags. */
+    /** A tag or digest. If it is null and `name` includes neither, all tags are pulled. */
     readonly tag: string | null;
-    /** `linux/arm64`; null: this node's. */
+    /** The platform, such as `linux/arm64`. Null for this node's platform. */
     readonly platform: string | null;
     readonly credentials: RegistryCredentials | null;
     readonly signal: AbortSignal;
-    /** If set, the pull changes no name and passes the image ID to this function instead. */
+    /**
+     * If set, the pull does not update any tag and passes the image ID to this function instead.
+     */
     readonly withoutName?: (imageId: string) => void;
   }): AsyncIterable<PullProgress>;
-  /** Yields docker's lines, and what each tag then stands for. */
+  /** Pushes an image. Yields Docker's progress lines and the digest of each pushed tag. */
   push(request: {
     readonly name: string;
-    /** Null: all tags. */
+    /** Null pushes all tags. */
     readonly tag: string | null;
     readonly credentials: RegistryCredentials | null;
     readonly signal: AbortSignal;
@@ -35,9 +40,15 @@ export interface RegistryBackend {
     credentials: RegistryCredentials | null,
     signal: AbortSignal,
   ): Promise<Distribution>;
-  /** Downloads an HTTP or HTTPS URL through the daemon's proxies. Rejects "invalid" with the reason. */
+  /**
+   * Downloads an HTTP or HTTPS URL through the daemon's proxies. On failure, it rejects with
+   * ShoalError("invalid").
+   */
   download(url: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>;
-  /** Answers the token that the registry gives in place of the password, or "". */
+  /**
+   * Logs in and returns the identity token that replaces the password, or "" if the registry issues
+   * none.
+   */
   login(credentials: RegistryCredentials, signal: AbortSignal): Promise<string>;
   search(
     term: string,

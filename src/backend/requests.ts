@@ -1,8 +1,8 @@
-/** The description of an API request that access rules work with: its caller and its operation. */
+/** The attributes of an API request that access rules evaluate: its caller and its operation. */
 
 /** The origin of a request, as established by the listener that accepted it. */
 export type Caller =
-  /** A process that may open the daemon's unix socket. */
+  /** A process with permission to open the daemon's Unix socket. */
   | { readonly kind: "unix-socket" }
   /** A TCP client. `commonName` comes from its verified certificate, and is null without TLS. */
   | { readonly kind: "tcp"; readonly address: string; readonly commonName: string | null }

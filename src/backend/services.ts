@@ -4,22 +4,25 @@ import type { Service, ServiceSpec } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
-/** The place of a task's container in the swarm. */
-export interface PlaceOfContainer {
+/** The location of a task's container in the swarm. */
+export interface ContainerLocation {
   readonly containerId: string;
-  /** Null: this one. */
+  /** The node that runs the container, or null if it is this node. */
   readonly node: {
     readonly name: string;
-    /** A connection to that node's API, for requests that managers may send it. Throws naming the node. */
+    /**
+     * Opens a connection to the node's API for forwarded requests. Errors include the node's name.
+     */
     connect(): Promise<Duplex>;
   } | null;
 }
-export interface ElsewhereBackend {
+export interface TaskContainerLocator {
   /**
-   * Finds a task's container by its id, the beginning of one, its name, or `SERVICE.SLOT`. Null when this node knows the
-   * reference by itself, or is no manager, or when there is none. Throws when it fits several tasks, or a task without a container.
+   * Finds a task's container by ID, ID prefix, name or `SERVICE.SLOT`. Returns null if the
+   * reference resolves locally, if this node is not a manager, or if nothing matches. Throws if it
+   * matches several tasks or a task without a container.
    */
-  find(reference: string): Promise<PlaceOfContainer | null>;
+  find(reference: string): Promise<ContainerLocation | null>;
 }
 
 export interface ServiceCounts {
@@ -27,7 +30,7 @@ export interface ServiceCounts {
   readonly desired: number;
   readonly completed: number;
 }
-/** For `shoal service explain`. */
+/** The scheduling details of a task, for `shoal service explain`. */
 export interface TaskExplanation {
   readonly taskId: string;
   readonly taskName: string;
@@ -35,14 +38,17 @@ export interface TaskExplanation {
   readonly desired: string;
   readonly nodeId: string | null;
   readonly nodeName: string | null;
-  /** One sentence: why it is there, or what it waits for. */
+  /** One sentence that explains why the task is on its node, or what it is waiting for. */
   readonly reason: string;
   readonly sinceMs: number;
   readonly nodes: readonly {
     readonly nodeId: string;
     readonly nodeName: string;
     readonly fits: boolean;
-    /** Which filter refused, and why; or the rank. */
+    /**
+     * The filter that rejected the node, or null. `reason` explains the rejection or gives the
+     * node's rank.
+     */
     readonly filter: string | null;
     readonly reason: string;
   }[];
@@ -50,10 +56,10 @@ export interface TaskExplanation {
 export interface ServiceBackend {
   list(): Promise<readonly Service[]>;
   get(reference: string): Promise<Service>;
-  /** Per service id. */
+  /** Returns the task counts, keyed by service ID. */
   counts(serviceIds: readonly string[]): Promise<ReadonlyMap<string, ServiceCounts>>;
   create(spec: ServiceSpec): Promise<{ readonly id: string; readonly warnings: readonly string[] }>;
-  /** `spec` null with rollback: back to the previous one. */
+  /** Updates a service. For a rollback to the previous spec, `spec` is null. */
   update(
     reference: string,
     version: number,
@@ -66,43 +72,55 @@ export interface ServiceBackend {
   ): Promise<{ readonly warnings: readonly string[] }>;
   remove(reference: string): Promise<void>;
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
-  /** Each explanation is computed when it is read. */
+  /** Explanations are computed lazily during iteration. */
   explain(reference: string): Promise<Iterable<TaskExplanation>>;
 }
-/** Moves that would level the tasks of some services, and those under way. */
+/**
+ * The moves that would balance the tasks of some services across nodes, and the status of a
+ * rebalance in progress.
+ */
 export interface RebalanceView {
   readonly moves: readonly {
     readonly taskId: string;
-    /** `web.3`. */
+    /** The task name, such as `web.3`. */
     readonly taskName: string;
-    /** Names of nodes. */
+    /** `from` and `to` are node names. */
     readonly from: string;
     readonly to: string;
     readonly reason: string;
   }[];
-  /** Tasks that move at present. */
+  /** The number of tasks that are currently moving. */
   readonly moving: number;
-  /** The managers go on until no move is left. */
+  /** Whether a rebalance has been requested. The managers continue it until no moves remain. */
   readonly isAsked: boolean;
 }
-/** Where the tasks of a service would go. */
+/** The simulated placement of a service's tasks. */
 export interface TrialView {
   readonly nodes: readonly { readonly name: string; readonly tasks: number }[];
-  /** Tasks that would wait, by the reason. */
+  /** The number of tasks that would remain pending, grouped by reason. */
   readonly waiting: readonly { readonly tasks: number; readonly reason: string }[];
 }
 export interface PlacementBackend {
-  /** Places the tasks of a new service, and writes nothing. Throws what creating it would throw. */
+  /**
+   * Simulates the placement of a new service without changing any state. Throws the same errors as
+   * creating the service.
+   */
   tryService(spec: ServiceSpec): Promise<TrialView>;
-  /** Of all services when none is named. */
+  /** Plans a rebalance of the given services, or of all services if the list is empty. */
   rebalancePlan(services: readonly string[]): Promise<RebalanceView>;
-  /** Has the managers make these moves, and answers what they are. */
+  /** Starts a rebalance and returns the planned moves. */
   rebalance(services: readonly string[]): Promise<RebalanceView>;
 }
 export interface TaskBackend {
-  /** With `serviceId`, the tasks of other services may be left out. */
+  /**
+   * Lists tasks. `serviceId` is a hint that allows the implementation to omit the tasks of other
+   * services.
+   */
   list(serviceId?: string): Promise<readonly Task[]>;
-  /** Those of `tasks` that still are what their service wants, however it was changed since (swarmkit orchestrator.IsTaskDirty). */
+  /**
+   * Returns the tasks that still match the current spec of their service. See
+   * orchestrator.IsTaskDirty in swarmkit.
+   */
   upToDate(tasks: readonly Task[]): Promise<readonly Task[]>;
   get(reference: string): Promise<Task>;
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;

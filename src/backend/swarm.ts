@@ -3,7 +3,7 @@ import type { Cluster, ClusterSpec } from "../model/cluster.ts";
 import type { JoinToken, JoinTokenSpec } from "../model/join-token.ts";
 import type { Availability } from "../model/node.ts";
 
-/** As the command's user gave them; empty where not. */
+/** The addresses as the user specified them. Unspecified addresses are empty. */
 export interface AdvertisedAddresses {
   readonly listenAddress: string;
   readonly advertiseAddress: string;
@@ -16,7 +16,7 @@ export interface InitRequest extends AdvertisedAddresses {
   readonly availability: Availability;
   readonly addressPools: readonly string[];
   readonly subnetSize: number;
-  /** Fields of the spec that were given. */
+  /** The spec fields that the user specified. */
   readonly spec: Partial<ClusterSpec>;
 }
 export interface JoinSwarmRequest {
@@ -27,13 +27,16 @@ export interface JoinSwarmRequest {
   readonly joinToken: string;
   readonly availability: Availability;
 }
-/** The outcome of `--force-new-cluster` on this manager: the rows that stay, and the managers that would be none any more. */
+/**
+ * A preview of `--force-new-cluster` on this manager: the objects that would be kept and the
+ * managers that would be demoted.
+ */
 export interface RecoveryPreview {
-  /** Of the last entry in this manager's log. */
+  /** The index of the last entry in this manager's Raft log. */
   readonly lastIndex: number;
-  /** When a row was last changed, as far as this manager knows. */
+  /** The time of the most recent change that this manager knows about. */
   readonly changedAtMs: number;
-  /** A majority lives: nothing has to be recovered. */
+  /** True if the managers still have quorum, so that no recovery is needed. */
   readonly hasLeader: boolean;
   readonly counts: Readonly<
     Record<"nodes" | "services" | "networks" | "secrets" | "configs", number>
@@ -42,16 +45,16 @@ export interface RecoveryPreview {
     readonly nodeId: string;
     readonly hostname: string;
     readonly address: string;
-    /** Something listens there. */
+    /** Whether the address accepts connections. */
     readonly answers: boolean;
   }[];
 }
 export interface SwarmBackend {
-  /** Answers the id of this node. */
+  /** Creates a swarm and returns this node's ID. */
   init(request: InitRequest): Promise<string>;
   join(request: JoinSwarmRequest): Promise<void>;
   leave(force: boolean): Promise<void>;
-  /** Refused with docker's "This node is not a swarm manager. …" where it is none. */
+  /** Throws Docker's "This node is not a swarm manager" error on other nodes. */
   inspect(): Promise<Cluster>;
   update(
     version: number,
@@ -61,14 +64,14 @@ export interface SwarmBackend {
       readonly managerToken: boolean;
       readonly unlockKey: boolean;
     },
-    /** A root certificate and its key, as PEM; empty texts where none is given. */
+    /** A root certificate and its key in PEM format. Both are empty if none was specified. */
     root: { readonly certificatePem: string; readonly keyPem: string },
   ): Promise<void>;
-  /** Answered also by a manager that has lost the others. */
+  /** Works even if this manager has lost quorum. */
   recoveryPreview(): Promise<RecoveryPreview>;
-  /** All rows with the swarm's keys and secrets, in the clear. */
+  /** Returns all rows, including the swarm's keys and secrets, unencrypted. */
   backup(): Promise<Uint8Array>;
-  /** Takes such a backup up on this node, which must be in no swarm. Answers the id of the node. */
+  /** Restores a backup on this node, which must not be part of a swarm. Returns the node's ID. */
   restore(backup: AsyncIterable<Uint8Array>, addresses: AdvertisedAddresses): Promise<string>;
   joinTokens(): Promise<readonly JoinToken[]>;
   createJoinToken(spec: JoinTokenSpec): Promise<JoinToken>;

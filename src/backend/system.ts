@@ -6,9 +6,9 @@ import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 
 export interface DashboardBackend {
-  /** An address that signs one browser in, once. Throws where there is no dashboard. */
+  /** Returns a single-use sign-in URL. Throws if the dashboard is not enabled. */
   link(): Promise<string>;
-  /** Ends every sign-in and unused link, on all managers. */
+  /** Revokes all sign-ins and unused links on all managers. */
   signOutAll(): Promise<void>;
 }
 
@@ -18,19 +18,21 @@ export interface LocalSwarm {
   readonly nodeId: string;
   readonly nodeAddress: string;
   readonly error: string;
-  /** This node is a manager. */
+  /** Whether this node is a manager. */
   readonly controlAvailable: boolean;
   readonly managers: readonly { readonly nodeId: string; readonly address: string }[];
-  /** Counted on managers; 0 on workers. */
+  /** The node and manager counts are 0 on workers. */
   readonly nodeCount: number;
   readonly managerCount: number;
-  /** On managers that can be asked; null otherwise. */
+  /** Null unless this node is a manager that can serve requests. */
   readonly cluster: Cluster | null;
-  /** Sentences for the warnings of `docker info`. */
+  /** The swarm-related warnings for `docker info`. */
   readonly warnings: readonly string[];
 }
 export interface SystemInfo {
-  /** The configured addresses of `host-gateway`. Absent or empty: the default address. */
+  /**
+   * The configured addresses of `host-gateway`. If absent or empty, the default address is used.
+   */
   readonly hostGatewayIps?: readonly string[];
   readonly id: string;
   readonly hostname: string;
@@ -42,44 +44,47 @@ export interface SystemInfo {
   readonly operatingSystem: string;
   readonly architecture: string;
   readonly cpus: number;
-  /** Their numbers as the kernel lists them: `0-3,8`. */
+  /** The available CPUs in the kernel's list format, such as `0-3,8`. */
   readonly processors: string;
-  /** As `processors`, of its memory. */
+  /** The available NUMA memory nodes, in the same format as `processors`. */
   readonly memoryNodes: string;
   readonly memoryBytes: number;
-  /** Of the data root's file system, in docker's word: `extfs`. */
+  /** Docker's name for the data root's filesystem type, such as `extfs`. */
   readonly fileSystem: string;
   readonly dataRoot: string;
   readonly cgroupVersion: "1" | "2";
   readonly cgroups: CgroupSupport;
   readonly ipv4Forwarding: boolean;
-  /** Containers get the default AppArmor profile. */
+  /** Whether containers run with the default AppArmor profile. */
   readonly appArmor: boolean;
   /** Whether the data root's file system reports the types of directory entries; null if this could not be checked. */
   readonly supportsDType: boolean | null;
   readonly storageDriver: string;
   readonly labels: readonly string[];
   readonly genericResources: readonly GenericResource[];
-  /** Of containers that name none. */
+  /** The default log driver. */
   readonly logDriver: string;
-  /** URLs, asked before Docker Hub. */
+  /** The URLs of mirrors that are tried before Docker Hub. */
   readonly registryMirrors: readonly string[];
-  /** `host`, `host:port` or CIDR. */
+  /** Each entry is `host`, `host:port` or a CIDR block. */
   readonly insecureRegistries: readonly string[];
   /** The URLs may contain credentials. */
   readonly proxies: Proxies;
   readonly debug: boolean;
   readonly startedAtMs: number;
-  /** Of the native core; null while it is not connected. */
+  /** The version of shoal-core, or null while it is not connected. */
   readonly coreVersion: string | null;
   /** Warnings about dangerous settings; each begins with "WARNING: ". */
   readonly warnings: readonly string[];
 }
 export interface SystemBackend {
   info(): Promise<SystemInfo>;
-  /** Cheap: read for every ping. */
+  /** Must be cheap, because it is called for every ping. */
   swarm(): LocalSwarm;
-  /** Past events since `sinceNs` that are still held, then live ones until `untilNs` or `signal`. */
+  /**
+   * Yields the retained events since `sinceNs`, then live events until `untilNs` is reached or
+   * `signal` is aborted.
+   */
   events(query: {
     readonly sinceNs: bigint | null;
     readonly untilNs: bigint | null;

@@ -1,18 +1,21 @@
 /** The backend contract for volumes. */
 import type { Volume, VolumeSpec } from "../model/volume.ts";
 
-/** Volumes of this node; they are named in full. */
+/** The operations on this node's volumes. Volumes are referenced by their full name. */
 export interface VolumeBackend {
   list(): Promise<readonly Volume[]>;
   get(name: string): Promise<Volume>;
-  /** One of that name that is there already is answered as it is. Without a name it gets one. */
+  /**
+   * Creates a volume, or returns the existing volume with that name unchanged. If the name is
+   * empty, one is generated.
+   */
   create(driver: string, spec: VolumeSpec): Promise<Volume>;
-  /** Refused while a container has it. With `force`, one that is not there is fine. */
+  /** Fails if a container uses the volume. With `force`, a missing volume is not an error. */
   remove(name: string, force: boolean): Promise<void>;
-  /** Removes those of `names` that no container has. */
+  /** Removes the volumes in `names` that no container uses. */
   prune(
     names: readonly string[],
   ): Promise<{ readonly removed: readonly string[]; readonly bytes: number }>;
-  /** Bytes on the disk. */
+  /** Returns the volume's disk usage in bytes. */
   bytes(volume: Volume): Promise<number>;
 }

@@ -18,7 +18,7 @@ import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
 import { engineFamilies } from "../metrics/engine.ts";
-import { begin, type ContainerAction, type LongWork, Recorder } from "../metrics/recorder.ts";
+import { begin, type ContainerAction, type OperationStats, Recorder } from "../metrics/recorder.ts";
 import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
 import { writeText } from "../metrics/text.ts";
@@ -51,7 +51,7 @@ export class NodeMetrics {
     this.#options = options;
   }
 
-  readonly onAnswered: OnResponse = (request) => this.#recorder.answered(request);
+  readonly onAnswered: OnResponse = (request) => this.#recorder.recordRequest(request);
 
   /** Follows one manager at a time; null stops. */
   follow(manager: Manager | null): void {
@@ -102,7 +102,7 @@ export class NodeMetrics {
         try {
           const outcome = await backend.build(request, async (line) => {
             if ("state" in line && line.state !== "planned" && line.state !== "running") {
-              recorder.stepped(line.state);
+              recorder.recordBuildStep(line.state);
             }
             await tell(line);
           });
@@ -233,7 +233,7 @@ export class NodeMetrics {
         return async (...given: readonly unknown[]) => {
           const begun = performance.now();
           const done: unknown = await member.apply(target, given);
-          recorder.acted(action, (performance.now() - begun) / 1000);
+          recorder.recordAction(action, (performance.now() - begun) / 1000);
           return done;
         };
       },
@@ -242,7 +242,7 @@ export class NodeMetrics {
 }
 
 /** Passes the values on and counts the work they come from; a consumer that stops early counts as a failure. */
-async function* counted<T>(work: LongWork, values: AsyncIterable<T>): AsyncGenerator<T> {
+async function* counted<T>(work: OperationStats, values: AsyncIterable<T>): AsyncGenerator<T> {
   const end = begin(work);
   const begun = performance.now();
   let isWell = false;

@@ -6,11 +6,11 @@
 import type {
   AttachRequest,
   ContainerControl,
-  ContainerEnd,
+  ContainerExitResult,
   ContainerUsage,
   CreateRequest,
   NetworkName,
-  ProgramStream,
+  ProcessStream,
   ResourceChange,
   StopRequest,
   TerminalSize,
@@ -175,7 +175,7 @@ export class ContainerOperations implements ContainerControl {
     reference: string,
     condition: "not-running" | "next-exit" | "removed",
     signal: AbortSignal,
-  ): Promise<ContainerEnd> {
+  ): Promise<ContainerExitResult> {
     const entry = this.#find(reference);
     const before = entry.exit;
     const hasExited = condition === "not-running" && !isActive(entry.container);
@@ -280,7 +280,7 @@ export class ContainerOperations implements ContainerControl {
     return await this.#options.native.call("stats", { containerId: container.id });
   }
 
-  async attach(reference: string, request: AttachRequest): Promise<ProgramStream> {
+  async attach(reference: string, request: AttachRequest): Promise<ProcessStream> {
     const entry = this.#find(reference);
     const { container } = entry;
     const { id, paused, spec } = container;
@@ -339,7 +339,7 @@ export class ContainerOperations implements ContainerControl {
     this.#publish(entry, "resize", { height: String(size.rows), width: String(size.columns) });
   }
 
-  async #attachNow(containerId: string, request: AttachRequest): Promise<ProgramStream> {
+  async #attachNow(containerId: string, request: AttachRequest): Promise<ProcessStream> {
     const { native } = this.#options;
     const { value, stream } = await native.stream("attach", { containerId, ...request });
     return { terminal: value.terminal, stream };

@@ -1,4 +1,7 @@
-/** Containers with cAdvisor's names and labels, so that its dashboards and rules work as they are. */
+/**
+ * Container metrics with cAdvisor's names and labels, so that existing cAdvisor dashboards and
+ * alert rules work unchanged.
+ */
 import type { ContainerUsage } from "../backend/containers.ts";
 import type { Container } from "../model/container.ts";
 import { type Family, family, joinLabels, writeLabels } from "./text.ts";
@@ -7,14 +10,14 @@ export interface MeasuredContainer {
   readonly container: Container;
   readonly usage: ContainerUsage;
 }
-/** The machine as a whole, which cAdvisor shows as the container `/`. */
-export interface MachineLoad {
-  /** Processor time since the machine's start, without idle time. */
+/** The load of the whole host, which cAdvisor reports as the container `/`. */
+export interface HostLoad {
+  /** The non-idle CPU time since boot. */
   readonly cpuSeconds: number;
   readonly memoryBytes: number;
-  /** Memory that programs could still have. */
+  /** The memory that is still available to processes. */
   readonly memoryAvailableBytes: number;
-  /** Processes that ran or waited for a processor, on average of the last minute. */
+  /** The one-minute load average. */
   readonly load1: number;
 }
 
@@ -31,48 +34,54 @@ const nsPerSecond = 1e9;
 
 const series: readonly Series[] = [
   {
-    ...counter("container_cpu_usage_seconds_total", "Processor time used."),
+    ...counter("container_cpu_usage_seconds_total", "Total CPU time consumed."),
     value: ({ cpu }) => cpu.totalNs / nsPerSecond,
     labels: writeLabels({ cpu: "total" }),
   },
   {
-    ...counter("container_cpu_user_seconds_total", "Processor time used by its programs."),
+    ...counter("container_cpu_user_seconds_total", "CPU time consumed in user mode."),
     value: ({ cpu }) => cpu.userNs / nsPerSecond,
   },
   {
-    ...counter("container_cpu_system_seconds_total", "Processor time used by the kernel for it."),
+    ...counter("container_cpu_system_seconds_total", "CPU time consumed in kernel mode."),
     value: ({ cpu }) => cpu.systemNs / nsPerSecond,
   },
   {
-    ...counter("container_cpu_cfs_periods_total", "Periods in which its limit was looked at."),
+    ...counter("container_cpu_cfs_periods_total", "Elapsed CPU quota enforcement periods."),
     value: ({ cpu }) => cpu.periods,
   },
   {
-    ...counter("container_cpu_cfs_throttled_periods_total", "Periods in which it was held back."),
+    ...counter(
+      "container_cpu_cfs_throttled_periods_total",
+      "Periods in which the CPU was throttled.",
+    ),
     value: ({ cpu }) => cpu.throttledPeriods,
   },
   {
-    ...counter("container_cpu_cfs_throttled_seconds_total", "Time for which it was held back."),
+    ...counter(
+      "container_cpu_cfs_throttled_seconds_total",
+      "Total time that the CPU was throttled.",
+    ),
     value: ({ cpu }) => cpu.throttledNs / nsPerSecond,
   },
   {
-    ...gauge("container_memory_usage_bytes", "Memory used, with files that the kernel keeps."),
+    ...gauge("container_memory_usage_bytes", "Memory usage, including the page cache."),
     value: ({ memory }) => memory.usageBytes,
   },
   {
-    ...gauge("container_memory_working_set_bytes", "Memory used that cannot simply be dropped."),
+    ...gauge("container_memory_working_set_bytes", "Memory usage minus inactive file cache."),
     value: ({ memory }) => Math.max(0, memory.usageBytes - memory.inactiveFileBytes),
   },
   {
-    ...gauge("container_spec_memory_limit_bytes", "Memory limit; 0: none."),
+    ...gauge("container_spec_memory_limit_bytes", "Memory limit, or 0 if unlimited."),
     value: (_usage, { limits }) => limits.memoryBytes,
   },
   {
-    ...gauge("container_threads", "Processes and threads."),
+    ...gauge("container_threads", "Number of processes and threads."),
     value: ({ pids }) => pids.current,
   },
   {
-    ...gauge("container_threads_max", "Most processes and threads; no sample: no limit."),
+    ...gauge("container_threads_max", "Limit on processes and threads. Absent if unlimited."),
     value: ({ pids }) => pids.limit,
   },
   {
@@ -84,27 +93,30 @@ const series: readonly Series[] = [
     value: ({ block }) => block.writeBytes,
   },
   {
-    ...counter("container_fs_reads_total", "Reads from disks."),
+    ...counter("container_fs_reads_total", "Disk read operations."),
     value: ({ block }) => block.reads,
   },
   {
-    ...counter("container_fs_writes_total", "Writes to disks."),
+    ...counter("container_fs_writes_total", "Disk write operations."),
     value: ({ block }) => block.writes,
   },
   {
-    ...gauge("container_health_state", "1: healthy; 0: starting or unhealthy; -1: not checked."),
+    ...gauge(
+      "container_health_state",
+      "1 if healthy, 0 if starting or unhealthy, -1 without a health check.",
+    ),
     value: (_usage, { health }) => (health === null ? -1 : health.status === "healthy" ? 1 : 0),
   },
   {
-    ...gauge("shoal_container_health_failing_streak", "Health checks that failed in a row."),
+    ...gauge("shoal_container_health_failing_streak", "Consecutive failed health checks."),
     value: (_usage, { health }) => health?.failingStreak ?? null,
   },
   {
-    ...gauge("container_start_time_seconds", "When it was started, in Unix time."),
+    ...gauge("container_start_time_seconds", "Container start time, in Unix time."),
     value: (_usage, { startedAt }) => (startedAt === null ? null : startedAt / 1000),
   },
   {
-    ...gauge("container_last_seen", "When its figures were read, in Unix time."),
+    ...gauge("container_last_seen", "Time of the last sample, in Unix time."),
     value: ({ readAtMs }) => Math.floor(readAtMs / 1000),
   },
 ];
@@ -117,33 +129,39 @@ const perInterface: readonly (readonly [
   ["container_network_receive_bytes_total", "Bytes received.", "rxBytes"],
   ["container_network_receive_packets_total", "Packets received.", "rxPackets"],
   ["container_network_receive_errors_total", "Errors while receiving.", "rxErrors"],
-  ["container_network_receive_packets_dropped_total", "Packets dropped, received.", "rxDropped"],
+  ["container_network_receive_packets_dropped_total", "Inbound packets dropped.", "rxDropped"],
   ["container_network_transmit_bytes_total", "Bytes sent.", "txBytes"],
   ["container_network_transmit_packets_total", "Packets sent.", "txPackets"],
   ["container_network_transmit_errors_total", "Errors while sending.", "txErrors"],
-  ["container_network_transmit_packets_dropped_total", "Packets dropped, to be sent.", "txDropped"],
+  ["container_network_transmit_packets_dropped_total", "Outbound packets dropped.", "txDropped"],
 ];
 
-/** Containers that run, and the machine. `cgroupParent` is where their control groups are. */
+/**
+ * Returns the metrics of the running containers and the host. `cgroupParent` is the parent cgroup
+ * of the containers.
+ */
 export function containerFamilies(
   measured: readonly MeasuredContainer[],
-  machine: MachineLoad,
+  host: HostLoad,
   cgroupParent: string,
 ): readonly Family[] {
-  const all = measured.map((one) => ({ ...one, labels: labelsOf(one.container, cgroupParent) }));
-  const ofMachine: Readonly<Record<string, number>> = {
-    container_cpu_usage_seconds_total: machine.cpuSeconds,
-    container_memory_working_set_bytes: machine.memoryBytes - machine.memoryAvailableBytes,
-    container_spec_memory_limit_bytes: machine.memoryBytes,
+  const labeled = measured.map((entry) => ({
+    ...entry,
+    labels: containerLabels(entry.container, cgroupParent),
+  }));
+  const hostValues: Readonly<Record<string, number>> = {
+    container_cpu_usage_seconds_total: host.cpuSeconds,
+    container_memory_working_set_bytes: host.memoryBytes - host.memoryAvailableBytes,
+    container_spec_memory_limit_bytes: host.memoryBytes,
   };
   const root = writeLabels({ id: "/" });
   return [
     ...series.map(({ name, type, help, value, labels = "" }) =>
       family(type, name, help, [
-        ...(name in ofMachine ? [[joinLabels(root, labels), ofMachine[name] ?? 0] as const] : []),
-        ...all.flatMap((one) => {
-          const found = value(one.usage, one.container);
-          return found === null ? [] : [[joinLabels(one.labels, labels), found] as const];
+        ...(name in hostValues ? [[joinLabels(root, labels), hostValues[name] ?? 0] as const] : []),
+        ...labeled.flatMap((entry) => {
+          const found = value(entry.usage, entry.container);
+          return found === null ? [] : [[joinLabels(entry.labels, labels), found] as const];
         }),
       ]),
     ),
@@ -152,7 +170,7 @@ export function containerFamilies(
         "counter",
         name,
         help,
-        all.flatMap(({ usage, labels }) =>
+        labeled.flatMap(({ usage, labels }) =>
           usage.networks.map((network) => {
             const device = writeLabels({ interface: network.name });
             return [joinLabels(labels, device), network[field]] as const;
@@ -163,15 +181,18 @@ export function containerFamilies(
   ];
 }
 
-/** cAdvisor's labels: a container's own labels with `container_label_` in front. */
-function labelsOf(container: Container, cgroupParent: string): string {
-  const own: Record<string, string> = {};
+/**
+ * Returns cAdvisor's labels, which include the container's labels prefixed with `container_label_`.
+ */
+function containerLabels(container: Container, cgroupParent: string): string {
+  const prefixedLabels: Record<string, string> = {};
   for (const [name, value] of Object.entries(container.labels).sort()) {
-    // Two names may become one; a sample with the same label twice would cost the whole answer.
-    own[`container_label_${name.replace(/[^A-Za-z0-9_]/g, "_")}`] ??= value;
+    // Two names can collide after sanitizing. Keep the first, because a duplicate label would
+    // invalidate the whole scrape.
+    prefixedLabels[`container_label_${name.replace(/[^A-Za-z0-9_]/g, "_")}`] ??= value;
   }
   const { id, imageRef, name } = container;
-  return writeLabels({ id: `${cgroupParent}/${id}`, image: imageRef, name, ...own });
+  return writeLabels({ id: `${cgroupParent}/${id}`, image: imageRef, name, ...prefixedLabels });
 }
 
 function counter(name: string, help: string): Pick<Series, "name" | "type" | "help"> {

@@ -1,4 +1,7 @@
-/** Goal: what Prometheus reads is what was measured, whatever users call their things. How: values in, text out; a server on loopback. */
+/**
+ * Tests that the Prometheus output matches the measured values for any user-chosen names. Checks
+ * the text format directly and through a server on loopback.
+ */
 import { expect, test } from "vitest";
 import type { ContainerUsage } from "../backend/containers.ts";
 import { Histogram } from "../lib/histogram.ts";
@@ -9,7 +12,7 @@ import { begin, Recorder } from "./recorder.ts";
 import { openMetrics } from "./server.ts";
 import { family, histograms, writeLabels, writeText } from "./text.ts";
 
-test("any text stays one value of one label", () => {
+test("escapes any string as a single label value", () => {
   const hostile = 'a"} 1\nevil{x="\\';
   const text = writeText([family("gauge", "m", "Help.", [[writeLabels({ name: hostile }), 2]])]);
   expect(text.split("\n")).toEqual([
@@ -20,7 +23,7 @@ test("any text stays one value of one label", () => {
   ]);
 });
 
-test("a histogram's buckets count all that is below them", () => {
+test("histogram buckets are cumulative", () => {
   const histogram = new Histogram([0.1, 1]);
   for (const value of [0.05, 0.1, 0.5, 3]) histogram.observe(value);
   expect(writeText([histograms("h", "Help.", [['a="b"', histogram]])]).split("\n")).toEqual([
@@ -65,7 +68,7 @@ const usage: ContainerUsage = {
   ],
 };
 
-test("a container has cAdvisor's names, with its labels as cAdvisor writes them", () => {
+test("container metrics use cAdvisor's names and label format", () => {
   const labels = { "com.docker.swarm.service.name": "web", "a-b": "1", "a.b": "2" };
   const container = {
     id: "c1",
@@ -95,16 +98,16 @@ test("a container has cAdvisor's names, with its labels as cAdvisor writes them"
   expect(text).not.toContain("container_threads_max");
 });
 
-test("requests are counted by the pattern of their path", () => {
+test("counts requests by route pattern", () => {
   const recorder = new Recorder();
   const request = { method: "GET", route: "/containers/:id/json", seconds: 0.2 };
-  recorder.answered({ ...request, status: 200 });
-  recorder.answered({ ...request, status: 404 });
+  recorder.recordRequest({ ...request, status: 200 });
+  recorder.recordRequest({ ...request, status: 404 });
   expect([...recorder.requests.keys()]).toEqual(['method="GET",route="/containers/:id/json"']);
   expect([...recorder.statuses.values()]).toEqual([1, 1]);
 });
 
-test("work that runs is counted from its begin, and its end by how it went", () => {
+test("counts a long operation when it starts, and records its result when it ends", () => {
   const { pulls } = new Recorder();
   const [first, second] = [begin(pulls), begin(pulls)];
   first(true, 3);
@@ -113,7 +116,7 @@ test("work that runs is counted from its begin, and its end by how it went", () 
   expect(pulls).toMatchObject({ begun: 2, running: 0, failed: 1, seconds: { sum: 4 } });
 });
 
-test("the server reads once for all who ask together, packed or not, and has nothing else", async () => {
+test("the server collects once for concurrent scrapes, supports gzip, and serves only /metrics", async () => {
   let reads = 0;
   const log = { error: () => {} } as unknown as Log;
   const read = async () => {

@@ -1,4 +1,4 @@
-/** Serves the figures of this node at /metrics, for Prometheus. */
+/** Serves this node's metrics at /metrics for Prometheus. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
@@ -11,11 +11,11 @@ export interface MetricsServer {
 const compress = promisify(gzip);
 const textType = "text/plain; version=0.0.4; charset=utf-8";
 
-/** Throws ShoalError("unavailable") when the address cannot be had. */
+/** Starts the metrics server. Throws ShoalError("unavailable") if the address cannot be bound. */
 export async function openMetrics(options: {
   readonly host: string;
   readonly port: number;
-  /** Reads all figures. */
+  /** Collects all metrics in the Prometheus text format. */
   readonly read: () => Promise<string>;
   /** Caps the connections of the server before it listens. */
   readonly limitConnections?: (server: Server) => void;
@@ -23,7 +23,7 @@ export async function openMetrics(options: {
 }): Promise<MetricsServer> {
   const { host, port, log } = options;
   let reading: Promise<string> | null = null;
-  // However many ask at once, the containers are measured once.
+  // Concurrent scrapes share one collection, so the containers are measured only once.
   const read = () => {
     reading ??= options.read().finally(() => {
       reading = null;
@@ -31,7 +31,7 @@ export async function openMetrics(options: {
     return reading;
   };
   const server = createServer((request, response) => {
-    answer(request, response, read).catch((error: unknown) => {
+    handleRequest(request, response, read).catch((error: unknown) => {
       log.error({ error }, "reading the metrics failed");
       if (response.headersSent) return void response.destroy();
       response.writeHead(500, { "content-type": "text/plain" });
@@ -42,10 +42,15 @@ export async function openMetrics(options: {
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {
-      if (server.listening) log.error({ error }, "the metrics could not accept a connection");
-      const why = errorMessage(error);
+      if (server.listening)
+        log.error({ error }, "the metrics server could not accept a connection");
+      const reason = errorMessage(error);
       reject(
-        failure("unavailable", `cannot listen on ${host}:${port} for the metrics: ${why}`, error),
+        failure(
+          "unavailable",
+          `cannot listen on ${host}:${port} for the metrics: ${reason}`,
+          error,
+        ),
       );
     });
     server.listen({ host, port });
@@ -58,7 +63,7 @@ export async function openMetrics(options: {
   };
 }
 
-async function answer(
+async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
   read: () => Promise<string>,
@@ -71,14 +76,14 @@ async function answer(
     return;
   }
   const text = await read();
-  const isPacked = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
-  // Labels repeat: the fastest level takes most of them away.
-  const body = isPacked ? await compress(text, { level: constants.Z_BEST_SPEED }) : text;
+  const acceptsGzip = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
+  // Labels are repetitive, so the fastest level compresses well.
+  const body = acceptsGzip ? await compress(text, { level: constants.Z_BEST_SPEED }) : text;
   response.writeHead(200, {
     "content-type": textType,
     "content-length": Buffer.byteLength(body),
     vary: "accept-encoding",
-    ...(isPacked && { "content-encoding": "gzip" }),
+    ...(acceptsGzip && { "content-encoding": "gzip" }),
   });
   response.end(body);
 }

@@ -1,4 +1,7 @@
-/** The swarm as one manager knows it: nodes, services, tasks, networks and its Raft, with swarmkit's names where it has them. */
+/**
+ * A manager's metrics for nodes, services, tasks, networks and Raft. They use swarmkit's names
+ * where swarmkit has an equivalent.
+ */
 
 import type { ServiceCounts } from "../backend/services.ts";
 import type { InstantMs } from "../lib/clock.ts";
@@ -10,22 +13,22 @@ import type { RaftStatus } from "../raft/types.ts";
 import type { Change, TableName, View } from "../store/types.ts";
 import { type Family, family, gauge, histograms, writeLabels } from "./text.ts";
 
-export interface ManagerFigures {
+export interface ManagerMetrics {
   readonly view: View;
   readonly raft: RaftStatus;
-  /** This manager leads, and knows everything. */
+  /** Whether this manager is the leader and has caught up with the log. */
   readonly leads: boolean;
-  /** From a proposal to its commit here, in seconds. */
+  /** The time from a proposal to its commit on this manager, in seconds. */
   readonly proposals: Histogram;
   readonly counts: (serviceId: string) => ServiceCounts;
   readonly now: InstantMs;
 }
 
-/** Counts changes of tasks, because the rows alone do not tell them later. */
+/** Records task state transitions, which cannot be derived from the rows at scrape time. */
 export class TaskRecorder {
-  /** From a task's creation until it runs, in seconds. */
+  /** The time from a task's creation until it is running, in seconds. */
   readonly delays: Histogram = new Histogram([0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300]);
-  /** Tasks that ended in failure, by written labels. */
+  /** The number of failed and rejected tasks, keyed by serialized labels. */
   readonly failures: Map<string, number> = new Map();
 
   observe(changes: readonly Change[]): void {
@@ -44,7 +47,7 @@ export class TaskRecorder {
   }
 }
 
-/** Of every node, manager or not; `nodeId` is empty outside of a swarm. */
+/** Returns the metrics that every node reports. `nodeId` is empty if the node is not in a swarm. */
 export function membershipFamilies(
   nodeId: string,
   clusterId: string,
@@ -52,32 +55,37 @@ export function membershipFamilies(
 ): readonly Family[] {
   const labels = writeLabels({ node_id: nodeId, swarm_id: clusterId });
   return [
-    family("gauge", "swarm_node_info", "This node's place.", nodeId === "" ? [] : [[labels, 1]]),
+    family(
+      "gauge",
+      "swarm_node_info",
+      "The node and swarm IDs of this node.",
+      nodeId === "" ? [] : [[labels, 1]],
+    ),
     gauge("swarm_node_manager", "Whether this node is a manager.", Number(isManager)),
   ];
 }
 
 export function* managerFamilies(
-  figures: ManagerFigures,
+  metrics: ManagerMetrics,
   tasks: TaskRecorder,
 ): Steps<readonly Family[]> {
-  const { view, raft, leads, proposals } = figures;
+  const { view, raft, leads, proposals } = metrics;
   const total = (name: TableName) =>
     gauge(`swarm_manager_${name}_total`, `Number of ${name}.`, view.table(name).size);
   return [
-    gauge("swarm_manager_leader", "Whether this manager leads.", Number(leads)),
+    gauge("swarm_manager_leader", "Whether this manager is the leader.", Number(leads)),
     ...(["services", "networks", "secrets", "configs"] as const).map(total),
     ...nodeFamilies(view),
-    ...(yield* taskFamilies(view, figures.now)),
-    ...serviceFamilies(view, figures.counts),
+    ...(yield* taskFamilies(view, metrics.now)),
+    ...serviceFamilies(view, metrics.counts),
     yield* networkFamily(view),
     histograms(
       "swarm_dispatcher_scheduling_delay_seconds",
-      "From a task's creation until it runs.",
+      "Time from a task's creation until it is running.",
       [["", tasks.delays]],
     ),
     family("counter", "shoal_task_failures_total", "Tasks that failed.", tasks.failures),
-    histograms("swarm_raft_transaction_latency_seconds", "From a proposal to its commit.", [
+    histograms("swarm_raft_transaction_latency_seconds", "Time from a proposal to its commit.", [
       ["", proposals],
     ]),
     ...raftFamilies(raft),
@@ -100,7 +108,7 @@ function nodeFamilies(view: View): readonly Family[] {
     family(
       "gauge",
       "shoal_node_ready",
-      "Whether the managers hear from a node.",
+      "Whether the node is in the ready state.",
       nodes.map(({ id, description, spec, state }) => [
         writeLabels({
           node_id: id,
@@ -115,10 +123,11 @@ function nodeFamilies(view: View): readonly Family[] {
 
 function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
   const counts = new Map(taskStates.map((state) => [state, 0]));
-  let waitsSince = now;
+  let oldestPendingAt = now;
   yield* eachInSteps(view.table("tasks").all(), ({ status, meta }) => {
     counts.set(status.state, (counts.get(status.state) ?? 0) + 1);
-    if (status.state === "pending" && meta.createdAt < waitsSince) waitsSince = meta.createdAt;
+    if (status.state === "pending" && meta.createdAt < oldestPendingAt)
+      oldestPendingAt = meta.createdAt;
   });
   return [
     family(
@@ -129,41 +138,41 @@ function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
     ),
     gauge(
       "shoal_tasks_longest_wait_seconds",
-      "How long the oldest task without a node waits.",
-      (now - waitsSince) / 1000,
+      "Age of the oldest pending task.",
+      (now - oldestPendingAt) / 1000,
     ),
   ];
 }
 
-function serviceFamilies(view: View, countsOf: ManagerFigures["counts"]): readonly Family[] {
+function serviceFamilies(view: View, getCounts: ManagerMetrics["counts"]): readonly Family[] {
   const services = [...view.table("services").all()].map((service) => ({
-    labels: labelsOf(service),
-    counts: countsOf(service.id),
+    labels: serviceLabels(service),
+    counts: getCounts(service.id),
     update: service.updateStatus?.state,
   }));
   return [
     family(
       "gauge",
       "shoal_service_tasks_wanted",
-      "Tasks of a service that are to run.",
+      "Desired number of tasks of a service.",
       services.map(({ labels, counts }) => [labels, counts.desired]),
     ),
     family(
       "gauge",
       "shoal_service_tasks_running",
-      "Tasks of a service that run.",
+      "Number of running tasks of a service.",
       services.map(({ labels, counts }) => [labels, counts.running]),
     ),
     family(
       "gauge",
       "shoal_service_update_paused",
-      "Whether an update of the service or its way back stands still after a failure.",
+      "Whether an update or rollback of the service is paused after a failure.",
       services.map(({ labels, update }) => [labels, Number(update?.endsWith("paused") ?? false)]),
     ),
   ];
 }
 
-function labelsOf({ id, spec }: Service): string {
+function serviceLabels({ id, spec }: Service): string {
   return writeLabels({
     service_id: id,
     service_name: spec.name,
@@ -183,12 +192,28 @@ function* networkFamily(view: View): Steps<Family> {
 function raftFamilies(raft: RaftStatus): readonly Family[] {
   const peers = raft.progress.filter(({ id }) => id !== raft.id);
   return [
-    gauge("shoal_raft_has_leader", "Whether a leader is known here.", Number(raft.leader !== null)),
-    gauge("shoal_raft_term", "Grows with each election.", raft.term),
-    gauge("shoal_raft_members", "Managers that vote.", raft.membership.voters.length),
-    gauge("shoal_raft_committed_index", "Last committed entry known here.", raft.commit),
-    gauge("shoal_raft_applied_index", "Last entry that is in the rows here.", raft.applied),
-    gauge("shoal_raft_log_entries", "Entries kept.", raft.lastIndex - raft.firstIndex + 1),
+    gauge(
+      "shoal_raft_has_leader",
+      "Whether this manager knows a leader.",
+      Number(raft.leader !== null),
+    ),
+    gauge("shoal_raft_term", "Current Raft term.", raft.term),
+    gauge("shoal_raft_members", "Number of voting managers.", raft.membership.voters.length),
+    gauge(
+      "shoal_raft_committed_index",
+      "Index of the last entry known to be committed.",
+      raft.commit,
+    ),
+    gauge(
+      "shoal_raft_applied_index",
+      "Index of the last entry applied to the store.",
+      raft.applied,
+    ),
+    gauge(
+      "shoal_raft_log_entries",
+      "Number of entries in the Raft log.",
+      raft.lastIndex - raft.firstIndex + 1,
+    ),
     family(
       "gauge",
       "shoal_raft_peer_behind_entries",
@@ -198,7 +223,7 @@ function raftFamilies(raft: RaftStatus): readonly Family[] {
     family(
       "gauge",
       "shoal_raft_peer_active",
-      "On the leader: whether another manager was heard lately.",
+      "On the leader: whether another manager has responded recently.",
       peers.map(({ id, active }) => [writeLabels({ peer: id }), Number(active)]),
     ),
   ];

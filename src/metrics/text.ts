@@ -1,4 +1,4 @@
-/** The text format of Prometheus (version 0.0.4): families of samples, each with its labels. */
+/** Serializes metric families in the Prometheus text format, version 0.0.4. */
 import type { Histogram } from "../lib/histogram.ts";
 
 export interface Family {
@@ -8,29 +8,31 @@ export interface Family {
   readonly samples: readonly Sample[];
 }
 export interface Sample {
-  /** Written labels, which many samples share. */
+  /** The serialized labels, which many samples share. */
   readonly labels: string;
   readonly value: number;
-  /** Behind the family's name, for the parts of a histogram. */
+  /** A suffix for the family name, such as `_bucket` for a histogram. */
   readonly suffix?: string;
 }
 
-/** Writes labels. A value may be any text; a name has to be one of the format's. */
+/**
+ * Serializes labels. Values are escaped, but names must already be valid Prometheus label names.
+ */
 export function writeLabels(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
-    .map(([name, value]) => `${name}="${value.replace(/[\\"\n]/g, escaped)}"`)
+    .map(([name, value]) => `${name}="${value.replace(/[\\"\n]/g, escapeCharacter)}"`)
     .join(",");
 }
 
-function escaped(character: string): string {
+function escapeCharacter(character: string): string {
   return character === "\n" ? "\\n" : `\\${character}`;
 }
 
 export function joinLabels(...labels: readonly string[]): string {
-  return labels.filter((one) => one !== "").join(",");
+  return labels.filter((label) => label !== "").join(",");
 }
 
-/** A family with one sample for each pair of labels and value. */
+/** Creates a family with one sample for each pair of labels and value. */
 export function family(
   type: Family["type"],
   name: string,
@@ -49,17 +51,17 @@ export function gauge(name: string, help: string, value: number): Family {
   return family("gauge", name, help, [["", value]]);
 }
 
-/** One family of histograms, by their labels. */
+/** Creates a histogram family with one histogram for each label set. */
 export function histograms(
   name: string,
   help: string,
-  all: Iterable<readonly [labels: string, histogram: Histogram]>,
+  byLabels: Iterable<readonly [labels: string, histogram: Histogram]>,
 ): Family {
-  const samples = [...all].flatMap(([labels, { bounds, counts, sum }]): Sample[] => {
+  const samples = [...byLabels].flatMap(([labels, { bounds, counts, sum }]): Sample[] => {
     let total = 0;
-    const buckets = counts.map((count, at) => {
+    const buckets = counts.map((count, index) => {
       total += count;
-      const bound = writeLabels({ le: at < bounds.length ? String(bounds[at]) : "+Inf" });
+      const bound = writeLabels({ le: index < bounds.length ? String(bounds[index]) : "+Inf" });
       return { suffix: "_bucket", labels: joinLabels(labels, bound), value: total };
     });
     return [
@@ -71,7 +73,7 @@ export function histograms(
   return { name, type: "histogram", help, samples };
 }
 
-/** The whole answer. Families without samples are left out. */
+/** Returns the body of a scrape response. Families without samples are omitted. */
 export function writeText(families: readonly Family[]): string {
   const lines: string[] = [];
   for (const { name, type, help, samples } of families) {

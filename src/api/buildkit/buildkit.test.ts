@@ -58,9 +58,13 @@ test("passes files, options and secrets to the build and returns its steps and i
 
 test.each([false, true])(
   "writes an output to the client's file (session tunneled in a call: %j)",
-  async (lendsInCall) => {
+  async (tunnelsSession) => {
     const outputs = [{ type: "tar", attributes: {} }];
-    const { received } = await runClientBuild(served.socketPath, { files, outputs, lendsInCall });
+    const { received } = await runClientBuild(served.socketPath, {
+      files,
+      outputs,
+      tunnelsSession,
+    });
     expect(received.toString()).toBe(files.Dockerfile + files["a/one"] + files.large);
   },
 );

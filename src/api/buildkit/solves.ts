@@ -233,7 +233,7 @@ export class Solves {
       const request = {
         ...buildOptions,
         cacheDirectories,
-        tellsSteps: embedsCache,
+        embedsCache,
         context,
         client,
         take,

@@ -25,13 +25,13 @@ export interface ClientBuild {
   }[];
   readonly secrets?: Readonly<Record<string, string>>;
   /** Tunnel the session through a gRPC call instead of opening a separate connection. */
-  readonly lendsInCall?: boolean;
+  readonly tunnelsSession?: boolean;
   /** The results of other builds, keyed by the input name used in the options. */
   readonly inputs?: Readonly<Record<string, Encodable<"Definition">>>;
   /** The `--cache-to` entries. */
   readonly cacheTo?: readonly Encodable<"CacheEntry">[];
   /** The client disconnects when it receives this progress line. */
-  readonly leavesAt?: string;
+  readonly disconnectsAt?: string;
 }
 export interface ClientOutcome {
   readonly values: Readonly<Record<string, string>>;
@@ -76,7 +76,7 @@ export async function runClientBuild(
   const received: Buffer[] = [];
   const control = new RpcClient(await hijack(socketPath, "/v1.50/grpc"));
   const sessionHeaders = { "x-docker-expose-session-uuid": session };
-  const call = build.lendsInCall
+  const call = build.tunnelsSession
     ? control.open("/moby.buildkit.v1.Control/Session", sessionHeaders)
     : null;
   const sessionConnection =
@@ -92,7 +92,7 @@ export async function runClientBuild(
   };
   const status = watchStatus(control, ref, (line) => {
     lines.push(line);
-    if (line === build.leavesAt) disconnect();
+    if (line === build.disconnectsAt) disconnect();
   });
   status.catch(() => {});
   const bridge = (method: string) => `/moby.buildkit.v1.frontend.LLBBridge/${method}`;
@@ -132,7 +132,7 @@ export async function runClientBuild(
     return { values, lines, error: null, details: [], received: receivedBytes, definition };
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
-    if (build.leavesAt === undefined) await status;
+    if (build.disconnectsAt === undefined) await status;
     const details = error.details.map(({ value }) => Buffer.from(value).toString());
     const receivedBytes = Buffer.concat(received);
     return {

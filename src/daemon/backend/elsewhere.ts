@@ -1,7 +1,7 @@
 /** Containers of tasks on any node, for the commands that docker has for containers. */
 
 import type { Duplex } from "node:stream";
-import type { ElsewhereBackend } from "../../backend/services.ts";
+import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { openEngine } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
@@ -15,7 +15,7 @@ import { taskName } from "../../model/task.ts";
 export function createElsewhereBackend(
   swarm: Pick<SwarmNode, "managerOrNull" | "state" | "identity">,
   engine: Pick<Engine, "get">,
-): ElsewhereBackend {
+): TaskContainerLocator {
   return {
     async find(reference) {
       const manager = swarm.managerOrNull();

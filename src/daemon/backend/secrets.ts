@@ -1,6 +1,6 @@
 /** The swarm's secrets and configs behind the Engine API. */
 import type { Backend } from "../../backend/backend.ts";
-import type { FileBackend } from "../../backend/secrets.ts";
+import type { SecretBackend } from "../../backend/secrets.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
@@ -25,7 +25,7 @@ export function createFileBackends(swarm: SwarmAccess): Pick<Backend, "secrets" 
   return { secrets: backendOf(swarm, "secrets"), configs: backendOf(swarm, "configs") };
 }
 
-function backendOf({ random, clock, view, change }: SwarmAccess, table: FileTable): FileBackend {
+function backendOf({ random, clock, view, change }: SwarmAccess, table: FileTable): SecretBackend {
   return {
     list: async () => [...(await view()).table(table).all()],
     get: async (reference) => lookUp(await view(), table, reference),

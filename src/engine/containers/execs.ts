@@ -4,7 +4,7 @@ import type {
   Exec,
   ExecBackend,
   ExecRequest,
-  ProgramStream,
+  ProcessStream,
   TerminalSize,
 } from "../../backend/containers.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -82,7 +82,7 @@ export class Execs implements ExecBackend {
   async start(
     id: string,
     attached: { readonly size: TerminalSize | null } | null,
-  ): Promise<ProgramStream | null> {
+  ): Promise<ProcessStream | null> {
     const { table } = this.#options;
     const exec = this.#require(id);
     if (exec.state !== "created") {
@@ -158,7 +158,7 @@ export class Execs implements ExecBackend {
     params: Pick<NativeExec, "containerId" | "execId" | "process" | "consoleSize">,
     { stdin, stdout, stderr, terminal }: ExecRequest,
     attached: boolean,
-  ): Promise<ProgramStream | null> {
+  ): Promise<ProcessStream | null> {
     const { native } = this.#options;
     if (!attached || !(stdin || stdout || stderr)) {
       const noStreams = { stdin: false, stdout: false, stderr: false };

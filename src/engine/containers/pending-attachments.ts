@@ -3,7 +3,7 @@
  * process exists.
  */
 import { Duplex } from "node:stream";
-import type { AttachRequest, ProgramStream } from "../../backend/containers.ts";
+import type { AttachRequest, ProcessStream } from "../../backend/containers.ts";
 
 interface Attachment {
   readonly request: AttachRequest;
@@ -17,7 +17,7 @@ export class PendingAttachments {
    * Returns a stream that stays pending until `open` is called. The attachment is removed if the
    * client disconnects first.
    */
-  add(containerId: string, terminal: boolean, request: AttachRequest): ProgramStream {
+  add(containerId: string, terminal: boolean, request: AttachRequest): ProcessStream {
     const stream = new WaitingStream();
     this.#waiting.set(containerId, [...this.#getPending(containerId), { request, stream }]);
     stream.once("close", () => this.#remove(containerId, stream));

@@ -137,7 +137,7 @@ export class Build {
 
   /** Runs the build. Rejects with CommandFailure if a RUN command fails. */
   async run(): Promise<BuildOutcome> {
-    const { dockerfile, tags, take, embedsCache: tellsSteps } = this.#request;
+    const { dockerfile, tags, take, embedsCache: embedsCache } = this.#request;
     // Validate the tags first, so that an invalid tag does not waste a whole build.
     const names = tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#sourceDependencies);
@@ -163,7 +163,7 @@ export class Build {
     if (this.#request.client !== null && this.#request.platform !== null) {
       state = withPlatform(state, this.#target);
     }
-    if (tellsSteps) state = withInlineCache(state, this.#cache.steps());
+    if (embedsCache) state = withInlineCache(state, this.#cache.steps());
     if (take !== null) {
       const imageId =
         state.imageId ?? (await this.#work.keep(state.file, temporaryImageOptions(state)));
