@@ -19,7 +19,7 @@ import type { Flags } from "../flag.ts";
 import { driverName, openMachines } from "../machines.ts";
 import { renderTable } from "../output/table.ts";
 import { readUserFile } from "../user-file.ts";
-import { confirmed, removeFlags } from "./machine.ts";
+import { confirmAction, removeFlags } from "./machine.ts";
 import { engineFlags, engineSettings, machineFlags, sizeFlags } from "./machine-create.ts";
 
 const create: CommandSpec = {
@@ -198,7 +198,7 @@ const rm: CommandSpec = {
   flags: [machineFlags.storage, ...removeFlags],
   run: async ({ cli, args, flags }) => {
     printLine(cli, `About to remove every machine of ${args.join(", ")}`);
-    if (!(await confirmed(cli, flags))) return 1;
+    if (!(await confirmAction(cli, flags))) return 1;
     const machines = openMachines(cli, flags);
     for (const name of args) {
       await removeCluster(machines, name, flags.on("force"));

@@ -1,4 +1,4 @@
-/** `shoal machine ls`. */
+/** The `shoal machine ls` command. */
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { listTimeoutMs } from "../../machine/limits.ts";
 import type { MachineView } from "../../machine/provision.ts";
@@ -30,7 +30,7 @@ export const ls: CommandSpec = {
     { name: "timeout", short: "t", kind: "uint", help: "Timeout in seconds", default: "10" },
   ],
   run: async ({ cli, flags }) => {
-    const filters = readFilters(flags.list("filter"));
+    const filters = parseFilters(flags.list("filter"));
     const machines = open(cli, flags);
     const isQuiet = flags.on("quiet");
     const broken: MachineView[] = [];
@@ -50,42 +50,50 @@ export const ls: CommandSpec = {
     const seconds = flags.number("timeout");
     const timeoutMs = seconds === null ? listTimeoutMs : seconds * 1000;
     const views = await Promise.all(records.map((record) => machines.view(record, timeoutMs)));
-    const shown = [...views, ...broken].filter((view) =>
-      Object.values(filters).every((some) => some?.some((isMatch) => isMatch(view))),
+    const matching = [...views, ...broken].filter((view) =>
+      Object.values(filters).every((alternatives) =>
+        alternatives?.some((isMatch) => isMatch(view)),
+      ),
     );
     cli.out.write(
-      renderList(layout(activeUrl(cli)), shown, { format: flags.text("format"), quiet: isQuiet }),
+      renderList(layout(activeUrl(cli)), matching, {
+        format: flags.text("format"),
+        quiet: isQuiet,
+      }),
     );
     return 0;
   },
 };
 
-/** The address that the caller's docker commands go to. */
+/** Returns the daemon address that is set in the caller's environment. */
 export function activeUrl(cli: Cli): string {
   return cli.env["DOCKER_HOST"] || cli.env["SHOAL_HOST"] || "";
 }
 
 type Filters = Readonly<Partial<Record<string, readonly ((view: MachineView) => boolean)[]>>>;
 
-/** Values of one key are alternatives, keys add up. Throws `invalid` for a key or an expression that is none. */
-function readFilters(texts: readonly string[]): Filters {
+/**
+ * Parses the filters. A machine must match at least one value of every key. Throws `invalid` for an
+ * unknown key or a malformed regular expression.
+ */
+function parseFilters(texts: readonly string[]): Filters {
   const filters: Record<string, ((view: MachineView) => boolean)[]> = {};
   for (const text of texts) {
-    const at = text.indexOf("=");
-    const key = text.slice(0, at).toLowerCase();
-    filters[key] = [...(filters[key] ?? []), filterOf(key, text.slice(at + 1))];
+    const separatorIndex = text.indexOf("=");
+    const key = text.slice(0, separatorIndex).toLowerCase();
+    filters[key] = [...(filters[key] ?? []), createFilter(key, text.slice(separatorIndex + 1))];
   }
   return filters;
 }
 
-function filterOf(key: string, value: string): (view: MachineView) => boolean {
+function createFilter(key: string, value: string): (view: MachineView) => boolean {
   switch (key) {
     case "driver":
       return ({ driver }) => driver === value || (driver === "ssh" && value === "generic");
     case "state":
       return ({ state }) => state.toLowerCase() === value.toLowerCase();
     case "name": {
-      const expression = expressionOf(value);
+      const expression = parseRegExp(value);
       return ({ name }) => expression.test(name);
     }
     case "swarm":
@@ -97,7 +105,7 @@ function filterOf(key: string, value: string): (view: MachineView) => boolean {
   }
 }
 
-function expressionOf(text: string): RegExp {
+function parseRegExp(text: string): RegExp {
   try {
     return new RegExp(text);
   } catch (error) {

@@ -29,9 +29,9 @@ export function stockGuest(
 ): StockGuest | null {
   const os = flags.text("os");
   if (os === null) {
-    const given = stockFlags.find(({ name }) => flags.has(name));
-    if (given === undefined) return null;
-    throw failure("invalid", `--${given.name} requires --driver qemu and --os`);
+    const stockFlag = stockFlags.find(({ name }) => flags.has(name));
+    if (stockFlag === undefined) return null;
+    throw failure("invalid", `--${stockFlag.name} requires --driver qemu and --os`);
   }
   const driver = driverName(cli, flags);
   if (driver !== "qemu") throw failure("invalid", `--os requires the qemu driver, not ${driver}`);

@@ -1,4 +1,7 @@
-/** `shoal machine`: the machines of this box, with docker-machine's verbs, columns and exit codes. */
+/**
+ * `shoal machine` manages this host's machines, with the same commands, columns and exit codes as
+ * docker-machine.
+ */
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -55,7 +58,7 @@ const inspect: CommandSpec = {
       const driver = machines.driver(record.driver);
       const target = driver.ssh?.(record);
       const { certificates } = machines.store;
-      // The token of an unfinished join is a secret.
+      // Hide the token of an unfinished join, because it is a secret.
       const swarm =
         record.swarm?.kind === "join" ? { ...record.swarm, token: "(hidden)" } : record.swarm;
       return {
@@ -79,7 +82,7 @@ const inspect: CommandSpec = {
         Create: { Step: record.step, Error: record.error, Swarm: swarm },
         Cluster: { Name: record.cluster, Role: record.role },
         EngineOptions: { Arguments: record.daemonArguments, Env: record.daemonEnvironment },
-        // As docker-machine's, for templates of its users.
+        // These fields match docker-machine's, so that existing templates keep working.
         HostOptions: {
           EngineOptions: {
             Labels: labelsOf(record),
@@ -108,15 +111,16 @@ const sshCommand: CommandSpec = {
   flagsFirst: true,
   flags: [
     storageFlag,
-    { name: "tty", short: "t", kind: "bool", help: "Give the command a terminal of its own" },
+    { name: "tty", short: "t", kind: "bool", help: "Allocate a pseudo-TTY for the command" },
   ],
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
-    const named = args.length > 0 ? args : await namesOrDefault(machines, args);
-    const [name = "", ...words] = named[1] === "--" ? [named[0] ?? "", ...named.slice(2)] : named;
+    const argsWithName = args.length > 0 ? args : await namesOrDefault(machines, args);
+    const [name = "", ...command] =
+      argsWithName[1] === "--" ? [argsWithName[0] ?? "", ...argsWithName.slice(2)] : argsWithName;
     const isTerminal = cli.input().isTTY === true && cli.out.isTTY === true;
-    const tty = flags.has("tty") ? flags.on("tty") : words.length === 0 && isTerminal;
-    return await ssh(machines, name, words, tty);
+    const tty = flags.has("tty") ? flags.on("tty") : command.length === 0 && isTerminal;
+    return await ssh(machines, name, command, tty);
   },
 };
 
@@ -147,8 +151,8 @@ const scpCommand: CommandSpec = {
     const recursive = flags.on("recursive");
     if (flags.on("delta")) {
       const shoal = [process.execPath, process.argv[1] ?? "shoal"];
-      const enter = [...shoal, "machine", "ssh", "--storage-path", machines.store.path];
-      return await copyDelta(from, to, { recursive, quiet: flags.on("quiet"), enter });
+      const sshArgs = [...shoal, "machine", "ssh", "--storage-path", machines.store.path];
+      return await copyDelta(from, to, { recursive, quiet: flags.on("quiet"), enter: sshArgs });
     }
     await scp(machines, from, to, recursive);
     return 0;
@@ -158,7 +162,7 @@ const scpCommand: CommandSpec = {
 const mount: CommandSpec = {
   name: "mount",
   usage: "[OPTIONS] [NAME:]PATH [DIRECTORY]",
-  summary: "Mount or unmount a directory of a machine on this box",
+  summary: "Mount or unmount a machine's directory on this host",
   arguments: [1, 2],
   flags: [
     storageFlag,
@@ -206,7 +210,7 @@ const rm: CommandSpec = {
     const machines = open(cli, flags);
     printLine(cli, `About to remove ${args.join(", ")}`);
     printLine(cli, "WARNING: This action will delete both local reference and remote instance.");
-    if (!(await confirmed(cli, flags))) return 1;
+    if (!(await confirmAction(cli, flags))) return 1;
     return await eachMachine(cli, args, async (name) => {
       await machines.remove(name, flags.on("force"));
       printLine(cli, `Successfully removed ${name}`);
@@ -225,7 +229,7 @@ const active: CommandSpec = {
       name: "timeout",
       short: "t",
       kind: "uint",
-      help: "Accepted for docker-machine's sake: no machine is asked",
+      help: "Ignored; accepted for compatibility with docker-machine",
     },
   ],
   run: async ({ cli, flags }) => {
@@ -241,12 +245,12 @@ const active: CommandSpec = {
   },
 };
 
-/** Verbs that do one thing to each machine, and say what they did. */
-function power(
+/** Creates a command that runs a lifecycle operation on each machine and reports the result. */
+function lifecycleCommand(
   name: "start" | "stop" | "kill" | "restart" | "provision" | "upgrade",
   summary: string,
-  doing: string,
-  done: string,
+  progressVerb: string,
+  pastTense: string,
 ): CommandSpec {
   return {
     name,
@@ -259,16 +263,17 @@ function power(
     run: async ({ cli, args, flags }) => {
       const machines = open(cli, flags);
       return await eachMachine(cli, await namesOrDefault(machines, args), async (machine) => {
-        warn(cli, `${doing} "${machine}"...`);
+        warn(cli, `${progressVerb} "${machine}"...`);
         try {
           await machines[name](machine);
         } catch (error) {
-          // docker-machine says so and is content.
+          // Like docker-machine, report a machine that is already in the target state without
+          // failing.
           if (!(error instanceof AlreadyInState)) throw error;
           warn(cli, error.message);
           return;
         }
-        warn(cli, `Machine "${machine}" was ${done}.`);
+        warn(cli, `Machine "${machine}" was ${pastTense}.`);
       });
     },
   };
@@ -285,19 +290,19 @@ const regenerateCerts: CommandSpec = {
     {
       name: "client-certs",
       kind: "bool",
-      help: "Also regenerate client certificates and CA, which all machines of the storage path use",
+      help: "Also regenerate client certificates and the CA, which are shared by all machines in the storage path",
     },
   ],
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
     const names = await namesOrDefault(machines, args);
     printLine(cli, "Regenerate TLS machine certs?  Warning: this is irreversible.");
-    if (!(await confirmed(cli, flags))) return 1;
+    if (!(await confirmAction(cli, flags))) return 1;
     warn(cli, "Regenerating TLS certificates");
     if (!flags.on("client-certs")) {
       return await eachMachine(cli, names, (name) => machines.renewCertificates(name));
     }
-    // Another authority counts for none of the old certificates: every machine needs one of its own.
+    // A new CA invalidates all existing certificates, so every machine needs a new one.
     const all = (await machines.store.list()).filter(
       (record) =>
         isProvisioned(record) && machines.driver(record.driver).renewCertificates !== undefined,
@@ -311,11 +316,11 @@ const regenerateCerts: CommandSpec = {
   },
 };
 
-/** Verbs that print one line for each machine. */
-function ask(
+/** Creates a command that prints one line for each machine. */
+function queryCommand(
   name: string,
   summary: string,
-  answer: (machines: Machines, machine: string) => Promise<string>,
+  query: (machines: Machines, machine: string) => Promise<string>,
 ): CommandSpec {
   return {
     name,
@@ -328,7 +333,7 @@ function ask(
       let code = 0;
       for (const machine of await namesOrDefault(machines, args)) {
         try {
-          printLine(cli, await answer(machines, machine));
+          printLine(cli, await query(machines, machine));
         } catch (error) {
           warn(cli, errorMessage(error));
           code = 1;
@@ -339,20 +344,20 @@ function ask(
   };
 }
 
-const asks: readonly CommandSpec[] = [
-  ask("ip", "Get the IP address of a machine", async (machines, name) => {
+const queryCommands: readonly CommandSpec[] = [
+  queryCommand("ip", "Get the IP address of a machine", async (machines, name) => {
     const record = await running(machines, name);
     return machines.driver(record.driver).address(record);
   }),
-  ask("url", "Get the URL of a machine", async (machines, name) => {
+  queryCommand("url", "Get the URL of a machine", async (machines, name) => {
     const record = await running(machines, name);
     requireProvisioned(record);
     return machines.driver(record.driver).url(record);
   }),
-  ask("status", "Get the status of a machine", (machines, name) => machines.state(name)),
+  queryCommand("status", "Get the status of a machine", (machines, name) => machines.state(name)),
 ];
 
-/** The commands of `shoal machine`, without those of `cluster`. */
+/** The `shoal machine` commands, except for the `cluster` group. */
 export const machineCommands: readonly CommandSpec[] = [
   active,
   create,
@@ -365,26 +370,36 @@ export const machineCommands: readonly CommandSpec[] = [
   mount,
   sshCommand,
   version,
-  power("start", "Start a machine", "Starting", "started"),
-  power("stop", "Stop a machine", "Stopping", "stopped"),
-  power("kill", "Kill a machine", "Killing", "killed"),
-  power("restart", "Restart a machine", "Restarting", "restarted"),
-  power("provision", "Install Shoal again, or start its daemon", "Provisioning", "provisioned"),
-  power("upgrade", "Give a machine the Shoal of this box", "Upgrading", "upgraded"),
-  ...asks,
+  lifecycleCommand("start", "Start a machine", "Starting", "started"),
+  lifecycleCommand("stop", "Stop a machine", "Stopping", "stopped"),
+  lifecycleCommand("kill", "Kill a machine", "Killing", "killed"),
+  lifecycleCommand("restart", "Restart a machine", "Restarting", "restarted"),
+  lifecycleCommand(
+    "provision",
+    "Reinstall Shoal on a machine, or start its daemon",
+    "Provisioning",
+    "provisioned",
+  ),
+  lifecycleCommand(
+    "upgrade",
+    "Upgrade a machine to this host's Shoal version",
+    "Upgrading",
+    "upgraded",
+  ),
+  ...queryCommands,
 ];
 
-/** Whether the user agrees to a removal; -y and -f say so. */
-export async function confirmed(cli: Cli, flags: Flags): Promise<boolean> {
+/** Prompts the user for confirmation. -y and -f skip the prompt. */
+export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
   if (flags.on("y") || flags.on("force")) return true;
-  const questions = createInterface({ input: cli.input(), output: cli.raw.out });
+  const prompt = createInterface({ input: cli.input(), output: cli.raw.out });
   try {
-    // An input that ends without an answer, as /dev/null, is a no.
-    const ended = new Promise<string>((resolve) => questions.once("close", () => resolve("")));
-    const answer = await Promise.race([questions.question("Are you sure? (y/n): "), ended]);
+    // Treat end of input, such as from /dev/null, as "no".
+    const endOfInput = new Promise<string>((resolve) => prompt.once("close", () => resolve("")));
+    const answer = await Promise.race([prompt.question("Are you sure? (y/n): "), endOfInput]);
     return /^y(es)?$/i.test(answer.trim());
   } finally {
-    questions.close();
+    prompt.close();
   }
 }
 
@@ -393,12 +408,12 @@ export const removeFlags: readonly FlagSpec[] = forceRmFlags;
 async function eachMachine(
   cli: Cli,
   names: readonly string[],
-  work: (name: string) => Promise<void>,
+  operation: (name: string) => Promise<void>,
 ): Promise<number> {
   let code = 0;
   await eachAtOnce(names, startsAtOnceMax, async (name) => {
     try {
-      await work(name);
+      await operation(name);
     } catch (error) {
       warn(cli, errorMessage(error));
       code = 1;

@@ -1,4 +1,4 @@
-/** `shoal network`: create, doctor, ls, inspect, rm. */
+/** The `shoal network` commands: create, doctor, ls, inspect and rm. */
 
 import { failure } from "../../lib/errors.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
@@ -91,11 +91,13 @@ const create: CommandSpec = {
       throw failure("invalid", "every ip-range or gateway must have a corresponding subnet");
     }
     const auxiliary = labelMap(flags.list("aux-address"));
-    const config = subnets.map((subnet, at) => ({
+    const config = subnets.map((subnet, index) => ({
       Subnet: subnet,
-      ...(ranges[at] === undefined ? {} : { IPRange: ranges[at] }),
-      ...(gateways[at] === undefined ? {} : { Gateway: gateways[at] }),
-      ...(at === 0 && Object.keys(auxiliary).length > 0 ? { AuxiliaryAddresses: auxiliary } : {}),
+      ...(ranges[index] === undefined ? {} : { IPRange: ranges[index] }),
+      ...(gateways[index] === undefined ? {} : { Gateway: gateways[index] }),
+      ...(index === 0 && Object.keys(auxiliary).length > 0
+        ? { AuxiliaryAddresses: auxiliary }
+        : {}),
     }));
     const from = flags.text("config-from");
     const body = {
@@ -137,12 +139,12 @@ const ls: CommandSpec = {
   ],
   run: async ({ cli, flags }) => {
     const filters = filterQuery(filterMap(flags.list("filter")));
-    const found = await cli
+    const networks = await cli
       .engine()
       .json<NetworkJson[]>("GET", "/networks", { query: { filters } });
-    found.sort((a, b) => naturalOrder(a.Name, b.Name));
+    networks.sort((a, b) => naturalOrder(a.Name, b.Name));
     cli.out.write(
-      renderList(layout(flags.on("no-trunc")), found, {
+      renderList(layout(flags.on("no-trunc")), networks, {
         format: flags.text("format"),
         quiet: flags.on("quiet"),
       }),
@@ -192,16 +194,16 @@ const rm: CommandSpec = {
 const doctor: CommandSpec = {
   name: "doctor",
   usage: "[OPTIONS] [NETWORK]",
-  summary: "Try the ways between all nodes, and say what to do where one does not work",
+  summary: "Test connectivity between all nodes, and print a remedy for each problem",
   arguments: [0, 1],
   flags: [
-    { name: "verbose", short: "v", kind: "bool", help: "Show also the checks that passed" },
-    { name: "format", kind: "string", help: "'json' for all checks" },
+    { name: "verbose", short: "v", kind: "bool", help: "Also show the checks that passed" },
+    { name: "format", kind: "string", help: "Print all checks as JSON with 'json'" },
   ],
   run: async ({ cli, args, flags }) => {
     const format = flags.text("format");
     if (format !== null && format !== "json") {
-      throw failure("invalid", `invalid --format "${format}": it is json, or left out`);
+      throw failure("invalid", `invalid --format "${format}": the only supported format is json`);
     }
     const { Checks: checks } = await cli
       .engine()

@@ -1,4 +1,4 @@
-/** `shoal node`: ls, ps, inspect, update, drain, promote, demote, rm. */
+/** The `shoal node` commands: ls, ps, inspect, update, drain, promote, demote and rm. */
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { filterMap, labelMap } from "../../specs/values.ts";
@@ -22,8 +22,8 @@ import {
 import { waitUntilDrained } from "./drain.ts";
 import { forEach } from "./each.ts";
 
-/** How long `drain --wait` waits unless it is told. */
-const drainMsMax = 600_000;
+/** The default timeout of `drain --wait`. */
+const defaultDrainTimeoutMs = 600_000;
 
 const ls: CommandSpec = {
   name: "ls",
@@ -141,11 +141,11 @@ const update: CommandSpec = {
 const drain: CommandSpec = {
   name: "drain",
   usage: "[OPTIONS] NODE",
-  summary: "Move all tasks off a node, and give it no others",
+  summary: "Move all tasks off a node and stop scheduling new tasks on it",
   arguments: [1, 1],
   flags: [
-    { name: "wait", kind: "bool", help: "Wait until its tasks have stopped" },
-    { name: "timeout", kind: "duration", help: "Longest time to wait", default: "10m" },
+    { name: "wait", kind: "bool", help: "Wait until the node's tasks have stopped" },
+    { name: "timeout", kind: "duration", help: "Maximum time to wait", default: "10m" },
   ],
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
@@ -158,7 +158,7 @@ const drain: CommandSpec = {
       .engine()
       .json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
     const timeoutNs = flags.ns("timeout");
-    await waitUntilDrained(cli, node, timeoutNs === null ? drainMsMax : timeoutNs / 1e6);
+    await waitUntilDrained(cli, node, timeoutNs === null ? defaultDrainTimeoutMs : timeoutNs / 1e6);
     return 0;
   },
 };
@@ -246,8 +246,8 @@ async function changeRole(
   cli: Cli,
   reference: string,
   role: string,
-  already: string,
-  done: string,
+  unchangedMessage: string,
+  changedMessage: string,
 ): Promise<void> {
   let nodeId = reference;
   const isChanged = await changeNode(cli, reference, (node) => {
@@ -257,19 +257,24 @@ async function changeRole(
   if (isChanged)
     printLine(
       cli,
-      role === "manager" ? `Node ${reference} ${done}` : `Manager ${reference} ${done}`,
+      role === "manager"
+        ? `Node ${reference} ${changedMessage}`
+        : `Manager ${reference} ${changedMessage}`,
     );
-  else printLine(cli, `Node ${nodeId} ${already}`);
+  else printLine(cli, `Node ${nodeId} ${unchangedMessage}`);
 }
 
 function hostname(node: NodeJson): string {
   return node.Description?.Hostname ?? "";
 }
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** `self` is this node's id; a table marks it with a star. */
+/**
+ * Returns the list layout. `self` is the local node's ID, which is marked with an asterisk in table
+ * output.
+ */
 function layout(self: string, isTable: boolean): ListLayout<NodeJson> {
   return {
     columns: {
@@ -279,12 +284,16 @@ function layout(self: string, isTable: boolean): ListLayout<NodeJson> {
       },
       Self: { header: "SELF", value: (node) => String(node.ID === self), bool: true },
       Hostname: { header: "HOSTNAME", value: hostname },
-      Status: { header: "STATUS", value: (node) => capital(node.Status.State) },
-      Availability: { header: "AVAILABILITY", value: (node) => capital(node.Spec.Availability) },
+      Status: { header: "STATUS", value: (node) => capitalize(node.Status.State) },
+      Availability: { header: "AVAILABILITY", value: (node) => capitalize(node.Spec.Availability) },
       ManagerStatus: {
         header: "MANAGER STATUS",
         value: ({ ManagerStatus: manager }) =>
-          !manager ? "" : manager.Leader === true ? "Leader" : capital(manager.Reachability ?? ""),
+          !manager
+            ? ""
+            : manager.Leader === true
+              ? "Leader"
+              : capitalize(manager.Reachability ?? ""),
       },
       TLSStatus: { header: "TLS STATUS", value: () => "Ready" },
       EngineVersion: {

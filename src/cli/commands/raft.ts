@@ -1,4 +1,4 @@
-/** `shoal raft`: the Raft log of a manager that is not running, looked at and repaired. */
+/** `shoal raft` checks and repairs the Raft log of a stopped manager. */
 import { errorMessage } from "../../lib/errors.ts";
 import {
   checkRaft,
@@ -12,51 +12,57 @@ import type { FlagSpec } from "../flag.ts";
 import { raftReport } from "../output/raft-report.ts";
 import { readSecret } from "../read-secret.ts";
 
-/** Something is wrong with the log, or is left to be done. */
+/** The exit code if the log has problems that have not been repaired. */
 const problemsExitCode = 1;
-/** The log could not be looked at: it is not there, somebody uses it, or the disk does not give it. */
+/**
+ * The exit code if the log cannot be read because it is missing or in use, or because of a disk
+ * error.
+ */
 const unreadableExitCode = 2;
 
 const keyFileFlag: FlagSpec = {
   name: "key-file",
   kind: "string",
   shown: "FILE",
-  help: "Node key file that holds the log's data keys (default: the one beside the log)",
+  help: "Node key file that holds the log's data keys (default: the key file next to the log)",
 };
 
 const unlockKeyFlag: FlagSpec = {
   name: "unlock-key",
   kind: "string",
   shown: "KEY",
-  help: "The swarm's unlock key, for a manager with autolock; - reads it from the terminal or stdin",
+  help: "Unlock key of an autolocked manager, or '-' to read it from the terminal or stdin",
 };
 
 const check: CommandSpec = {
   name: "check",
   usage: "[OPTIONS] [DIR]",
-  summary: "Look at a manager's raft log and say what is wrong with it",
+  summary: "Check a manager's Raft log for problems",
   arguments: [0, 1],
   flags: [
     keyFileFlag,
     unlockKeyFlag,
     { name: "format", kind: "string", help: "Format output: 'text' or 'json'", default: "text" },
   ],
-  run: async (call) => {
-    const format = call.flags.text("format") ?? "text";
+  run: async (context) => {
+    const format = context.flags.text("format") ?? "text";
     if (format !== "text" && format !== "json") {
-      throw new CommandError(`unknown format "${format}": text or json`, unreadableExitCode);
+      throw new CommandError(
+        `unknown format "${format}": expected text or json`,
+        unreadableExitCode,
+      );
     }
-    const report = await readable(async () => checkRaft(await filesOf(call)));
-    if (format === "json") printLines(call.cli, JSON.stringify(report, null, 2));
-    else call.cli.out.write(raftReport(report));
-    return exitCodeOf(report);
+    const report = await withExitCodes(async () => checkRaft(await resolveRaftFiles(context)));
+    if (format === "json") printLines(context.cli, JSON.stringify(report, null, 2));
+    else context.cli.out.write(raftReport(report));
+    return reportExitCode(report);
   },
 };
 
 const repair: CommandSpec = {
   name: "repair",
   usage: "[OPTIONS] [DIR]",
-  summary: "Repair a manager's raft log, as far as that loses nothing that was acknowledged",
+  summary: "Repair a manager's Raft log if no acknowledged data would be lost",
   arguments: [0, 1],
   flags: [
     keyFileFlag,
@@ -65,48 +71,51 @@ const repair: CommandSpec = {
       name: "yes",
       short: "y",
       kind: "bool",
-      help: "Do it; without this, only say what would be done",
+      help: "Apply the repair instead of only printing the planned steps",
     },
   ],
-  run: async (call) => {
-    const { cli, flags } = call;
-    let count = 0;
-    const outcome = await readable(async () =>
-      repairRaft(await filesOf(call), (directory, steps) => {
-        count = steps.length;
-        if (count === 0) printLine(cli, `${directory}: nothing to repair`);
-        else printLine(cli, `${directory}: repairing means to`);
+  run: async (context) => {
+    const { cli, flags } = context;
+    let stepCount = 0;
+    const outcome = await withExitCodes(async () =>
+      repairRaft(await resolveRaftFiles(context), (directory, steps) => {
+        stepCount = steps.length;
+        if (stepCount === 0) printLine(cli, `${directory}: nothing to repair`);
+        else printLine(cli, `${directory}: the repair will`);
         for (const { what, loses } of steps) {
           printLine(cli, `  ${what}`);
-          printLine(cli, `    loses: ${loses}`);
+          printLine(cli, `    data lost: ${loses}`);
         }
         return flags.on("yes");
       }),
     );
-    if (count === 0) return 0;
+    if (stepCount === 0) return 0;
     if (outcome.done) {
       printLine(cli, "Repaired.");
       return 0;
     }
-    printLine(cli, "Nothing was changed. To do it, run this again with --yes.");
+    printLine(cli, "Nothing was changed. To apply the repair, run this command again with --yes.");
     return problemsExitCode;
   },
 };
 
 export const raftCommands: readonly CommandSpec[] = [check, repair];
 
-async function filesOf({ cli, args, flags }: CommandContext): Promise<RaftFiles> {
-  const given = flags.text("unlock-key");
-  const unlockKey = given === "-" ? await readSecret(cli, "Enter unlock key: ") : given;
+async function resolveRaftFiles({ cli, args, flags }: CommandContext): Promise<RaftFiles> {
+  const flagValue = flags.text("unlock-key");
+  const unlockKey = flagValue === "-" ? await readSecret(cli, "Enter unlock key: ") : flagValue;
   return { path: args[0] ?? null, keyFile: flags.text("key-file"), unlockKey };
 }
 
-function exitCodeOf(report: LogReport): number {
+function reportExitCode(report: LogReport): number {
   return report.problems.length === 0 ? 0 : problemsExitCode;
 }
 
-/** A log that may not be repaired has problems; every other failure is one to look at it. */
-async function readable<T>(work: () => Promise<T>): Promise<T> {
+/**
+ * Maps errors to exit codes. A refused repair counts as a problem with the log, and any other error
+ * means that the log is unreadable.
+ */
+async function withExitCodes<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -1,4 +1,4 @@
-/** `shoal service rebalance`: moves running tasks to nodes that joined or came back. */
+/** `shoal service rebalance` moves running tasks to nodes that have joined or recovered. */
 
 import type { RebalanceJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
@@ -7,36 +7,36 @@ import { pauseOrAbort } from "../output/progress.ts";
 import { renderTable } from "../output/table.ts";
 import { formatTaskCount } from "./drain.ts";
 
-/** Time between two looks at the moves. */
-const lookMs = 500;
+/** The interval at which progress is polled. */
+const pollIntervalMs = 500;
 
 export const rebalance: CommandSpec = {
   name: "rebalance",
   usage: "[OPTIONS] [SERVICE...]",
-  summary: "Move running tasks to where there is room, each one only when its replacement runs",
+  summary: "Move running tasks to less loaded nodes, starting each replacement first",
   arguments: [0, null],
   flags: [
     { name: "dry-run", kind: "bool", help: "Only show which tasks would move, and why" },
-    { name: "detach", short: "d", kind: "bool", help: "Do not wait until all have moved" },
+    { name: "detach", short: "d", kind: "bool", help: "Do not wait until all tasks have moved" },
   ],
   run: async ({ cli, args, flags }) => {
-    const isDry = flags.on("dry-run");
-    const plan = await ask(cli, isDry ? "GET" : "POST", args);
+    const isDryRun = flags.on("dry-run");
+    const plan = await requestRebalance(cli, isDryRun ? "GET" : "POST", args);
     if (plan.Moves.length === 0) {
       printLine(
         cli,
-        plan.Moving > 0 ? `${formatTaskCount(plan.Moving)} on the move already` : "Nothing to move",
+        plan.Moving > 0 ? `${formatTaskCount(plan.Moving)} already being moved` : "Nothing to move",
       );
     } else {
       const rows = plan.Moves.map((move) => [move.TaskName, move.From, move.To, move.Reason]);
       cli.out.write(renderTable(["TASK", "FROM", "TO", "WHY"], rows));
     }
-    if (!isDry && !flags.on("detach")) await untilMoved(cli, args, plan.Moves.length);
+    if (!isDryRun && !flags.on("detach")) await waitUntilMoved(cli, args, plan.Moves.length);
     return 0;
   },
 };
 
-async function ask(
+async function requestRebalance(
   cli: Cli,
   method: "GET" | "POST",
   services: readonly string[],
@@ -47,16 +47,30 @@ async function ask(
     .plainJson<RebalanceJson>(method, `/shoal/v1/placement/rebalance?${query}`);
 }
 
-/** Tells how many are left whenever that changes; Ctrl-C ends the telling, not the moves. */
-async function untilMoved(cli: Cli, services: readonly string[], planned: number): Promise<void> {
-  let told = planned;
+/**
+ * Prints the number of remaining moves whenever it changes. Ctrl-C stops the wait but does not
+ * cancel the moves.
+ */
+async function waitUntilMoved(
+  cli: Cli,
+  services: readonly string[],
+  planned: number,
+): Promise<void> {
+  let lastReported = planned;
   for (;;) {
-    const { Moves: moves, Moving: moving, Asked: asked } = await ask(cli, "GET", services);
-    const left = asked || moving > 0 ? Math.max(moves.length, moving) : 0;
-    if (left !== told)
-      printLine(cli, left === 0 ? "All have moved" : `${formatTaskCount(left)} left to move`);
-    told = left;
-    if (!asked && moving === 0) return;
-    if (await pauseOrAbort(lookMs, cli.signal)) return;
+    const {
+      Moves: moves,
+      Moving: moving,
+      Asked: isRequested,
+    } = await requestRebalance(cli, "GET", services);
+    const remaining = isRequested || moving > 0 ? Math.max(moves.length, moving) : 0;
+    if (remaining !== lastReported)
+      printLine(
+        cli,
+        remaining === 0 ? "All tasks have moved" : `${formatTaskCount(remaining)} left to move`,
+      );
+    lastReported = remaining;
+    if (!isRequested && moving === 0) return;
+    if (await pauseOrAbort(pollIntervalMs, cli.signal)) return;
   }
 }

@@ -1,4 +1,7 @@
-/** `shoal service`: create, ls, ps, inspect, logs, scale, update, rm, rollback and explain. */
+/**
+ * The `shoal service` commands: create, ls, ps, inspect, logs, scale, update, rm, rollback and
+ * explain.
+ */
 
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
@@ -55,7 +58,7 @@ const create: CommandSpec = {
     refuseUnsupported("service create", flags);
     const [image = "", ...command] = args;
     const context = {
-      networks: await networks(cli, flags.list("network")),
+      networks: await resolveNetworks(cli, flags.list("network")),
       fileEnv: flags.list("env-file").flatMap(readEnvFile),
       env: cli.env,
     };
@@ -67,7 +70,7 @@ const create: CommandSpec = {
         body: spec,
         headers: authHeaders(cli, flags, spec),
       });
-    sayWarnings(cli, created.Warnings);
+    printWarnings(cli, created.Warnings);
     printLine(cli, created.ID);
     if (!flags.on("detach")) await waitForService(cli, created.ID, flags.on("quiet"));
     return 0;
@@ -194,8 +197,8 @@ const logs: CommandSpec = {
       path = `/tasks/${reference}`;
       try {
         await cli.engine().json<TaskJson>("GET", path);
-      } catch (second) {
-        if (!(second instanceof DaemonError) || second.status !== 404) throw second;
+      } catch (taskError) {
+        if (!(taskError instanceof DaemonError) || taskError.status !== 404) throw taskError;
         throw failure("not-found", `no such task or service: ${args[0] ?? ""}`);
       }
     }
@@ -232,19 +235,22 @@ const scale: CommandSpec = {
   arguments: [1, null],
   flags: [detachFlag],
   run: async ({ cli, args, flags }) => {
-    const wanted = args.map((argument) => {
-      const at = argument.indexOf("=");
-      if (at < 0) {
+    const targets = args.map((argument) => {
+      const separatorIndex = argument.indexOf("=");
+      if (separatorIndex < 0) {
         throw new CommandError(
           `invalid scale specifier '${argument}'.\nSee 'shoal service scale --help'.\n\nUsage:  shoal service scale SERVICE=REPLICAS [SERVICE=REPLICAS...]\n\nScale one or multiple replicated services`,
           1,
         );
       }
-      return { name: argument.slice(0, at), replicas: argument.slice(at + 1) };
+      return {
+        name: argument.slice(0, separatorIndex),
+        replicas: argument.slice(separatorIndex + 1),
+      };
     });
     const scaled: string[] = [];
     const errors: string[] = [];
-    for (const { name, replicas } of wanted) {
+    for (const { name, replicas } of targets) {
       if (!/^\d+$/.test(replicas)) {
         errors.push(
           `${name}: invalid replicas value ${replicas}: strconv.ParseUint: parsing ${JSON.stringify(replicas)}: invalid syntax`,
@@ -282,8 +288,8 @@ const update: CommandSpec = {
       if (others.length > 0)
         throw failure("invalid", "other flags may not be combined with --rollback");
     }
-    const added = await networks(cli, flags.list("network-add"));
-    const removed = await networks(cli, flags.list("network-rm"));
+    const added = await resolveNetworks(cli, flags.list("network-add"));
+    const removed = await resolveNetworks(cli, flags.list("network-rm"));
     const spec = flags.on("rollback")
       ? service.Spec
       : updateSpec(service.Spec, flags, {
@@ -291,7 +297,7 @@ const update: CommandSpec = {
           networksRemoved: new Set(removed.map(({ Target }) => Target ?? "")),
           env: cli.env,
         });
-    await post(
+    await postUpdate(
       cli,
       service,
       spec,
@@ -329,7 +335,7 @@ const rollback: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
     const service = await getService(cli, reference);
-    await post(cli, service, service.Spec, { rollback: "previous" });
+    await postUpdate(cli, service, service.Spec, { rollback: "previous" });
     printLine(cli, reference);
     if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
     return 0;
@@ -339,16 +345,20 @@ const rollback: CommandSpec = {
 const explain: CommandSpec = {
   name: "explain",
   usage: "[OPTIONS] SERVICE",
-  summary: "Say for each task why it is where it is, or what it waits for",
+  summary: "Explain why each task was placed on its node, or why it is pending",
   arguments: [1, 1],
   flags: [
     {
       name: "verbose",
       short: "v",
       kind: "bool",
-      help: "Show every node and the filter that refused it",
+      help: "Show every node and the filter that rejected it",
     },
-    { name: "format", kind: "string", help: "'json', or a Go template for each task" },
+    {
+      name: "format",
+      kind: "string",
+      help: "Format output as 'json', or with a Go template applied to each task",
+    },
   ],
   run: async ({ cli, args, flags }) => {
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
@@ -377,10 +387,12 @@ async function getService(cli: Cli, reference: string): Promise<ServiceJson> {
   });
 }
 
-/** The id for an id, a unique start of one, or a name; null when there is none. */
+/**
+ * Resolves an ID, a unique ID prefix or a name to a service ID. Returns null if no service matches.
+ */
 async function findService(cli: Cli, reference: string): Promise<string | null> {
-  const byId = await list(cli, { id: { [reference]: true } });
-  const byName = await list(cli, { name: { [reference]: true } });
+  const byId = await listServices(cli, { id: { [reference]: true } });
+  const byName = await listServices(cli, { name: { [reference]: true } });
   const all = [...byId, ...byName];
   const exact =
     all.find((service) => service.ID === reference) ??
@@ -391,7 +403,7 @@ async function findService(cli: Cli, reference: string): Promise<string | null> 
   }
   return byId[0]?.ID ?? null;
 }
-async function list(
+async function listServices(
   cli: Cli,
   filters: Record<string, Record<string, true>>,
 ): Promise<ServiceJson[]> {
@@ -400,12 +412,12 @@ async function list(
     .json<ServiceJson[]>("GET", "/services", { query: { filters: filterQuery(filters) } });
 }
 
-async function networks(
+async function resolveNetworks(
   cli: Cli,
-  given: readonly string[],
+  flagValues: readonly string[],
 ): Promise<NonNullable<TaskTemplateJson["Networks"]>> {
   const found: NonNullable<TaskTemplateJson["Networks"]> = [];
-  for (const text of given) {
+  for (const text of flagValues) {
     const { name, aliases, driverOptions } = parseNetwork(text);
     const network = await cli
       .engine()
@@ -428,26 +440,26 @@ async function scaleOne(cli: Cli, reference: string, replicas: number): Promise<
   else if (spec.Mode.ReplicatedJob !== undefined)
     spec.Mode.ReplicatedJob.TotalCompletions = replicas;
   else throw failure("invalid", "scale can only be used with replicated or replicated-job mode");
-  await post(cli, service, spec, {});
+  await postUpdate(cli, service, spec, {});
   printLine(cli, `${reference} scaled to ${replicas}`);
   return service.ID;
 }
 
-async function post(
+async function postUpdate(
   cli: Cli,
   service: ServiceJson,
   spec: ServiceJson["Spec"],
   query: Readonly<Record<string, string | null>>,
   headers: Readonly<Record<string, string>> = {},
 ): Promise<void> {
-  const answer = await cli
+  const response = await cli
     .engine()
     .json<{ Warnings?: string[] | null } | null>("POST", `/services/${service.ID}/update`, {
       query: { ...query, version: String(service.Version.Index) },
       body: spec,
       headers,
     });
-  sayWarnings(cli, answer?.Warnings);
+  printWarnings(cli, response?.Warnings);
 }
 
 function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<string, string> {
@@ -455,7 +467,7 @@ function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<
   return registryAuthHeader(cli.env, spec.TaskTemplate.ContainerSpec?.Image ?? "");
 }
 
-function sayWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {
+function printWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {
   for (const warning of warnings ?? []) warn(cli, escapeLine(warning));
 }
 
@@ -463,8 +475,8 @@ const layout: ListLayout<ServiceJson> = {
   columns: {
     ID: { header: "ID", value: (service) => shortId(service.ID) },
     Name: { header: "NAME", value: (service) => service.Spec.Name ?? "" },
-    Mode: { header: "MODE", value: modeOf },
-    Replicas: { header: "REPLICAS", value: replicasOf },
+    Mode: { header: "MODE", value: formatMode },
+    Replicas: { header: "REPLICAS", value: formatReplicas },
     Image: {
       header: "IMAGE",
       value: (service) => imageOf(service.Spec.TaskTemplate.ContainerSpec?.Image ?? "", false),
@@ -482,19 +494,19 @@ const layout: ListLayout<ServiceJson> = {
   quiet: "ID",
 };
 
-function modeOf({ Spec: { Mode: mode } }: ServiceJson): string {
+function formatMode({ Spec: { Mode: mode } }: ServiceJson): string {
   if (mode.Global !== undefined) return "global";
   if (mode.Replicated !== undefined) return "replicated";
   return mode.ReplicatedJob === undefined ? "global job" : "replicated job";
 }
-function replicasOf(service: ServiceJson): string {
+function formatReplicas(service: ServiceJson): string {
   const status = service.ServiceStatus;
   const running = status?.RunningTasks ?? 0;
   const { ReplicatedJob: job, GlobalJob: globalJob } = service.Spec.Mode;
   if (job !== undefined || globalJob !== undefined) {
     const desired = status?.DesiredTasks ?? 0;
     const completed = status?.CompletedTasks ?? 0;
-    // On nodes that completed it a global job wants nothing more.
+    // The desired count of a global job excludes the nodes on which it has completed.
     const total = job === undefined ? desired + completed : (job.TotalCompletions ?? 0);
     return `${running}/${desired} (${completed}/${total} completed)`;
   }

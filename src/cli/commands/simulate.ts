@@ -1,4 +1,4 @@
-/** `shoal simulate`: what the loss of nodes would do, tried on a copy of the cluster's state. */
+/** `shoal simulate` predicts the effect of losing nodes, using a copy of the cluster state. */
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, terminalWidth } from "../cli.ts";
@@ -20,25 +20,33 @@ interface ForecastJson {
 export const simulate: CommandSpec = {
   name: "simulate",
   usage: "--without NODE [NODE...]",
-  summary: "Say where tasks would go if nodes were lost; nothing is changed",
+  summary: "Show where tasks would move if nodes were lost, without changing anything",
   arguments: [0, null],
-  flags: [{ name: "without", kind: "list", shown: "NODE", help: "Node that is lost" }],
+  flags: [{ name: "without", kind: "list", shown: "NODE", help: "Node whose loss to simulate" }],
   run: async ({ cli, args, flags }) => {
     const without = flags.list("without");
     if (without.length === 0)
-      throw failure("invalid", "name the nodes that are lost: --without NODE");
+      throw failure("invalid", "specify the nodes whose loss to simulate with --without NODE");
     const names = [...without, ...args];
     const query = new URLSearchParams(names.map((name) => ["without", name]));
     const [forecast, nodes] = await Promise.all([
       cli.engine().plainJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
       cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
     ]);
-    return tell(cli, forecast, new Map(nodes.map((node) => [node.ID, nameOf(node)])), names);
+    return printForecast(
+      cli,
+      forecast,
+      new Map(nodes.map((node) => [node.ID, nodeName(node)])),
+      names,
+    );
   },
 };
 
-/** Exit code 1: something would not run any more. */
-function tell(
+/**
+ * Prints the forecast. Returns exit code 1 if quorum would be lost or a task could not be
+ * rescheduled.
+ */
+function printForecast(
   cli: Cli,
   { KeepsMajority, Tasks }: ForecastJson,
   nodes: ReadonlyMap<string | null, string>,
@@ -48,7 +56,7 @@ function tell(
   if (!KeepsMajority) {
     printLine(
       cli,
-      `Without ${lost} the managers that are left are no majority: tasks on other nodes go on, and nothing moves or can be changed until a majority is back.`,
+      `Without ${lost}, the swarm would lose quorum. Tasks on other nodes would keep running, but nothing could be rescheduled or changed until quorum is restored.`,
     );
     return 1;
   }
@@ -60,22 +68,22 @@ function tell(
     task.Name,
     nodes.get(task.From) ?? task.From,
     task.To === null ? "-" : (nodes.get(task.To) ?? task.To),
-    task.AfterMs === null ? "-" : seconds(task.AfterMs),
-    [task.Reason, ...task.Volumes.map((name) => `begins without the content of volume ${name}`)]
+    task.AfterMs === null ? "-" : formatSeconds(task.AfterMs),
+    [task.Reason, ...task.Volumes.map((name) => `starts without the data in volume ${name}`)]
       .filter((text) => text !== "")
       .join("; "),
   ]);
   cli.out.write(renderFitted(["TASK", "FROM", "TO", "AFTER", "NOTE"], rows, terminalWidth(cli)));
-  const moved = Tasks.flatMap(({ AfterMs }) => (AfterMs === null ? [] : [AfterMs]));
-  const time = moved.length === 0 ? "" : ` within ${seconds(Math.max(...moved))}`;
-  printLine(cli, `\n${moved.length} of ${Tasks.length} tasks run elsewhere${time}.`);
-  return moved.length === Tasks.length ? 0 : 1;
+  const moveTimes = Tasks.flatMap(({ AfterMs }) => (AfterMs === null ? [] : [AfterMs]));
+  const time = moveTimes.length === 0 ? "" : ` within ${formatSeconds(Math.max(...moveTimes))}`;
+  printLine(cli, `\n${moveTimes.length} of ${Tasks.length} tasks would run on other nodes${time}.`);
+  return moveTimes.length === Tasks.length ? 0 : 1;
 }
 
-function seconds(ms: number): string {
+function formatSeconds(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
 }
 
-function nameOf({ Spec, Description, ID }: NodeJson): string {
+function nodeName({ Spec, Description, ID }: NodeJson): string {
   return Spec.Name || Description?.Hostname || ID;
 }

@@ -58,8 +58,8 @@ export const stackPs: CommandSpec = {
     quietFlag("Only display task IDs"),
   ],
   run: async ({ cli, args: [stack = ""], flags }) => {
-    const given = filterMap([...flags.list("filter"), `label=${stackLabel}=${stack}`]);
-    const query = { filters: filterQuery(given) };
+    const filters = filterMap([...flags.list("filter"), `label=${stackLabel}=${stack}`]);
+    const query = { filters: filterQuery(filters) };
     const tasks = await cli.engine().json<TaskJson[]>("GET", "/tasks", { query });
     if (tasks.length === 0) throw failure("not-found", `nothing found in stack: ${stack}`);
     cli.out.write(

@@ -1,4 +1,7 @@
-/** `shoal stack`: deploy, ls, ps, rm. The other commands of stacks are docker's. */
+/**
+ * The `shoal stack` commands: deploy, ls, ps and rm. The Docker CLI provides the other stack
+ * commands.
+ */
 
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -20,7 +23,7 @@ import { quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 
-/** The time that `--wait` gives when no other is asked for, in milliseconds. */
+/** The default timeout of `--wait`. */
 const defaultWaitMs = 600_000;
 
 const deploy: CommandSpec = {
@@ -55,10 +58,10 @@ const deploy: CommandSpec = {
     {
       name: "timeout",
       kind: "duration",
-      help: "How long to wait; exit code 1 when it is over (implies --wait)",
+      help: "Maximum time to wait before exiting with code 1 (implies --wait)",
       default: "10m0s",
     },
-    { name: "wait", short: "w", kind: "bool", help: "Wait until all services run" },
+    { name: "wait", short: "w", kind: "bool", help: "Wait until all services are running" },
     {
       name: "with-registry-auth",
       kind: "bool",
@@ -76,17 +79,17 @@ const deploy: CommandSpec = {
       throw failure("invalid", `Invalid option ${mode} for flag --resolve-image`);
     }
     const timeoutNs = flags.ns("timeout");
-    const asksToWait = flags.on("wait") || timeoutNs !== null;
-    if (asksToWait && flags.on("detach")) {
+    const shouldWait = flags.on("wait") || timeoutNs !== null;
+    if (shouldWait && flags.on("detach")) {
       throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
     }
-    const paths = flags.list("compose-file").flatMap((given) => given.split(","));
+    const paths = flags.list("compose-file").flatMap((input) => input.split(","));
     await deployStack(cli, name, await loadStack(cli, name, paths), {
       prune: flags.on("prune"),
       resolveImage,
       withRegistryAuth: flags.on("with-registry-auth"),
     });
-    if (!asksToWait && (!flags.has("detach") || flags.on("detach"))) return 0;
+    if (!shouldWait && (!flags.has("detach") || flags.on("detach"))) return 0;
     const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
     await waitForStack(cli, name, timeoutMs, flags.on("quiet"));
     return 0;
@@ -103,13 +106,13 @@ const rm: CommandSpec = {
     await forEach(cli, args, async (stack) => {
       const filters = filterQuery({ label: { [`${stackLabel}=${stack}`]: true } });
       let found = 0;
-      for (const noun of ["service", "secret", "config", "network"]) {
+      for (const kind of ["service", "secret", "config", "network"]) {
         const rows = await cli
           .engine()
-          .json<StackRowJson[]>("GET", `/${noun}s`, { query: { filters } });
+          .json<StackObjectJson[]>("GET", `/${kind}s`, { query: { filters } });
         for (const row of rows) {
-          printLine(cli, `Removing ${noun} ${row.Spec?.Name ?? row.Name ?? ""}`);
-          await cli.engine().json("DELETE", `/${noun}s/${row.ID ?? row.Id ?? ""}`);
+          printLine(cli, `Removing ${kind} ${row.Spec?.Name ?? row.Name ?? ""}`);
+          await cli.engine().json("DELETE", `/${kind}s/${row.ID ?? row.Id ?? ""}`);
           found += 1;
         }
       }
@@ -117,8 +120,11 @@ const rm: CommandSpec = {
     }),
 };
 
-/** A service, secret, config, or network: those of networks are written another way. */
-interface StackRowJson {
+/**
+ * A service, secret, config or network. Networks use `Id` and `Name`, and the others use `ID` and
+ * `Spec.Name`.
+ */
+interface StackObjectJson {
   readonly ID?: string;
   readonly Id?: string;
   readonly Name?: string;
@@ -137,12 +143,12 @@ async function loadStack(cli: Cli, name: string, paths: readonly string[]): Prom
     documents.push(readYaml(decodeYaml(bytes, path), (message) => warn(cli, message)));
   }
   const directory = dirname(resolve(first));
-  const path = (given: string) => {
-    const expanded = given.replace(/^~/, () => cli.env["HOME"] ?? "~");
+  const path = (input: string) => {
+    const expanded = input.replace(/^~/, () => cli.env["HOME"] ?? "~");
     return expanded.startsWith("/") ? expanded : resolve(directory, expanded);
   };
-  const { file, ignored, warnings } = readStack(documents, cli.env, (given) =>
-    readEnvFile(path(given)),
+  const { file, ignored, warnings } = readStack(documents, cli.env, (input) =>
+    readEnvFile(path(input)),
   );
   if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
   for (const warning of warnings) warn(cli, warning);

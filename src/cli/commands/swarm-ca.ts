@@ -1,4 +1,7 @@
-/** `shoal swarm ca`: shows the root certificate and changes it, naming the nodes that are still to follow. */
+/**
+ * `shoal swarm ca` displays or rotates the root certificate. During a rotation, it lists the nodes
+ * that do not have the new root yet.
+ */
 
 import { setTimeout as pause } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
@@ -9,9 +12,9 @@ import { readExternalCa, readPem } from "../external-ca.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 
-/** Pause between two looks at a rotation, in ms. */
-const lookMs = 200;
-const withRotate = ["ca-cert", "ca-key", "cert-expiry", "external-ca"];
+/** The interval at which a rotation is polled. */
+const pollIntervalMs = 200;
+const rotationFlags = ["ca-cert", "ca-key", "cert-expiry", "external-ca"];
 
 export const ca: CommandSpec = {
   name: "ca",
@@ -59,11 +62,11 @@ export const ca: CommandSpec = {
   run: async ({ cli, flags }) => {
     if (flags.on("rotate")) await rotate(cli, flags);
     else {
-      const alone = withRotate.find((name) => flags.has(name));
-      if (alone !== undefined) {
+      const rotationFlag = rotationFlags.find((name) => flags.has(name));
+      if (rotationFlag !== undefined) {
         throw failure(
           "invalid",
-          `\`--${alone}\` flag requires the \`--rotate\` flag to update the CA`,
+          `\`--${rotationFlag}\` flag requires the \`--rotate\` flag to update the CA`,
         );
       }
     }
@@ -78,7 +81,10 @@ export const ca: CommandSpec = {
 
 async function rotate(cli: Cli, flags: Flags): Promise<void> {
   const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
-  const [certificate, key] = [await pemOf(flags, "ca-cert"), await pemOf(flags, "ca-key")];
+  const [certificate, key] = [
+    await readPemFlag(flags, "ca-cert"),
+    await readPemFlag(flags, "ca-key"),
+  ];
   const external = await Promise.all(
     flags.list("external-ca").map((text) => readExternalCa(text, certificate)),
   );
@@ -113,37 +119,40 @@ async function rotate(cli: Cli, flags: Flags): Promise<void> {
     },
     body: { ...swarm.Spec, CAConfig },
   });
-  if (!flags.on("detach")) await follow(cli, flags.on("quiet"));
+  if (!flags.on("detach")) await waitForRotation(cli, flags.on("quiet"));
 }
 
-async function pemOf(flags: Flags, name: string): Promise<string> {
+async function readPemFlag(flags: Flags, name: string): Promise<string> {
   const path = flags.text(name) ?? "";
   return path === "" ? "" : await readPem(path, `--${name}`);
 }
 
-/** Resolves when all nodes that are up have the new root. Nodes that are down follow when they are back. */
-async function follow(cli: Cli, quiet: boolean): Promise<void> {
-  let said = "";
+/**
+ * Waits until all nodes that are up have the new root certificate. Nodes that are down are updated
+ * when they reconnect.
+ */
+async function waitForRotation(cli: Cli, quiet: boolean): Promise<void> {
+  let lastLine = "";
   for (;;) {
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const nodes = await cli.engine().json<readonly NodeJson[]>("GET", "/nodes");
-    const isBehind = (node: NodeJson) =>
+    const isOutdated = (node: NodeJson) =>
       JSON.stringify(node.Description?.TLSInfo) !== JSON.stringify(swarm.TLSInfo);
-    const behind = nodes.filter(isBehind);
-    const awaited = behind.filter(({ Status }) => Status?.State !== "down");
-    const line = `${nodes.length - behind.length} of ${nodes.length} nodes have the new root certificate${named(behind)}`;
-    if (!quiet && line !== said) warn(cli, escapeLine(line));
-    said = line;
+    const outdated = nodes.filter(isOutdated);
+    const awaited = outdated.filter(({ Status }) => Status?.State !== "down");
+    const line = `${nodes.length - outdated.length} of ${nodes.length} nodes have the new root certificate${formatPendingNodes(outdated)}`;
+    if (!quiet && line !== lastLine) warn(cli, escapeLine(line));
+    lastLine = line;
     if (awaited.length === 0 && swarm.RootRotationInProgress !== true) return;
-    await pause(lookMs, undefined, { signal: cli.signal });
+    await pause(pollIntervalMs, undefined, { signal: cli.signal });
   }
 }
 
-function named(nodes: readonly NodeJson[]): string {
+function formatPendingNodes(nodes: readonly NodeJson[]): string {
   if (nodes.length === 0) return "";
   const names = nodes.map(
     ({ ID, Description, Status }) =>
-      `${Description?.Hostname ?? ID}${Status?.State === "down" ? " (down: follows when it is back)" : ""}`,
+      `${Description?.Hostname ?? ID}${Status?.State === "down" ? " (down, will be updated when it reconnects)" : ""}`,
   );
-  return `; without it: ${names.join(", ")}`;
+  return `; pending: ${names.join(", ")}`;
 }
