@@ -222,7 +222,7 @@ test("a restart with an unreadable or foreign certificate names the file; with t
     [() => mkdir(path), "EISDIR"],
     [
       () => cp(join(worker.dataRoot, "swarm/certificates/swarm-node.pem"), path),
-      "it is the certificate of another node",
+      "the certificate does not belong to node",
     ],
   ] as const) {
     await spoil();
@@ -231,7 +231,7 @@ test("a restart with an unreadable or foreign certificate names the file; with t
     expect(stranger.output).toContain(`shoald: reading ${path}: `);
     expect(stranger.output).toContain(words);
     expect(stranger.output).toContain(
-      "this node cannot prove who it is in its swarm. Restore the file",
+      "this node cannot authenticate to its swarm. Restore the file",
     );
     await rm(path, { recursive: true, force: true });
   }

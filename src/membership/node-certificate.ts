@@ -192,11 +192,11 @@ export class NodeCertificate {
   }
 
   async #certify(csrPem: string): Promise<string> {
-    const { managers, request, certifyLocally: certifyHere, log } = this.#options;
+    const { managers, request, certifyLocally, log } = this.#options;
     if (this.isExpired) {
       // Other nodes reject an expired certificate, so a manager signs a new one itself with the
       // root's key.
-      const selfIssued = await certifyHere(csrPem);
+      const selfIssued = await certifyLocally(csrPem);
       if (selfIssued !== null) {
         log.warn({}, "this manager's certificate had expired; it certified itself");
         return selfIssued;

@@ -161,11 +161,11 @@ export class SwarmAccess implements PeerAccess {
     const confirming = this.#confirming;
     const running = confirming.get(nodeId);
     if (running !== undefined) return running;
-    const { clock, queryManager: ask } = this.#options;
+    const { clock, queryManager } = this.#options;
     const manager = this.#manager;
     const query =
       manager === null
-        ? ask(nodeId)
+        ? queryManager(nodeId)
         : manager.raft.linearize().then(() => getNodeRights(manager.store.view(), nodeId));
     const result = new Promise<NodeRights | null>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), confirmMsMax), () => resolve(null));

@@ -126,7 +126,7 @@ function tokens(node: SwarmNode) {
 async function eventually(look: () => boolean): Promise<void> {
   const deadline = Date.now() + 15_000;
   while (!look()) {
-    if (Date.now() > deadline) throw new Error("waited in vain");
+    if (Date.now() > deadline) throw new Error("timed out waiting for a condition");
     await new Promise((next) => setTimeout(next, 20));
   }
 }

@@ -172,9 +172,9 @@ export class Execs implements ExecBackend {
   }
 
   async #buildProcess(container: Container, request: ExecRequest): Promise<NativeExec["process"]> {
-    const { host, resolveUser: userOf } = this.#options;
+    const { host, resolveUser } = this.#options;
     const { terminal, env, privileged } = request;
-    const user = await userOf(container, request.user);
+    const user = await resolveUser(container, request.user);
     const { hostname, spec, host: options } = container;
     const linkEnv = linkVariables(container, this.#options.table.containers());
     // An exec runs under its container's profile, even with --privileged. The profile may have been unloaded.

@@ -70,11 +70,11 @@ export class ContainerRoots {
   }
 
   async #mount(container: Container, target: string, work: string): Promise<void> {
-    const { getLayers: layersOf, getRootfs: rootfsOf } = this.#options;
+    const { getLayers, getRootfs } = this.#options;
     // Use short symlink names, because all mount options must fit in one memory page.
-    const layers = layersOf(container).toReversed();
+    const layers = getLayers(container).toReversed();
     for (const [index, layer] of layers.entries()) await symlink(layer, join(work, String(index)));
-    await symlink(`${rootfsOf(container)}/upper`, join(work, "upper"));
+    await symlink(`${getRootfs(container)}/upper`, join(work, "upper"));
     await mkdir(join(work, "work"));
     const lower = `lowerdir=${[...layers.keys()].join(":")}`;
     const options = [lower, "upperdir=upper", "workdir=work", "private"];

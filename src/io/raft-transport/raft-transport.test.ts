@@ -66,14 +66,14 @@ async function oneWay(limits: ConstructorParameters<typeof LoopbackManagers>[0] 
     a.send([heartbeat("a", "b", 0)]);
     return ofB.messages.length > 0;
   }, "the first heartbeat");
-  return { a, b, ofA, ofB, way: managers.relayTo("b") };
+  return { a, b, ofA, ofB, relay: managers.relayTo("b") };
 }
 
 describe("a snapshot", () => {
   const size = 8 * 1024 * 1024;
 
   test("resumes after the connection was lost", async () => {
-    const { a, ofA, ofB, way: relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
+    const { a, ofA, ofB, relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
     const before = relay.forwardedBytes;
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     for (const part of [0.3, 0.6]) {
@@ -93,7 +93,7 @@ describe("a snapshot", () => {
   });
 
   test("from a later leader with the same content resumes the earlier transfer", async () => {
-    const { a, ofB, way: relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
+    const { a, ofB, relay } = await oneWay({ snapshotWindowBytesMax: 256 * 1024 });
     const c = await managers.open("c", {}, false);
     const ofC = ears(c);
     const before = relay.forwardedBytes;
@@ -111,7 +111,7 @@ describe("a snapshot", () => {
   });
 
   test("is replaced by a newer one, and only the newer one's result is reported", async () => {
-    const { a, ofA, ofB, way: relay } = await oneWay();
+    const { a, ofA, ofB, relay } = await oneWay();
     relay.freeze();
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     a.send([snapshotMessage("a", "b", makeSnapshot(12, 1000))]);
@@ -125,7 +125,7 @@ describe("a snapshot", () => {
   });
 
   test("is abandoned when the peer makes no progress for a while", async () => {
-    const { a, ofA, way: relay } = await oneWay(shortTimeouts);
+    const { a, ofA, relay } = await oneWay(shortTimeouts);
     relay.freeze();
     a.send([snapshotMessage("a", "b", makeSnapshot(9, size))]);
     await managers.until(() => ofA.snapshots.length > 0, "the end of the snapshot");
@@ -174,11 +174,7 @@ describe("a snapshot", () => {
 
 describe("a slow peer", () => {
   test("loses appends but not heartbeats, which overtake the queue", async () => {
-    const {
-      a,
-      ofB,
-      way: relay,
-    } = await oneWay({
+    const { a, ofB, relay } = await oneWay({
       socketBytesMax: 64 * 1024,
       queueBytesMax: 4 * 1024 * 1024,
     });
@@ -207,7 +203,7 @@ describe("a slow peer", () => {
   });
 
   test("that is silent is reported as closed within the configured time", async () => {
-    const { ofA, way: relay } = await oneWay({ pingMs: 20, silentPingsMax: 4 });
+    const { ofA, relay } = await oneWay({ pingMs: 20, silentPingsMax: 4 });
     // An idle connection stays open, because its pings get responses.
     await new Promise((resolve) => setTimeout(resolve, 200));
     expect(ofA.closed).toEqual([]);

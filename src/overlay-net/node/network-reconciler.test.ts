@@ -131,22 +131,14 @@ test("a task waits for a network that is not known yet", async () => {
 });
 
 test("all state is compared and sent again after the core reconnects, and once a minute", async () => {
-  const {
-    node,
-    start,
-    clock,
-    networks,
-    calls,
-    zones,
-    reconnect,
-    setDisconnected: setAway,
-  } = createNetworkFixture();
+  const { node, start, clock, networks, calls, zones, reconnect, setDisconnected } =
+    createNetworkFixture();
   start();
   networks.assign(assigned(1, [peer(3)]));
   await networks.prepare(task);
-  setAway(true);
+  setDisconnected(true);
   await expect(networks.attach(task, id)).rejects.toMatchObject({ code: "unavailable" });
-  setAway(false);
+  setDisconnected(false);
   reconnect();
   await networks.attach(task, id);
   const dumps = () => calls.filter((item) => item.call === "network-dump").length;

@@ -162,7 +162,7 @@ export class OverlayAttachments {
     );
     const heldKeys = new Set(held.map(heldAttachmentKey));
     const lost = [...this.#attachments].filter(
-      ([key, { isPending: isAsked }]) => !isAsked && !heldKeys.has(key),
+      ([key, { isPending }]) => !isPending && !heldKeys.has(key),
     );
     await Promise.all([
       unwanted.length > 0 && this.#release(unwanted.map(({ taskId }) => taskId)),
