@@ -1,11 +1,11 @@
-/** Scripts that complete commands and flags in people's shells, made from the same specs as the commands themselves. */
+/** Generates shell completion scripts from the command specs. */
 import type { CommandSpec, GroupSpec } from "./command.ts";
 import type { Shell } from "./commands/completion.ts";
 import type { FlagSpec } from "./flag.ts";
 
-/** A program or command, and the words that may come next. */
-interface Place {
-  /** From the program on: `shoal service ls`. */
+/** A command, with the subcommands and flags that can follow it. */
+interface CompletionEntry {
+  /** The full command name, such as `shoal service ls`. */
   readonly path: string;
   readonly commands: readonly { readonly name: string; readonly summary: string }[];
   readonly flags: readonly FlagSpec[];
@@ -13,49 +13,55 @@ interface Place {
 
 const help: FlagSpec = { name: "help", kind: "bool", help: "Print usage" };
 
-export function completionOf(
+export function completionScript(
   shell: Shell,
   program: string,
   commands: readonly (CommandSpec | GroupSpec)[],
   flags: readonly FlagSpec[],
 ): string {
-  const places = placesOf({ path: program, commands, flags: [...flags, help] }, commands);
+  const entries = collectEntries({ path: program, commands, flags: [...flags, help] }, commands);
   switch (shell) {
     case "bash":
-      return bashScript(program, places);
+      return bashScript(program, entries);
     case "zsh":
-      return zshScript(program, places);
+      return zshScript(program, entries);
     case "fish":
-      return fishScript(program, places);
+      return fishScript(program, entries);
     default:
       return shell satisfies never;
   }
 }
 
-function placesOf(place: Place, commands: readonly (CommandSpec | GroupSpec)[]): readonly Place[] {
+function collectEntries(
+  entry: CompletionEntry,
+  commands: readonly (CommandSpec | GroupSpec)[],
+): readonly CompletionEntry[] {
   return [
-    place,
+    entry,
     ...commands.flatMap((spec) => {
-      const inner = "commands" in spec ? spec.commands : [];
+      const subcommands = "commands" in spec ? spec.commands : [];
       const flags = [...("flags" in spec ? (spec.flags ?? []) : []), help];
       const names = [spec.name, ...("aliases" in spec ? (spec.aliases ?? []) : [])];
       return names.flatMap((name) =>
-        placesOf({ path: `${place.path} ${name}`, commands: inner, flags }, inner),
+        collectEntries(
+          { path: `${entry.path} ${name}`, commands: subcommands, flags },
+          subcommands,
+        ),
       );
     }),
   ];
 }
 
-const dashed = ({ name, short }: FlagSpec): readonly string[] =>
+const flagSpellings = ({ name, short }: FlagSpec): readonly string[] =>
   short === undefined ? [`--${name}`] : [`-${short}`, `--${name}`];
 
-function bashScript(program: string, places: readonly Place[]): string {
-  const table = (name: string, words: (place: Place) => readonly string[]) =>
-    `declare -gA _${program}_${name}=(\n${places
-      .map((place) => `  ["${place.path}"]="${words(place).join(" ")}"\n`)
+function bashScript(program: string, entries: readonly CompletionEntry[]): string {
+  const table = (name: string, words: (entry: CompletionEntry) => readonly string[]) =>
+    `declare -gA _${program}_${name}=(\n${entries
+      .map((entry) => `  ["${entry.path}"]="${words(entry).join(" ")}"\n`)
       .join("")})\n`;
-  return `# Completion of bash for ${program}.
-${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(dashed))}
+  return `# bash completion for ${program}.
+${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(flagSpellings))}
 _${program}() {
   local path=${program} word current=\${COMP_WORDS[COMP_CWORD]}
   for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
@@ -71,18 +77,18 @@ complete -o default -F _${program} ${program}
 `;
 }
 
-function zshScript(program: string, places: readonly Place[]): string {
+function zshScript(program: string, entries: readonly CompletionEntry[]): string {
   const quoted = (text: string) => `'${text.replaceAll("'", "'\\''")}'`;
   const item = (name: string, text: string) => `${name}:${text.replaceAll("\\", "\\\\")}`;
-  const table = (name: string, items: (place: Place) => readonly string[]) =>
-    `typeset -gA _${program}_${name}=(\n${places
-      .map((place) => `  ${quoted(place.path)} ${quoted(items(place).join("\n"))}\n`)
+  const table = (name: string, items: (entry: CompletionEntry) => readonly string[]) =>
+    `typeset -gA _${program}_${name}=(\n${entries
+      .map((entry) => `  ${quoted(entry.path)} ${quoted(items(entry).join("\n"))}\n`)
       .join("")})\n`;
   return `#compdef ${program}
-# Completion of zsh for ${program}.
-${table("commands", ({ commands }) => commands.map((one) => item(one.name, one.summary)))}${table(
+# zsh completion for ${program}.
+${table("commands", ({ commands }) => commands.map((command) => item(command.name, command.summary)))}${table(
   "flags",
-  ({ flags }) => flags.flatMap((flag) => dashed(flag).map((name) => item(name, flag.help))),
+  ({ flags }) => flags.flatMap((flag) => flagSpellings(flag).map((name) => item(name, flag.help))),
 )}
 _${program}() {
   local place=${program} word
@@ -108,22 +114,22 @@ fi
 `;
 }
 
-function fishScript(program: string, places: readonly Place[]): string {
+function fishScript(program: string, entries: readonly CompletionEntry[]): string {
   const quoted = (text: string) => `'${text.replace(/[\\']/g, "\\$&")}'`;
-  const lines = places.flatMap(({ path, commands, flags }) => {
-    const here = `complete -c ${program} -n ${quoted(`test (__${program}_place) = ${quoted(path)}`)}`;
+  const lines = entries.flatMap(({ path, commands, flags }) => {
+    const prefix = `complete -c ${program} -n ${quoted(`test (__${program}_place) = ${quoted(path)}`)}`;
     return [
-      ...commands.map(({ name, summary }) => `${here} -f -a ${name} -d ${quoted(summary)}`),
+      ...commands.map(({ name, summary }) => `${prefix} -f -a ${name} -d ${quoted(summary)}`),
       ...flags.map((flag) => {
         const short = flag.short === undefined ? "" : ` -s ${flag.short}`;
         const value = flag.kind === "bool" ? "" : " -r";
-        return `${here}${short} -l ${flag.name}${value} -d ${quoted(flag.help)}`;
+        return `${prefix}${short} -l ${flag.name}${value} -d ${quoted(flag.help)}`;
       }),
     ];
   });
-  const known = places.map(({ path }) => quoted(path)).join(" ");
-  return `# Completion of fish for ${program}.
-set -g __${program}_places ${known}
+  const knownPaths = entries.map(({ path }) => quoted(path)).join(" ");
+  return `# fish completion for ${program}.
+set -g __${program}_places ${knownPaths}
 function __${program}_place
     set -l place ${program}
     for word in (commandline -opc)[2..]

@@ -1,4 +1,7 @@
-/** Goal: no command prints the control characters of users' or nodes' text, except in container logs. How: a fixture engine whose free text has them. */
+/**
+ * Checks that no command prints control characters from user or node input, except in container
+ * logs. The tests use a fixture engine whose text fields contain such characters.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { FixtureEngine, type Routes } from "./testing/fixture-engine.ts";
 import { leaderNode, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
@@ -56,7 +59,7 @@ test("JSON output still parses to the exact values", async () => {
   expect(JSON.parse(out)[0].Spec.Name).toBe(`web${hostile}`);
 });
 
-test("container logs and the colours of the user's own template are printed as they are", async () => {
+test("container logs and colors in the user's template are printed unescaped", async () => {
   expect((await engine.run("logs", "c")).out).toBe(hostile);
   const { out } = await engine.run("service", "ls", "--format", "\x1b[31m{{.Name}}");
   expect(out).toContain("\x1b[31mweb\\u001b[31m\\u009b\\u202e\\r\\nFORGED\n");

@@ -1,4 +1,6 @@
-/** `--external-ca protocol=cfssl,url=URL[,cacert=FILE][,OPTION=VALUE]`, as docker's command reads it. */
+/**
+ * Parses `--external-ca protocol=cfssl,url=URL[,cacert=FILE][,OPTION=VALUE]` like the Docker CLI.
+ */
 import { readFile } from "node:fs/promises";
 import { errorMessage, failure } from "../lib/errors.ts";
 
@@ -9,15 +11,21 @@ export interface ExternalCaJson {
   readonly CACert: string;
 }
 
-/** Reads the file that `cacert` names, too; without one it is for `rootPem`. Throws ShoalError("invalid"). */
+/**
+ * Parses the flag value and reads the `cacert` file. Without `cacert`, the certificate defaults to
+ * `rootPem`. Throws ShoalError("invalid").
+ */
 export async function readExternalCa(text: string, rootPem: string): Promise<ExternalCaJson> {
   const options = new Map<string, string>();
   for (const field of text.split(",")) {
-    const at = field.indexOf("=");
-    if (at < 0) {
+    const separatorIndex = field.indexOf("=");
+    if (separatorIndex < 0) {
       throw failure("invalid", `invalid field '${field}' must be a key=value pair`);
     }
-    options.set(field.slice(0, at).trim().toLowerCase(), field.slice(at + 1));
+    options.set(
+      field.slice(0, separatorIndex).trim().toLowerCase(),
+      field.slice(separatorIndex + 1),
+    );
   }
   const take = (name: string): string => {
     const value = options.get(name) ?? "";
@@ -40,10 +48,10 @@ export async function readExternalCa(text: string, rootPem: string): Promise<Ext
   };
 }
 
-export async function readPem(path: string, what: string): Promise<string> {
+export async function readPem(path: string, description: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
-    throw failure("invalid", `unable to read ${what}: ${errorMessage(error)}`, error);
+    throw failure("invalid", `unable to read ${description}: ${errorMessage(error)}`, error);
   }
 }

@@ -1,8 +1,8 @@
-/** Flags as docker's users know them: kinds of values, their reading, and the words for a wrong one. */
+/** Docker-style flags: value types, parsing and validation errors. */
 import { failure } from "../lib/errors.ts";
 import { goDurationNs, ramBytes } from "../specs/values.ts";
 
-/** Kind of a flag's value; its name is what help shows, as pflag does. */
+/** The type of a flag's value. As in pflag, the type name appears in the help. */
 export type FlagKind =
   | "bool"
   | "string"
@@ -17,32 +17,32 @@ export type FlagKind =
   | "map";
 
 export interface FlagSpec {
-  /** Without dashes. */
+  /** The long name, without leading dashes. */
   readonly name: string;
   readonly short?: string;
   readonly kind: FlagKind;
-  /** Text that help shows in place of the kind. */
+  /** The value placeholder to show in the help instead of the type name. */
   readonly shown?: string;
   readonly help: string;
-  /** Text that help shows as the default. */
+  /** The default value to show in the help. */
   readonly default?: string;
 }
 
-/** Throws with pflag's sentence unless `value` is right for the flag. */
+/** Validates a flag value, and throws pflag's error message if it is invalid. */
 export function checkFlagValue(flag: FlagSpec, value: string): void {
-  const wrong = problem(flag.kind, value);
-  if (wrong === null) return;
-  const shown = flag.short === undefined ? `--${flag.name}` : `-${flag.short}, --${flag.name}`;
+  const reason = validateValue(flag.kind, value);
+  if (reason === null) return;
+  const flagName = flag.short === undefined ? `--${flag.name}` : `-${flag.short}, --${flag.name}`;
   throw failure(
     "invalid",
-    `invalid argument ${JSON.stringify(value)} for "${shown}" flag: ${wrong}`,
+    `invalid argument ${JSON.stringify(value)} for "${flagName}" flag: ${reason}`,
   );
 }
 
-/** The values that one command was called with. */
+/** The flag values of one command invocation. */
 export class Flags {
   readonly #values: Readonly<Record<string, unknown>>;
-  /** `values` by flag name; absent means not given. */
+  /** `values` is keyed by flag name and omits flags that were not set. */
   constructor(values: Readonly<Record<string, unknown>>) {
     this.#values = values;
   }
@@ -52,35 +52,35 @@ export class Flags {
   on(name: string): boolean {
     return this.#values[name] === true;
   }
-  /** Null when not given. */
+  /** Returns the flag's last value, or null if the flag is not set. */
   text(name: string): string | null {
     const value = this.#values[name];
     if (typeof value === "string") return value;
     return Array.isArray(value) ? String(value.at(-1)) : null;
   }
-  /** Every value given, in order. */
+  /** Returns all values of the flag, in order. */
   list(name: string): readonly string[] {
     const value = this.#values[name];
     return Array.isArray(value) ? value.map(String) : [];
   }
-  /** A number of kind int, uint or float; null when not given. */
+  /** Returns the value of an int, uint or float flag, or null if the flag is not set. */
   number(name: string): number | null {
     const text = this.text(name);
     return text === null ? null : Number(text);
   }
-  /** Nanoseconds of a duration; null when not given. */
+  /** Returns a duration in nanoseconds, or null if the flag is not set. */
   ns(name: string): number | null {
     const text = this.text(name);
     return text === null ? null : goDurationNs(text);
   }
-  /** A size with its unit; null when not given. */
+  /** Returns a size such as `512m` in bytes, or null if the flag is not set. */
   bytes(name: string): number | null {
     const text = this.text(name);
     return text === null ? null : ramBytes(text);
   }
 }
 
-function problem(kind: FlagKind, value: string): string | null {
+function validateValue(kind: FlagKind, value: string): string | null {
   switch (kind) {
     case "int":
       return /^[+-]?\d+$/.test(value)

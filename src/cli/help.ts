@@ -1,29 +1,31 @@
-/** The list of flags in help, wrapped to 80 columns as pflag does it. */
+/** Formats the flag list for help output, wrapped to 80 columns as in pflag. */
 import type { FlagSpec } from "./flag.ts";
 
 const helpColumns = 80;
-const shownKinds: Readonly<Record<string, string>> = { float: "float", bool: "" };
+const kindLabels: Readonly<Record<string, string>> = { float: "float", bool: "" };
 
-/** One entry a flag, sorted by name, explanations in one column. */
+/** Formats one entry per flag, sorted by name, with the descriptions aligned in one column. */
 export function flagHelp(flags: readonly FlagSpec[]): string {
   const rows = [...flags]
     .sort((a, b) => a.name.localeCompare(b.name))
     .map((flag) => {
-      const kind = flag.shown ?? shownKinds[flag.kind] ?? flag.kind;
+      const kind = flag.shown ?? kindLabels[flag.kind] ?? flag.kind;
       const dashes = flag.short === undefined ? "    " : `-${flag.short}, `;
       const quoted = flag.kind === "string" && flag.default !== undefined;
-      const end =
+      const defaultSuffix =
         flag.default === undefined
           ? ""
           : ` (default ${quoted ? `"${flag.default}"` : flag.default})`;
       const left = `  ${dashes}--${flag.name}${kind === "" ? "" : ` ${kind}`}`;
-      return { left, text: `${flag.help}${end}` };
+      return { left, text: `${flag.help}${defaultSuffix}` };
     });
   const column = Math.max(...rows.map((row) => row.left.length)) + 3;
   return rows
     .map(({ left, text }) => {
       const lines = wrap(text, Math.max(24, helpColumns - column));
-      return lines.map((line, at) => `${(at === 0 ? left : "").padEnd(column)}${line}`).join("\n");
+      return lines
+        .map((line, index) => `${(index === 0 ? left : "").padEnd(column)}${line}`)
+        .join("\n");
     })
     .join("\n");
 }

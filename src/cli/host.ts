@@ -1,10 +1,10 @@
-/** Where the daemon is: -H, DOCKER_HOST or SHOAL_HOST, with docker's TLS variables. */
+/** Resolves the daemon address from -H, DOCKER_HOST or SHOAL_HOST, and Docker's TLS variables. */
 import { readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { errorMessage, failure } from "../lib/errors.ts";
 
-/** Of a daemon on this box (design section 7). */
+/** The socket of the local daemon. */
 const defaultHost = "unix:///run/shoal/shoal.sock";
 const defaultPort = 2375;
 const defaultTlsPort = 2376;
@@ -13,7 +13,7 @@ export interface TlsMaterial {
   readonly ca: string;
   readonly cert: string | null;
   readonly key: string | null;
-  /** False: encrypted, but the daemon's certificate is not checked. */
+  /** Whether to verify the daemon's certificate. The connection is encrypted in either case. */
   readonly verify: boolean;
 }
 export type Endpoint =
@@ -35,7 +35,10 @@ export interface HostOptions {
   readonly keyFile: string | null;
 }
 
-/** The endpoint that flags and environment name. Throws `invalid` with docker's words for an address that is none. */
+/**
+ * Resolves the endpoint from flags and environment variables. Throws `invalid` with Docker's
+ * message for a malformed address.
+ */
 export function resolveEndpoint(
   options: HostOptions,
   env: Readonly<Record<string, string | undefined>>,

@@ -1,4 +1,4 @@
-/** The provisioner's requests to a machine, over the Engine API. */
+/** The Engine API client that the provisioner uses to configure a machine. */
 
 import { join } from "node:path";
 import { Writable } from "node:stream";
@@ -8,30 +8,34 @@ import { EngineClient } from "./client.ts";
 import { loadArchive, openFile } from "./commands/image.ts";
 import { resolveEndpoint } from "./host.ts";
 
-/** Of the whole swarm, as design section 7. */
+/** The address on which every node listens for swarm traffic. */
 const listenAddress = "0.0.0.0:2377";
 
 export class HttpEngineApi implements EngineApi {
   readonly #certificates: string | null;
 
-  /** `certificates` is a folder with ca.pem, cert.pem and key.pem for machines that are reached over TCP. */
+  /**
+   * `certificates` is a directory that contains ca.pem, cert.pem and key.pem, for machines that are
+   * reached over TCP.
+   */
   constructor(certificates: string | null = null) {
     this.#certificates = certificates;
   }
 
   async ping(url: string, timeoutMs: number): Promise<boolean> {
     try {
-      return await this.#with(url, (engine) => engine.ping(AbortSignal.timeout(timeoutMs)));
+      return await this.#withClient(url, (engine) => engine.ping(AbortSignal.timeout(timeoutMs)));
     } catch {
-      // Not there yet, or not answering: that is what was asked.
+      // Any error means that the daemon is not reachable yet.
       return false;
     }
   }
   async summary(url: string): Promise<EngineSummary> {
-    return await this.#with(url, async (engine) => {
-      const { Version: full } = await engine.json<{ Version?: string }>("GET", "/version");
-      // Shoal's own version follows the Docker release whose API it serves.
-      const Version = full?.replace(/^.*\+shoal\./, "");
+    return await this.#withClient(url, async (engine) => {
+      const { Version: fullVersion } = await engine.json<{ Version?: string }>("GET", "/version");
+      // The version string starts with the Docker release whose API is served. Keep only Shoal's
+      // version, which follows it.
+      const Version = fullVersion?.replace(/^.*\+shoal\./, "");
       const { Swarm: swarm } = await engine.json<InfoJson>("GET", "/info");
       const state = swarm?.LocalNodeState ?? "inactive";
       const role = swarm?.ControlAvailable === true ? "manager" : "worker";
@@ -42,7 +46,7 @@ export class HttpEngineApi implements EngineApi {
     });
   }
   async initSwarm(url: string, advertiseAddress: string): Promise<void> {
-    await this.#with(url, (engine) =>
+    await this.#withClient(url, (engine) =>
       engine.json("POST", "/swarm/init", {
         body: {
           ListenAddr: listenAddress,
@@ -68,7 +72,7 @@ export class HttpEngineApi implements EngineApi {
     );
   }
   async joinTokens(url: string): Promise<{ readonly worker: string; readonly manager: string }> {
-    const { JoinTokens } = await this.#with(url, (engine) =>
+    const { JoinTokens } = await this.#withClient(url, (engine) =>
       engine.json<SwarmJson>("GET", "/swarm"),
     );
     return { worker: JoinTokens.Worker, manager: JoinTokens.Manager };
@@ -77,7 +81,7 @@ export class HttpEngineApi implements EngineApi {
     url: string,
     request: { readonly advertiseAddress: string; readonly remote: string; readonly token: string },
   ): Promise<void> {
-    await this.#with(url, (engine) =>
+    await this.#withClient(url, (engine) =>
       engine.json("POST", "/swarm/join", {
         body: {
           ListenAddr: listenAddress,
@@ -91,13 +95,13 @@ export class HttpEngineApi implements EngineApi {
     );
   }
   async inSwarm(url: string): Promise<boolean> {
-    const { Swarm: swarm } = await this.#with(url, (engine) =>
+    const { Swarm: swarm } = await this.#withClient(url, (engine) =>
       engine.json<InfoJson>("GET", "/info"),
     );
     return swarm?.LocalNodeState === "active" || swarm?.LocalNodeState === "pending";
   }
   async nodes(url: string): Promise<readonly SwarmNode[]> {
-    const nodes = await this.#with(url, (engine) => engine.json<NodeJson[]>("GET", "/nodes"));
+    const nodes = await this.#withClient(url, (engine) => engine.json<NodeJson[]>("GET", "/nodes"));
     return nodes.map(({ Description: description, Status: status, ManagerStatus: manager }) => ({
       hostname: description?.Hostname ?? "",
       address: status.Addr ?? "",
@@ -107,13 +111,13 @@ export class HttpEngineApi implements EngineApi {
     }));
   }
   async heartbeatNs(url: string): Promise<number> {
-    const { Spec: spec } = await this.#with(url, (engine) =>
+    const { Spec: spec } = await this.#withClient(url, (engine) =>
       engine.json<SwarmJson>("GET", "/swarm"),
     );
     return spec.Dispatcher?.HeartbeatPeriod ?? 0;
   }
   async setHeartbeat(url: string, periodNs: number): Promise<void> {
-    await this.#with(url, async (engine) => {
+    await this.#withClient(url, async (engine) => {
       const { Spec: spec, Version: version } = await engine.json<SwarmJson>("GET", "/swarm");
       await engine.json("POST", "/swarm/update", {
         query: { version: String(version.Index) },
@@ -122,29 +126,30 @@ export class HttpEngineApi implements EngineApi {
     });
   }
   async loadImage(url: string, file: string): Promise<void> {
-    const nowhere = new Writable({ write: (_chunk, _encoding, done) => done() });
-    await this.#with(url, (engine) =>
-      loadArchive({ engine: () => engine, out: nowhere }, openFile(file), {
+    const discard = new Writable({ write: (_chunk, _encoding, done) => done() });
+    await this.#withClient(url, (engine) =>
+      loadArchive({ engine: () => engine, out: discard }, openFile(file), {
         quiet: true,
         platform: null,
       }),
     );
   }
 
-  async #with<T>(url: string, work: (engine: EngineClient) => Promise<T>): Promise<T> {
-    const folder = url.startsWith("tcp://") ? this.#certificates : null;
-    const file = (name: string): string | null => (folder === null ? null : join(folder, name));
+  async #withClient<T>(url: string, operation: (engine: EngineClient) => Promise<T>): Promise<T> {
+    const certDirectory = url.startsWith("tcp://") ? this.#certificates : null;
+    const file = (name: string): string | null =>
+      certDirectory === null ? null : join(certDirectory, name);
     const options = {
       host: url,
       tls: false,
-      tlsVerify: folder !== null,
+      tlsVerify: certDirectory !== null,
       caFile: file("ca.pem"),
       certFile: file("cert.pem"),
       keyFile: file("key.pem"),
     };
     const engine = new EngineClient(resolveEndpoint(options, {}));
     try {
-      return await work(engine);
+      return await operation(engine);
     } finally {
       engine.close();
     }

@@ -1,4 +1,4 @@
-/** Shoal's own Debian package, for machines that have a system of their own. */
+/** Locates or builds Shoal's Debian package for machines that run their own operating system. */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -6,16 +6,17 @@ import { ownPrograms } from "../daemon/program-paths.ts";
 import { failure } from "../lib/errors.ts";
 
 /**
- * The file that `given` names; else one made from this checkout, in `cache`, again when the code is newer. An installed Shoal has no
- * package to give and says so.
+ * Returns `explicitPath` if it is set. Otherwise builds a package from this checkout in `cache`,
+ * unless the cached package is newer than the sources. Throws if Shoal is not running from a
+ * checkout.
  */
 export function packageFile(
-  given: string | null,
+  explicitPath: string | null,
   cache: string,
-  say: (line: string) => void,
+  log: (line: string) => void,
 ): string {
-  if (given !== null) {
-    const file = resolve(given);
+  if (explicitPath !== null) {
+    const file = resolve(explicitPath);
     if (!existsSync(file)) throw failure("invalid", `open ${file}: no such file or directory`);
     return file;
   }
@@ -25,40 +26,41 @@ export function packageFile(
   if (!existsSync(script)) {
     throw failure(
       "invalid",
-      "machines of this driver install Shoal's Debian package: say --package FILE, or set SHOAL_PACKAGE",
+      "this driver needs Shoal's Debian package: specify --package FILE or set SHOAL_PACKAGE",
     );
   }
-  const folder = join(cache, "package");
-  const made = debIn(folder);
+  const directory = join(cache, "package");
+  const cached = findNewestDeb(directory);
   const sources = [core, ...["src", "package", "package.json"].map((name) => join(checkout, name))];
-  if (made !== null && statSync(made).mtimeMs > Math.max(...sources.map(newest))) return made;
-  say("Making Shoal's package from this checkout...");
-  mkdirSync(folder, { recursive: true });
-  const packed = spawnSync(script, [folder], {
+  if (cached !== null && statSync(cached).mtimeMs > Math.max(...sources.map(latestMtime)))
+    return cached;
+  log("Building Shoal's package from this checkout...");
+  mkdirSync(directory, { recursive: true });
+  const build = spawnSync(script, [directory], {
     env: { ...process.env, SHOAL_CORE: core },
     stdio: ["ignore", "pipe", "pipe"],
     encoding: "utf8",
   });
-  const file = debIn(folder);
-  if (packed.status !== 0 || file === null) {
-    const said = `${packed.stderr ?? ""}${packed.stdout ?? ""}`.trim();
-    throw failure("internal", `making Shoal's package with ${script}: ${said}`);
+  const file = findNewestDeb(directory);
+  if (build.status !== 0 || file === null) {
+    const output = `${build.stderr ?? ""}${build.stdout ?? ""}`.trim();
+    throw failure("internal", `building Shoal's package with ${script}: ${output}`);
   }
   return file;
 }
 
-function debIn(folder: string): string | null {
-  if (!existsSync(folder)) return null;
-  const files = readdirSync(folder).filter((name) => name.endsWith(".deb"));
+function findNewestDeb(directory: string): string | null {
+  if (!existsSync(directory)) return null;
+  const files = readdirSync(directory).filter((name) => name.endsWith(".deb"));
   const newestFirst = files
-    .map((name) => join(folder, name))
+    .map((name) => join(directory, name))
     .sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs);
   return newestFirst[0] ?? null;
 }
 
-/** When the newest file of a folder, or the file itself, was changed. */
-function newest(path: string): number {
-  const own = statSync(path);
-  if (!own.isDirectory()) return own.mtimeMs;
-  return Math.max(0, ...readdirSync(path).map((name) => newest(join(path, name))));
+/** Returns the modification time of a file, or of the newest file in a directory tree. */
+function latestMtime(path: string): number {
+  const stats = statSync(path);
+  if (!stats.isDirectory()) return stats.mtimeMs;
+  return Math.max(0, ...readdirSync(path).map((name) => latestMtime(join(path, name))));
 }

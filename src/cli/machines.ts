@@ -1,4 +1,4 @@
-/** The machines of a call: its storage path, and every driver with what it needs of this program. */
+/** Sets up the machine store and the drivers for one CLI invocation. */
 import { join } from "node:path";
 import { failure } from "../lib/errors.ts";
 import { NetnsDriver } from "../machine/netns/driver.ts";
@@ -13,11 +13,11 @@ import { HttpEngineApi } from "./machine-api.ts";
 import { packageFile } from "./machine-package.ts";
 import { netnsPrograms } from "./programs.ts";
 
-/** The machines of the storage path that flags and environment name. */
+/** Opens the machines in the storage path that the flags or the environment select. */
 export function openMachines(cli: Cli, flags: Flags): Machines {
   const store = new MachineStore(storagePath(flags.text("storage-path"), cli.env));
   const say = (line: string): void => warn(cli, line);
-  const parts = {
+  const driverDependencies = {
     say,
     packageFile: async () =>
       packageFile(
@@ -28,13 +28,13 @@ export function openMachines(cli: Cli, flags: Flags): Machines {
   };
   const drivers = [
     new NetnsDriver(store, netnsPrograms(cli.env)),
-    new QemuDriver(store, parts),
-    new SshDriver(store, parts),
+    new QemuDriver(store, driverDependencies),
+    new SshDriver(store, driverDependencies),
   ];
   return new Machines({ store, drivers, api: new HttpEngineApi(store.certificates) });
 }
 
-/** The record of a machine that runs. Throws `failed-precondition` when it does not. */
+/** Returns a machine's record. Throws `failed-precondition` if the machine is not running. */
 export async function runningMachine(machines: Machines, name: string): Promise<MachineRecord> {
   const record = await machines.store.get(name);
   if ((await machines.driver(record.driver).state(record)) !== "Running") {
@@ -43,7 +43,10 @@ export async function runningMachine(machines: Machines, name: string): Promise<
   return record;
 }
 
-/** The names that were said, else `default` when there is such a machine. */
+/**
+ * Returns the names in `args`. If there are none, returns `default`, provided that this machine
+ * exists.
+ */
 export async function machineNames(
   machines: Machines,
   args: readonly string[],
@@ -53,7 +56,10 @@ export async function machineNames(
   throw failure("invalid", 'Error: No machine name(s) specified and no "default" machine exists');
 }
 
-/** `-d`, else MACHINE_DRIVER, else netns. docker-machine's name for the ssh driver counts too. */
+/**
+ * Returns the driver from `-d` or MACHINE_DRIVER, or netns by default. docker-machine's `generic`
+ * is an alias for ssh.
+ */
 export function driverName(cli: Cli, flags: Flags): string {
   const name = flags.text("driver") ?? (cli.env["MACHINE_DRIVER"] || "netns");
   return name === "generic" ? "ssh" : name;

@@ -1,15 +1,18 @@
-/** Entry point of the `shoal` command: this process's terminal and signals, then one run. */
+/**
+ * The entry point of the `shoal` command. It sets up the terminal and signal handlers, and runs the
+ * command.
+ */
 import { runShoal } from "./program.ts";
 
 const abort = new AbortController();
-/** How long a command has, after Ctrl-C, to say where things stand. */
+/** How long a command may take to print its final status after Ctrl-C. */
 const interruptGraceMs = 1_000;
 process.on("SIGINT", () => {
   if (abort.signal.aborted) process.exit(130);
   abort.abort();
   setTimeout(() => process.exit(130), interruptGraceMs).unref();
 });
-// A reader that goes away (| head) ends the command quietly, as it ends others.
+// Exit quietly if the reader closes the pipe (`| head`), as other Unix commands do.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code === "EPIPE") process.exit(0);
   throw error;

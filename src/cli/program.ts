@@ -84,7 +84,7 @@ const commands: readonly CommandSpec[] = [
   simulate,
   // Its code is needed by few calls.
   completionCommand(async (shell) => {
-    const { completionOf } = await import("./completion.ts");
+    const { completionScript: completionOf } = await import("./completion.ts");
     const all = await Promise.all([...groups, ...commands].map(loaded));
     return completionOf(shell, "shoal", all, globalFlags);
   }),

@@ -60,8 +60,10 @@ test("a torn tail: check exits 1, repair says what it would lose, and does it on
   );
   const asked = await raft("repair", root);
   expect(asked.code).toBe(1);
-  expect(asked.out).toMatch(/loses: record 5: entries from 5 on, never acknowledged/);
-  expect(asked.out).toContain("Nothing was changed. To do it, run this again with --yes.");
+  expect(asked.out).toMatch(/data lost: record 5: entries from 5 on, never acknowledged/);
+  expect(asked.out).toContain(
+    "Nothing was changed. To apply the repair, run this command again with --yes.",
+  );
   expect((await readFile(segment)).equals(bytes)).toBe(true);
   const done = await raft("repair", "--yes", root);
   expect(done.code).toBe(0);

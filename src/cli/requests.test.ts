@@ -209,7 +209,7 @@ it("rebalance shows the moves, and without --dry-run waits until they are made",
     [
       "TASK      FROM      TO        WHY",
       "web.3     m1        m2        m2 is empty",
-      "All have moved",
+      "All tasks have moved",
       "",
     ].join("\n"),
   );

@@ -45,7 +45,7 @@ import {
 } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 import { rebalance } from "./rebalance.ts";
-import { dryRunFlag, showTrial } from "./trial.ts";
+import { dryRunFlag, showDryRun } from "./trial.ts";
 
 const create: CommandSpec = {
   name: "create",
@@ -63,7 +63,7 @@ const create: CommandSpec = {
       env: cli.env,
     };
     const spec = createSpec(image, command, flags, context);
-    if (flags.on("dry-run")) return await showTrial(cli, spec);
+    if (flags.on("dry-run")) return await showDryRun(cli, spec);
     const created = await cli
       .engine()
       .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", {

@@ -1,4 +1,7 @@
-/** `shoal swarm recover`, `backup` and `restore`: a swarm that has lost its majority of managers, or all of them. */
+/**
+ * `shoal swarm recover`, `backup` and `restore` recover a swarm that has lost quorum or all of its
+ * managers.
+ */
 
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -11,10 +14,10 @@ import type { FlagSpec } from "../flag.ts";
 import { escapeValues } from "../output/escape.ts";
 import { backupText, recoveryText } from "../output/recovery.ts";
 
-/** Nothing was done: it needs the user's word. */
-const notDoneExitCode = 1;
+/** The exit code if nothing was changed because --yes was not specified. */
+const unconfirmedExitCode = 1;
 
-/** The addresses under which the remaining manager is reached. */
+/** The flags that set the addresses of the remaining manager. */
 const addressFlags: readonly FlagSpec[] = [
   {
     name: "advertise-addr",
@@ -37,41 +40,45 @@ const addressFlags: readonly FlagSpec[] = [
 export const recover: CommandSpec = {
   name: "recover",
   usage: "[OPTIONS]",
-  summary: "Go on with this manager alone when the majority of managers is lost",
+  summary: "Recover from quorum loss by making this node the only manager",
   arguments: [0, 0],
   flags: [
     ...addressFlags,
     {
       name: "dry-run",
       kind: "bool",
-      help: "Only say what would be kept and lost (so it is without --yes)",
+      help: "Only show what would be kept and lost (the default without --yes)",
     },
-    { name: "yes", short: "y", kind: "bool", help: "Do it" },
+    { name: "yes", short: "y", kind: "bool", help: "Perform the recovery" },
   ],
-  run: async (call) => {
-    const { cli, flags } = call;
+  run: async (context) => {
+    const { cli, flags } = context;
     const engine = cli.engine();
     const preview = await engine.plainJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
     cli.out.write(recoveryText(escapeValues(preview), cli.now()));
     if (flags.on("dry-run")) return 0;
     if (!flags.on("yes")) {
-      printLine(cli, "\nNothing was changed. To do it, run this again with --yes.");
-      return notDoneExitCode;
+      printLine(
+        cli,
+        "\nNothing was changed. To recover the swarm, run this command again with --yes.",
+      );
+      return unconfirmedExitCode;
     }
     await engine.json("POST", "/swarm/init", {
-      body: { ...addressBody(call), ForceNewCluster: true },
+      body: { ...addressBody(context), ForceNewCluster: true },
     });
     const { Warnings } = await engine.json<InfoJson>("GET", "/info");
-    const copy = (Array.isArray(Warnings) ? Warnings.map(String) : [])
+    const savedStatePath = (Array.isArray(Warnings) ? Warnings.map(String) : [])
       .map((text) => /^WARNING: (\S+) holds the swarm's state/.exec(text)?.[1])
       .findLast((path) => path !== undefined);
-    printLine(cli, "\nThis node is the swarm's only manager. Join or promote others soon.");
-    if (copy !== undefined) printLine(cli, `The state from before is in ${copy} of this manager.`);
+    printLine(cli, "\nThis node is the swarm's only manager. Add or promote more managers soon.");
+    if (savedStatePath !== undefined)
+      printLine(cli, `The previous state is saved in ${savedStatePath} on this manager.`);
     return 0;
   },
 };
 
-/** The fields of `swarm init` that say where this node is reached. */
+/** Returns the address fields of a `swarm init` request. */
 function addressBody({ flags }: Pick<CommandContext, "flags">): object {
   return {
     ListenAddr: flags.text("listen-addr") ?? "",
@@ -84,30 +91,33 @@ const passphraseFlag: FlagSpec = {
   name: "passphrase-file",
   kind: "string",
   shown: "FILE",
-  help: "Encrypt the backup, or read an encrypted one, with the first line of this file",
+  help: "Encrypt or decrypt the backup with the passphrase in the first line of this file",
 };
 
 export const backup: CommandSpec = {
   name: "backup",
   usage: "[OPTIONS] FILE | inspect FILE",
-  summary: "Write the swarm's state and keys to one file, or say what such a file holds",
+  summary: "Back up the swarm's state and keys to a file, or inspect a backup",
   arguments: [1, 2],
   flags: [
     passphraseFlag,
     { name: "format", kind: "string", help: "Format output of inspect: 'text' or 'json'" },
   ],
-  run: async (call) => {
-    const [first = "", second] = call.args;
-    if (second === undefined) return await writeBackup(call, first);
+  run: async (context) => {
+    const [first = "", second] = context.args;
+    if (second === undefined) return await writeBackup(context, first);
     if (first !== "inspect") {
-      throw new CommandError("shoal swarm backup takes one FILE, or inspect and a FILE", 1);
+      throw new CommandError(
+        "expected 'shoal swarm backup FILE' or 'shoal swarm backup inspect FILE'",
+        1,
+      );
     }
-    return await inspectBackup(call, second);
+    return await inspectBackup(context, second);
   },
 };
 
 async function writeBackup({ cli, flags }: CommandContext, path: string): Promise<number> {
-  const passphrase = await passphraseOf(flags.text("passphrase-file"));
+  const passphrase = await readPassphrase(flags.text("passphrase-file"));
   const { saveBackup, summaryOf } = await import("../../membership/recovery/backup.ts");
   const engine = cli.engine();
   const content = await engine.plainBytes("POST", "/shoal/v1/swarm/backup");
@@ -115,15 +125,18 @@ async function writeBackup({ cli, flags }: CommandContext, path: string): Promis
   const summary = summaryOf(content);
   printLine(
     cli,
-    `${path}: ${bytes} bytes, the swarm ${summary.ClusterID} at entry ${summary.Index}`,
+    `${path}: ${bytes} bytes, swarm ${summary.ClusterID} at log entry ${summary.Index}`,
   );
   if (!summary.Current) {
-    warn(cli, "WARNING: the swarm has no leader; what other managers know may be missing here.");
+    warn(
+      cli,
+      "WARNING: the swarm has no leader, so the backup may lack recent changes from other managers.",
+    );
   }
   if (passphrase === null) {
     warn(
       cli,
-      "WARNING: the file is not encrypted, and holds the swarm's keys and secrets. Keep it as safe as them, or use --passphrase-file.",
+      "WARNING: the file is not encrypted and contains the swarm's keys and secrets. Store it securely, or use --passphrase-file.",
     );
   }
   return 0;
@@ -132,10 +145,10 @@ async function writeBackup({ cli, flags }: CommandContext, path: string): Promis
 async function inspectBackup({ cli, flags }: CommandContext, path: string): Promise<number> {
   const format = flags.text("format") ?? "text";
   if (format !== "text" && format !== "json") {
-    throw new CommandError(`unknown format "${format}": text or json`, 1);
+    throw new CommandError(`unknown format "${format}": expected text or json`, 1);
   }
   const { summaryOf } = await import("../../membership/recovery/backup.ts");
-  const summary = summaryOf(await contentOf(path, flags.text("passphrase-file")));
+  const summary = summaryOf(await readBackup(path, flags.text("passphrase-file")));
   if (format === "json") printLines(cli, JSON.stringify(summary, null, 2));
   else cli.out.write(backupText(escapeValues(summary), cli.now()));
   return 0;
@@ -144,15 +157,15 @@ async function inspectBackup({ cli, flags }: CommandContext, path: string): Prom
 export const restore: CommandSpec = {
   name: "restore",
   usage: "[OPTIONS] FILE",
-  summary: "Make this node the manager of a swarm from its backup",
+  summary: "Restore a swarm from a backup, with this node as its manager",
   arguments: [1, 1],
   flags: [...addressFlags, passphraseFlag],
   run: async ({ cli, args, flags }) => {
     const [path = ""] = args;
-    const content = await contentOf(path, flags.text("passphrase-file"));
+    const content = await readBackup(path, flags.text("passphrase-file"));
     const { summaryOf } = await import("../../membership/recovery/backup.ts");
     cli.out.write(backupText(escapeValues(summaryOf(content)), cli.now()));
-    await restoreHere(cli, content, {
+    await postRestore(cli, content, {
       "listen-addr": flags.text("listen-addr"),
       "advertise-addr": flags.text("advertise-addr"),
       "data-path-addr": flags.text("data-path-addr"),
@@ -161,13 +174,13 @@ export const restore: CommandSpec = {
     printLine(cli, `\nThis node is the swarm's only manager, at ${info.Swarm?.NodeAddr ?? "?"}.`);
     printLine(
       cli,
-      "Nodes that reach it at the old address come back by themselves. On the others run what `docker swarm join-token` prints.",
+      "Nodes that can reach it at the old address reconnect automatically. On all other nodes, run the command that `docker swarm join-token` prints.",
     );
     return 0;
   },
 };
 
-async function restoreHere(
+async function postRestore(
   cli: Cli,
   content: Uint8Array,
   query: Readonly<Record<string, string | null>>,
@@ -177,13 +190,16 @@ async function restoreHere(
   await cli.engine().plainJson("POST", "/shoal/v1/swarm/restore", { query, stream, headers });
 }
 
-async function contentOf(path: string, passphraseFile: string | null): Promise<Uint8Array> {
+async function readBackup(path: string, passphraseFile: string | null): Promise<Uint8Array> {
   const { readBackupFile } = await import("../../membership/recovery/backup.ts");
-  return await readBackupFile(path, await passphraseOf(passphraseFile));
+  return await readBackupFile(path, await readPassphrase(passphraseFile));
 }
 
-/** The first line of the file: editors end it with a line break that nobody means. */
-async function passphraseOf(path: string | null): Promise<string | null> {
+/**
+ * Reads the passphrase from the first line of the file, so that a trailing line break is not
+ * included.
+ */
+async function readPassphrase(path: string | null): Promise<string | null> {
   if (path === null) return null;
   let text: string;
   try {

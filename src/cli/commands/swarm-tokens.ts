@@ -1,4 +1,7 @@
-/** `shoal swarm join-token create, ls, rm`: tokens with an end, a number of uses, and what the node becomes. */
+/**
+ * `shoal swarm join-token create`, `ls` and `rm` manage tokens that have an expiry time, a use
+ * limit and settings for the joining node.
+ */
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { labelMap } from "../../specs/values.ts";
@@ -21,7 +24,7 @@ interface JoinTokenJson {
   readonly Labels: Readonly<Record<string, string>>;
   readonly Availability: string | null;
   readonly State: string;
-  /** Only in the answer to `create`. */
+  /** The token itself, which only `create` returns. */
   readonly Token?: string;
 }
 const path = "/shoal/v1/swarm/join-tokens";
@@ -31,37 +34,37 @@ const userDataExpiryNs = 3_600e9;
 const create: CommandSpec = {
   name: "create",
   usage: "[OPTIONS] (worker|manager)",
-  summary: "Make a join token that ends, and says what its nodes become",
+  summary: "Create a join token with an expiry time, a use limit or node settings",
   arguments: [1, 1],
   flags: [
     {
       name: "availability",
       kind: "string",
-      help: 'Availability of the nodes that join with it ("active", "pause", "drain")',
+      help: 'Availability of nodes that join with the token ("active", "pause", "drain")',
     },
     {
       name: "allow-manager",
       kind: "bool",
-      help: "Allow a manager's token in cloud-init user data",
+      help: "Allow a manager token in cloud-init user data",
     },
     {
       name: "expires",
       kind: "duration",
-      help: "Time until it expires (default: never, or 1h for cloud-init)",
+      help: "Time until the token expires (default: never, or 1h for cloud-init)",
     },
     {
       name: "format",
       kind: "string",
       help: '"cloud-init" prints user data that installs Shoal and joins the swarm',
     },
-    { name: "label", short: "l", kind: "list", help: "Labels of the nodes that join with it" },
+    { name: "label", short: "l", kind: "list", help: "Labels for nodes that join with the token" },
     { name: "package-sha256", kind: "string", help: "SHA-256 of the package, for cloud-init" },
     { name: "package-url", kind: "string", help: "URL of Shoal's .deb, for cloud-init" },
     quietFlag("Only display token"),
     {
       name: "uses",
       kind: "uint",
-      help: "Number of nodes that may join with it (default: any, or 1 for cloud-init)",
+      help: "Number of nodes that may join with the token (default: unlimited, or 1 for cloud-init)",
     },
   ],
   run: async ({ cli, args, flags }) => {
@@ -69,7 +72,7 @@ const create: CommandSpec = {
     if (expires !== null && expires <= 0) throw failure("invalid", "--expires must be positive");
     if (flags.number("uses") === 0) throw failure("invalid", "--uses must be positive");
     const source = cloudInitSource(flags, args[0] ?? "");
-    const made = await cli.engine().json<JoinTokenJson>("POST", `${path}/create`, {
+    const created = await cli.engine().json<JoinTokenJson>("POST", `${path}/create`, {
       body: {
         Role: args[0] ?? "",
         ExpiresIn: expires ?? (source === null ? 0 : userDataExpiryNs),
@@ -79,18 +82,18 @@ const create: CommandSpec = {
       },
     });
     if (flags.on("quiet")) {
-      printLine(cli, made.Token ?? "");
+      printLine(cli, created.Token ?? "");
       return 0;
     }
     const { Swarm } = await cli.engine().json<InfoJson>("GET", "/info");
     if (source !== null) {
       const managers = (Swarm?.RemoteManagers ?? []).flatMap(({ Addr }) => Addr ?? []);
-      cli.out.write(cloudConfig(made.Token ?? "", managers, source));
+      cli.out.write(cloudConfig(created.Token ?? "", managers, source));
       return 0;
     }
     const manager = Swarm?.RemoteManagers?.find(({ NodeID }) => NodeID === Swarm.NodeID);
-    printLine(cli, `To add a ${made.Role} to this swarm, run the following command:\n`);
-    printLine(cli, `    docker swarm join --token ${made.Token} ${manager?.Addr ?? ""}\n`);
+    printLine(cli, `To add a ${created.Role} to this swarm, run the following command:\n`);
+    printLine(cli, `    docker swarm join --token ${created.Token} ${manager?.Addr ?? ""}\n`);
     return 0;
   },
 };
@@ -99,10 +102,11 @@ const create: CommandSpec = {
 function cloudInitSource(flags: Flags, role: string): PackageSource | null {
   const format = flags.text("format");
   if (format === null) {
-    const stray = ["allow-manager", "package-url", "package-sha256"].find((name) =>
+    const cloudInitFlag = ["allow-manager", "package-url", "package-sha256"].find((name) =>
       flags.has(name),
     );
-    if (stray !== undefined) throw failure("invalid", `--${stray} needs --format cloud-init`);
+    if (cloudInitFlag !== undefined)
+      throw failure("invalid", `--${cloudInitFlag} needs --format cloud-init`);
     return null;
   }
   if (format !== "cloud-init") {
@@ -112,7 +116,7 @@ function cloudInitSource(flags: Flags, role: string): PackageSource | null {
   if (role === "manager" && !flags.on("allow-manager")) {
     throw failure(
       "invalid",
-      "user data stays readable on the machine, also by containers; join as a worker and promote it, or add --allow-manager",
+      "user data stays readable on the host, even from containers; join the node as a worker and promote it, or add --allow-manager",
     );
   }
   return parsePackageSource(flags.text("package-url"), flags.text("package-sha256"));
@@ -122,13 +126,13 @@ const ls: CommandSpec = {
   name: "ls",
   aliases: ["list"],
   usage: "[OPTIONS]",
-  summary: "List the join tokens that were made",
+  summary: "List created join tokens",
   arguments: [0, 0],
   flags: [listFormatFlag, quietFlag("Only display IDs")],
   run: async ({ cli, flags }) => {
     const tokens = await cli.engine().json<JoinTokenJson[]>("GET", path);
-    const how = { format: flags.text("format"), quiet: flags.on("quiet") };
-    cli.out.write(renderList(layout(cli.now()), tokens, how));
+    const format = { format: flags.text("format"), quiet: flags.on("quiet") };
+    cli.out.write(renderList(layout(cli.now()), tokens, format));
     return 0;
   },
 };
@@ -137,7 +141,7 @@ const rm: CommandSpec = {
   name: "rm",
   aliases: ["remove"],
   usage: "TOKEN [TOKEN...]",
-  summary: "Remove join tokens: nobody can join with them any more",
+  summary: "Revoke one or more join tokens",
   arguments: [1, null],
   run: async ({ cli, args }) =>
     await forEach(cli, args, async (reference) => {
@@ -173,6 +177,8 @@ function layout(nowMs: number): ListLayout<JoinTokenJson> {
 
 function expiryText({ ExpiresAt }: JoinTokenJson, nowMs: number): string {
   if (ExpiresAt === null) return "never";
-  const left = Date.parse(ExpiresAt) - nowMs;
-  return left <= 0 ? ago(ExpiresAt, nowMs) : `in ${humanDuration(left).toLowerCase()}`;
+  const remainingMs = Date.parse(ExpiresAt) - nowMs;
+  return remainingMs <= 0
+    ? ago(ExpiresAt, nowMs)
+    : `in ${humanDuration(remainingMs).toLowerCase()}`;
 }

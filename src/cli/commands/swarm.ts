@@ -1,4 +1,4 @@
-/** `shoal swarm`: init, join, join-token, leave, update, ca, unlock-key, unlock. */
+/** The `shoal swarm` commands: init, join, join-token, leave, update, ca, unlock-key and unlock. */
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
@@ -115,7 +115,7 @@ const init: CommandSpec = {
       TaskDefaults: {},
       EncryptionConfig: { AutoLockManagers: flags.on("autolock") },
     };
-    await changeSpec(spec, flags);
+    await applySpecFlags(spec, flags);
     const request = {
       body: {
         ListenAddr: flags.text("listen-addr") ?? defaultListen,
@@ -130,20 +130,25 @@ const init: CommandSpec = {
         SubnetSize: flags.number("default-addr-pool-mask-length") ?? 24,
       },
     };
-    const nodeId = await engine.json<string>("POST", "/swarm/init", request).catch(addressHint);
+    const nodeId = await engine
+      .json<string>("POST", "/swarm/init", request)
+      .catch(rethrowWithAddressHint);
     printLine(cli, `Swarm initialized: current node (${nodeId}) is now a manager.\n`);
-    await sayJoinCommand(cli, nodeId, "worker");
+    await printJoinCommand(cli, nodeId, "worker");
     printLine(
       cli,
       "To add a manager to this swarm, run 'docker swarm join-token manager' and follow the instructions.",
     );
-    if (flags.on("autolock")) await sayUnlockKey(cli);
+    if (flags.on("autolock")) await printUnlockKey(cli);
     return 0;
   },
 };
 
-/** The daemon says what it could not choose, and each client how its user can (docker's adds the same). */
-function addressHint(error: unknown): never {
+/**
+ * Adds a hint about --advertise-addr if the daemon could not choose an address, as the Docker CLI
+ * does.
+ */
+function rethrowWithAddressHint(error: unknown): never {
   const message = errorMessage(error);
   if (!/could not (?:choose an IP address to advertise|find the system's IP)/.test(message)) {
     throw error;
@@ -205,11 +210,11 @@ const joinToken: CommandSpec = {
       if (!flags.on("quiet")) printLine(cli, `Successfully rotated ${role} join token.\n`);
     }
     if (flags.on("quiet")) {
-      printLine(cli, tokenOf(await engine.json<SwarmJson>("GET", "/swarm"), role));
+      printLine(cli, tokenForRole(await engine.json<SwarmJson>("GET", "/swarm"), role));
       return 0;
     }
     const info = await engine.json<InfoJson>("GET", "/info");
-    await sayJoinCommand(cli, info.Swarm?.NodeID ?? "", role);
+    await printJoinCommand(cli, info.Swarm?.NodeID ?? "", role);
     return 0;
   },
 };
@@ -247,13 +252,13 @@ const update: CommandSpec = {
     {
       name: "data-wait",
       kind: "duration",
-      help: "Time that a task waits for the silent node that has its volumes",
+      help: "How long a task waits for an unresponsive node that holds its volumes",
       default: "5m0s",
     },
     {
       name: "node-grace",
       kind: "duration",
-      help: "Time in which a silent node can return and keep its containers",
+      help: "Grace period in which an unresponsive node can return and keep its containers",
       default: "1m0s",
     },
   ],
@@ -261,7 +266,7 @@ const update: CommandSpec = {
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const wasLocked = swarm.Spec.EncryptionConfig.AutoLockManagers;
     const spec = structuredClone(swarm.Spec);
-    await changeSpec(spec, flags, swarm.TLSInfo?.TrustRoot);
+    await applySpecFlags(spec, flags, swarm.TLSInfo?.TrustRoot);
     for (const name of ["data-wait", "node-grace"]) {
       const ns = flags.ns(name);
       if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
@@ -269,7 +274,7 @@ const update: CommandSpec = {
     if (flags.has("autolock")) spec.EncryptionConfig = { AutoLockManagers: flags.on("autolock") };
     await postSpec(cli, swarm, spec, { worker: false, manager: false });
     printLine(cli, "Swarm updated.");
-    if (flags.on("autolock") && !wasLocked) await sayUnlockKey(cli);
+    if (flags.on("autolock") && !wasLocked) await printUnlockKey(cli);
     return 0;
   },
 };
@@ -334,8 +339,8 @@ function availability(flags: Flags): string {
   return text;
 }
 
-/** Puts into the spec what the flags say. */
-async function changeSpec(spec: ClusterSpecJson, flags: Flags, rootPem = ""): Promise<void> {
+/** Applies the flags to the cluster spec. */
+async function applySpecFlags(spec: ClusterSpecJson, flags: Flags, rootPem = ""): Promise<void> {
   if (flags.has("external-ca")) {
     const ExternalCAs = await Promise.all(
       flags.list("external-ca").map((text) => readExternalCa(text, rootPem)),
@@ -372,21 +377,25 @@ async function postSpec(
   });
 }
 
-async function sayJoinCommand(cli: Cli, nodeId: string, role: "worker" | "manager"): Promise<void> {
+async function printJoinCommand(
+  cli: Cli,
+  nodeId: string,
+  role: "worker" | "manager",
+): Promise<void> {
   const node = await cli.engine().json<NodeJson>("GET", `/nodes/${nodeId}`);
   const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
   if (!node.ManagerStatus) return;
   printLine(cli, `To add a ${role} to this swarm, run the following command:\n`);
   printLine(
     cli,
-    `    docker swarm join --token ${tokenOf(swarm, role)} ${node.ManagerStatus.Addr ?? ""}\n`,
+    `    docker swarm join --token ${tokenForRole(swarm, role)} ${node.ManagerStatus.Addr ?? ""}\n`,
   );
 }
-function tokenOf(swarm: SwarmJson, role: "worker" | "manager"): string {
+function tokenForRole(swarm: SwarmJson, role: "worker" | "manager"): string {
   return role === "worker" ? swarm.JoinTokens.Worker : swarm.JoinTokens.Manager;
 }
 
-async function sayUnlockKey(cli: Cli): Promise<void> {
+async function printUnlockKey(cli: Cli): Promise<void> {
   const { UnlockKey } = await cli.engine().json<{ UnlockKey: string }>("GET", "/swarm/unlockkey");
   cli.out.write(unlockText(UnlockKey));
 }

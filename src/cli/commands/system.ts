@@ -60,11 +60,11 @@ const version: CommandSpec = {
       Context: "default",
     };
     let server: VersionJson | null = null;
-    let problem: unknown = null;
+    let serverError: unknown = null;
     try {
       server = await cli.engine().json<VersionJson>("GET", "/version");
     } catch (error) {
-      problem = error;
+      serverError = error;
     }
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson({ Client: client, Server: server }));
@@ -82,8 +82,8 @@ const version: CommandSpec = {
       if (server !== null) lines.push([""], ...serverLines(server));
       cli.out.write(renderColumns(lines, 19, 1));
     }
-    if (problem === null) return 0;
-    warn(cli, errorMessage(problem));
+    if (serverError === null) return 0;
+    warn(cli, errorMessage(serverError));
     return 1;
   },
 };
@@ -166,10 +166,11 @@ function serverLines(server: VersionJson): string[][] {
   return lines;
 }
 
-/** `2026-11-20T15:06:08.803000000Z container start ID (a=b, c=d)`. */
+/** Formats an event as `2026-11-20T15:06:08.803000000Z container start ID (a=b, c=d)`. */
 function eventLine(event: EventJson): string {
   const nanos = BigInt(Math.trunc(event.time ?? 0)) * 1_000_000_000n;
-  // timeNano is beyond what a double holds exactly: its last digits are rounded, its milliseconds are right.
+  // timeNano exceeds the precision of a double, so its last digits are rounded. The milliseconds
+  // are accurate.
   const ms = event.timeNano === undefined ? Number(nanos / 1_000_000n) : event.timeNano / 1e6;
   const time = `${new Date(ms).toISOString().slice(0, -1)}000000Z`;
   const attributes = Object.entries(event.Actor?.Attributes ?? {})

@@ -1,4 +1,7 @@
-/** `shoal service create --dry-run`: where the tasks would go, and what would not fit. */
+/**
+ * `shoal service create --dry-run` shows where the tasks would be placed and which tasks would not
+ * fit.
+ */
 
 import type { ServiceJson, TrialJson } from "../../specs/engine-types.ts";
 import { bodyLabelWarnings } from "../../specs/stack/label-warnings.ts";
@@ -9,11 +12,11 @@ import { renderTable } from "../output/table.ts";
 export const dryRunFlag: FlagSpec = {
   name: "dry-run",
   kind: "bool",
-  help: "Only show where its tasks would go, and create nothing",
+  help: "Show where the tasks would be placed, without creating the service",
 };
 
-/** Exit code 1 when a task would have to wait. */
-export async function showTrial(cli: Cli, spec: ServiceJson["Spec"]): Promise<number> {
+/** Prints the predicted placement. Returns exit code 1 if any task would stay pending. */
+export async function showDryRun(cli: Cli, spec: ServiceJson["Spec"]): Promise<number> {
   const { Nodes: nodes, Waiting: waiting } = await cli
     .engine()
     .plainJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
@@ -28,6 +31,6 @@ export async function showTrial(cli: Cli, spec: ServiceJson["Spec"]): Promise<nu
     ...nodes.map(({ Name: name, Tasks: tasks }) => [String(tasks), name, ""]),
     ...waiting.map(({ Tasks: tasks, Reason: reason }) => [String(tasks), "-", reason]),
   ];
-  cli.out.write(renderTable(["TASKS", "NODE", "WHY THEY WAIT"], rows));
+  cli.out.write(renderTable(["TASKS", "NODE", "PENDING REASON"], rows));
   return waiting.length === 0 ? 0 : 1;
 }

@@ -1,4 +1,7 @@
-/** `network doctor`: one line for each check that failed, or for every one. */
+/**
+ * Formats the output of `network doctor`, with one line per failed check, or per check if `verbose`
+ * is set.
+ */
 import type { NetworkCheckJson } from "../../specs/engine-types.ts";
 import { renderTable } from "./table.ts";
 

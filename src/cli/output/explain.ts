@@ -1,20 +1,23 @@
-/** `service explain`: for each task where it is or what it waits for, and why. */
+/** Formats the output of `service explain`: why each task is on its node, or why it is pending. */
 import type { ExplanationJson } from "../../specs/engine-types.ts";
 import { renderFitted } from "./table.ts";
 import { ago, naturalOrder } from "./units.ts";
 
-/** One line a task; with `verbose` below it one line for each node, with the filter that refused it. */
+/**
+ * Formats one line per task. With `verbose`, each task is followed by one line per node, with the
+ * filter that rejected the node.
+ */
 export function explainText(
   tasks: readonly ExplanationJson[],
   verbose: boolean,
   nowMs: number,
-  /** Of the terminal; null: lines may be of any length. */
+  /** The terminal width, or null for unlimited line length. */
   columns: number | null = null,
 ): string {
   const ordered = [...tasks].sort((a, b) => naturalOrder(a.TaskName, b.TaskName));
   const row = (task: ExplanationJson): string[] => [
     shortName(task),
-    capital(task.State),
+    capitalize(task.State),
     task.NodeName || task.NodeID || "-",
     task.Since ? ago(task.Since, nowMs).toLowerCase() : "-",
     task.Reason,
@@ -29,18 +32,18 @@ export function explainText(
         node.Filter ?? "-",
         node.Reason,
       ]);
-      const below =
+      const nodeTable =
         nodes.length === 0 ? "" : renderFitted(["  NODE", "FITS", "FILTER", "WHY"], nodes, columns);
-      return `${renderFitted(header, [row(task)], columns)}${below}`;
+      return `${renderFitted(header, [row(task)], columns)}${nodeTable}`;
     })
     .join("\n");
 }
 
-/** `web.1` of `web.1.TASKID`. */
+/** Shortens `web.1.TASKID` to `web.1`. */
 function shortName(task: ExplanationJson): string {
-  const end = `.${task.TaskID}`;
-  return task.TaskName.endsWith(end) ? task.TaskName.slice(0, -end.length) : task.TaskName;
+  const suffix = `.${task.TaskID}`;
+  return task.TaskName.endsWith(suffix) ? task.TaskName.slice(0, -suffix.length) : task.TaskName;
 }
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

@@ -1,9 +1,8 @@
-/** `shoal info`: what the daemon says of itself, in docker's order and words. */
+/** Formats the output of `shoal info` with the same order and labels as `docker info`. */
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { shoalVersion } from "../shoal-version.ts";
 import { bytesSize, humanDuration } from "./units.ts";
 
-/** The whole text. */
 export function infoText(info: InfoJson): string {
   const text = (key: string): string => {
     const value = info[key];
@@ -28,19 +27,19 @@ export function infoText(info: InfoJson): string {
   for (const entry of Array.isArray(status) ? status : []) {
     if (Array.isArray(entry)) lines.push(`  ${String(entry[0])}: ${String(entry[1])}`);
   }
-  add(lines, " Logging Driver: ", text("LoggingDriver"));
-  add(lines, " Cgroup Driver: ", text("CgroupDriver"));
-  add(lines, " Cgroup Version: ", text("CgroupVersion"));
+  addIfSet(lines, " Logging Driver: ", text("LoggingDriver"));
+  addIfSet(lines, " Cgroup Driver: ", text("CgroupDriver"));
+  addIfSet(lines, " Cgroup Version: ", text("CgroupVersion"));
   const plugins = (info["Plugins"] ?? {}) as Readonly<Record<string, readonly string[] | null>>;
   lines.push(" Plugins:");
   for (const kind of ["Volume", "Network", "Log"]) {
     lines.push(`  ${kind}: ${(plugins[kind] ?? []).join(" ")}`);
   }
   lines.push(...swarmLines(info.Swarm ?? {}));
-  add(lines, " Kernel Version: ", text("KernelVersion"));
-  add(lines, " Operating System: ", text("OperatingSystem"));
-  add(lines, " OSType: ", text("OSType"));
-  add(lines, " Architecture: ", text("Architecture"));
+  addIfSet(lines, " Kernel Version: ", text("KernelVersion"));
+  addIfSet(lines, " Operating System: ", text("OperatingSystem"));
+  addIfSet(lines, " OSType: ", text("OSType"));
+  addIfSet(lines, " Architecture: ", text("Architecture"));
   lines.push(
     ` CPUs: ${text("NCPU")}`,
     ` Total Memory: ${bytesSize(Number(info["MemTotal"] ?? 0))}`,
@@ -55,10 +54,10 @@ export function infoText(info: InfoJson): string {
   }
   lines.push(` Experimental: ${String(info["ExperimentalBuild"] ?? false)}`);
   const warnings = info["Warnings"];
-  const below = Array.isArray(warnings)
+  const warningText = Array.isArray(warnings)
     ? warnings.map((warning) => `${String(warning)}\n`).join("")
     : "";
-  return `${lines.join("\n")}\n\n${below}`;
+  return `${lines.join("\n")}\n\n${warningText}`;
 }
 
 function swarmLines(swarm: SwarmInfoJson): string[] {
@@ -113,6 +112,6 @@ function swarmLines(swarm: SwarmInfoJson): string[] {
   return lines;
 }
 
-function add(lines: string[], label: string, value: string): void {
+function addIfSet(lines: string[], label: string, value: string): void {
   if (value !== "") lines.push(`${label}${value}`);
 }

@@ -1,11 +1,14 @@
-/** `inspect`: the objects as they are, indented by four, or one template for each. */
+/**
+ * Prints the output of `inspect`, either as indented JSON or with a template applied to each
+ * object.
+ */
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
 import { goJson, parseTemplate } from "./template.ts";
 
 /**
- * Gets every reference and prints what was found. Answers the exit code: 1 when one was not found, after printing the others.
- * `get` throws what the daemon said.
+ * Fetches each reference with `get` and prints the objects that were found, followed by any errors.
+ * Returns exit code 1 if a lookup failed.
  */
 export async function inspectAll(
   cli: Cli,
@@ -23,7 +26,7 @@ export async function inspectAll(
     try {
       found.push(await get(reference));
     } catch (error) {
-      // The others are still shown, as docker does; a daemon that is not there ends it.
+      // Like Docker, continue with the other references, unless the daemon is unreachable.
       errors.push(errorMessage(error));
       if (!(error instanceof ShoalError) || error.code === "unavailable") break;
     }
@@ -35,7 +38,7 @@ export async function inspectAll(
   return errors.length > 0 ? 1 : 0;
 }
 
-/** As Go's json.Indent with four spaces. */
+/** Formats JSON like Go's json.Indent with four spaces. */
 function indentedJson(value: unknown): string {
   return JSON.stringify(value, null, 4);
 }

@@ -1,14 +1,14 @@
-/** Streams of JSON objects, one after the other, as load and events send them. */
+/** Reads newline-delimited JSON, as sent by the image load and events endpoints. */
 
-/** Objects of `source` as they come; each ends at a line end. */
+/** Yields one object per line as the data arrives. */
 export async function* readJsonLines<T>(source: AsyncIterable<Buffer>): AsyncGenerator<T> {
-  let held = "";
+  let buffered = "";
   const decoder = new TextDecoder();
-  for await (const piece of source) {
-    held += decoder.decode(piece, { stream: true });
-    const lines = held.split("\n");
-    held = lines.pop() ?? "";
+  for await (const chunk of source) {
+    buffered += decoder.decode(chunk, { stream: true });
+    const lines = buffered.split("\n");
+    buffered = lines.pop() ?? "";
     for (const line of lines) if (line.trim() !== "") yield JSON.parse(line) as T;
   }
-  if (held.trim() !== "") yield JSON.parse(held) as T;
+  if (buffered.trim() !== "") yield JSON.parse(buffered) as T;
 }

@@ -1,4 +1,7 @@
-/** Lists: a table by default, or what --format and --quiet say, as docker's formatter. */
+/**
+ * Renders lists like the Docker CLI's formatter: as a table by default, or according to --format
+ * and --quiet.
+ */
 
 import { escapeLine } from "./escape.ts";
 import { alignColumns, renderTable } from "./table.ts";
@@ -7,31 +10,31 @@ import { goJsonForHtml, parseTemplate } from "./template.ts";
 export interface Column<Row> {
   readonly header: string;
   value(row: Row): string;
-  /** In json the value is true or false. */
+  /** Whether the value is a boolean in JSON output. */
   readonly bool?: true;
 }
 export interface ListLayout<Row> {
-  /** By the name that templates use, in the order of docker's json. */
+  /** The columns, keyed by their template field names, in the order of Docker's JSON output. */
   readonly columns: Readonly<Record<string, Column<Row>>>;
-  /** Columns of the table when no format is given. */
+  /** The columns of the default table. */
   readonly table: readonly string[];
-  /** The column that --quiet prints alone. */
+  /** The only column that --quiet prints. */
   readonly quiet: string;
 }
 export interface ListFormat {
-  /** Null and "table" are the default table. */
+  /** The --format value. Null and "table" select the default table. */
   readonly format: string | null;
   readonly quiet: boolean;
 }
 
-/** The text of a list. Throws `invalid` for a template that is none. */
+/** Renders a list. Throws `invalid` for a malformed template. */
 export function renderList<Row>(
   layout: ListLayout<Row>,
   rows: readonly Row[],
-  how: ListFormat,
+  options: ListFormat,
 ): string {
-  const format = how.format === null || how.format === "" ? "table" : how.format.trim();
-  if (how.quiet && (format === "table" || format === "raw")) {
+  const format = options.format === null || options.format === "" ? "table" : options.format.trim();
+  if (options.quiet && (format === "table" || format === "raw")) {
     const column = layout.columns[layout.quiet];
     return rows.map((row) => `${escapeLine(column?.value(row) ?? "")}\n`).join("");
   }

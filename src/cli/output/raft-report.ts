@@ -10,7 +10,7 @@ export function raftReport(report: LogReport): string {
   const files = report.problems.map(
     ({ file, offset, why, remedy, loss, kind }) =>
       `${file}, byte ${offset}: ${why}\n` +
-      (kind === "torn" || kind === "leftover" ? `  loses: ${loss}\n` : "") +
+      (kind === "torn" || kind === "leftover" ? `  data lost: ${loss}\n` : "") +
       `  ${remedy}\n`,
   );
   const count = files.length === 1 ? "1 problem" : `${files.length} problems`;
