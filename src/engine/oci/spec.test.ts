@@ -104,8 +104,8 @@ async function buildSpec({
     ...more,
   });
 }
-const mountAt = (buildSpec: OciSpec, target: string) =>
-  buildSpec.mounts.find(({ destination }) => destination === target);
+const mountAt = (config: OciSpec, target: string) =>
+  config.mounts.find(({ destination }) => destination === target);
 const kindsOf = ({ linux }: OciSpec) =>
   Object.fromEntries(linux.namespaces.map(({ type, path }) => [type, path]));
 const map = (pathOnHost: string, pathInContainer = pathOnHost, permissions = "rwm") => ({

@@ -104,36 +104,35 @@ export class SnapshotSender {
   }
 
   /** Handles a progress report that the peer sent over `port`. */
-  handleProgress(peer: PeerId, handleProgress: SnapshotProgress, port: SnapshotPort): void {
+  handleProgress(peer: PeerId, progress: SnapshotProgress, port: SnapshotPort): void {
     const outgoing = this.#outgoing.get(peer);
-    if (outgoing?.transfer !== handleProgress.transfer || outgoing.port !== port) return;
+    if (outgoing?.transfer !== progress.transfer || outgoing.port !== port) return;
     const { byteLength } = outgoing.message.snapshot.data;
     const isFirst = !outgoing.isOfferAccepted;
     const bytesMax = isFirst ? byteLength : outgoing.sent;
     const isPlausible =
-      handleProgress.bytes <= bytesMax &&
-      (isFirst || handleProgress.bytes >= outgoing.acknowledged);
-    if (handleProgress.state === "refused" || !isPlausible) {
+      progress.bytes <= bytesMax && (isFirst || progress.bytes >= outgoing.acknowledged);
+    if (progress.state === "refused" || !isPlausible) {
       this.#log.warn(
-        { peer, bytes: handleProgress.bytes, state: handleProgress.state },
+        { peer, bytes: progress.bytes, state: progress.state },
         "raft snapshot refused",
       );
       this.#finish(peer, outgoing, false);
       return;
     }
-    if (handleProgress.state === "whole") {
+    if (progress.state === "whole") {
       this.#finish(peer, outgoing, true);
       return;
     }
     if (isFirst) {
       outgoing.isOfferAccepted = true;
-      outgoing.sent = handleProgress.bytes;
+      outgoing.sent = progress.bytes;
       outgoing.inFlight = [];
-    } else this.#adjustWindow(outgoing, handleProgress.bytes);
+    } else this.#adjustWindow(outgoing, progress.bytes);
     // Only progress resets the stall timer, so a peer that responds without accepting data also
     // times out.
-    if (handleProgress.bytes !== outgoing.acknowledged) outgoing.stallTimer.refresh();
-    outgoing.acknowledged = handleProgress.bytes;
+    if (progress.bytes !== outgoing.acknowledged) outgoing.stallTimer.refresh();
+    outgoing.acknowledged = progress.bytes;
     this.#sendChunks(outgoing, port);
   }
 
