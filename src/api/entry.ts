@@ -19,7 +19,7 @@ import { withoutVersion } from "./version.ts";
 
 export interface EntryOptions {
   readonly routes: Pick<RouteTable, "match">;
-  readonly backend: Pick<Backend, "containers" | "elsewhere">;
+  readonly backend: Pick<Backend, "containers" | "taskContainers">;
   /** Runs the route's handler on this node. */
   readonly dispatch: (request: IncomingMessage, response: ServerResponse) => void;
   readonly log: Log;
@@ -32,7 +32,7 @@ export class RequestEntry {
 
   constructor(options: EntryOptions) {
     this.#options = options;
-    this.#proxy = new TaskContainerProxy(options.backend.elsewhere);
+    this.#proxy = new TaskContainerProxy(options.backend.taskContainers);
   }
 
   /** Handles all requests of `server`. `identify` returns the caller of a connection. */

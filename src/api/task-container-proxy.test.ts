@@ -42,7 +42,7 @@ async function startForwardingNode(remote: Server): Promise<number> {
       : null;
   const entry = new RequestEntry({
     routes: createApiServer({ backend, log: silentLog, acceptWebSocket }).routes,
-    backend: { ...backend, elsewhere: { find } },
+    backend: { ...backend, taskContainers: { find } },
     dispatch: (_request, response) => response.end("here"),
     log: silentLog,
   });

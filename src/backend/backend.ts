@@ -39,6 +39,6 @@ export interface Backend {
   readonly builds: BuildBackend;
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
-  readonly elsewhere: TaskContainerLocator;
+  readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;
 }

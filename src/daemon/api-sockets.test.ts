@@ -1,4 +1,7 @@
-/** Goal: docker's usual socket path leads to this daemon only where no other daemon has it. How: real sockets in a folder. */
+/**
+ * Tests that Docker's default socket path is linked to this daemon only if no other daemon uses it.
+ * Uses real sockets in a temporary directory.
+ */
 import { lstatSync, mkdirSync, mkdtempSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
@@ -27,7 +30,7 @@ async function listen(name: string): Promise<string> {
 const link = () => join(folder, "docker.sock");
 const isThere = () => lstatSync(link(), { throwIfNoEntry: false }) !== undefined;
 
-test("only a socket of another daemon at Docker's path counts as dockerd's", async () => {
+test("only another daemon's socket at Docker's path counts as dockerd's", async () => {
   const [own, other] = [await listen("own.sock"), await listen("other.sock")];
   symlinkSync(own, link());
   const paths = [own, other, link(), join(folder, "missing.sock")];
@@ -39,7 +42,7 @@ test("only a socket of another daemon at Docker's path counts as dockerd's", asy
   ]);
 });
 
-test("a free path becomes a link, which goes at the end", async () => {
+test("creates a link at an unused path, and removes it on shutdown", async () => {
   const ours = await listen("shoal.sock");
   const remove = await linkDockerSocket(ours, link(), silentLog);
   expect(readlinkSync(link())).toBe(ours);
@@ -47,7 +50,7 @@ test("a free path becomes a link, which goes at the end", async () => {
   expect(isThere()).toBe(false);
 });
 
-test("a living daemon keeps its socket, also behind a link", async () => {
+test("keeps the socket of a running daemon, even behind a link", async () => {
   const ours = await listen("shoal.sock");
   await listen("docker.sock");
   await (await linkDockerSocket(ours, link(), silentLog))();
@@ -60,13 +63,13 @@ test("a living daemon keeps its socket, also behind a link", async () => {
   expect(readlinkSync(link())).toBe(other);
 });
 
-test("the operator's link to a daemon that is down stays", async () => {
+test("keeps an operator's link to a daemon that is down", async () => {
   symlinkSync(join(folder, "podman.sock"), link());
   await (await linkDockerSocket(await listen("shoal.sock"), link(), silentLog))();
   expect(readlinkSync(link())).toBe(join(folder, "podman.sock"));
 });
 
-test("a link that an earlier Shoal left is replaced", async () => {
+test("replaces a link left behind by a previous Shoal daemon", async () => {
   const ours = await listen("shoal.sock");
   for (const before of [join(folder, "gone/shoal.sock"), ours]) {
     symlinkSync(before, link());
@@ -77,7 +80,7 @@ test("a link that an earlier Shoal left is replaced", async () => {
   }
 });
 
-test("what is no socket stays, and a daemon that came later keeps its own", async () => {
+test("keeps a file that is not a socket, and the socket of a daemon that started later", async () => {
   const ours = await listen("shoal.sock");
   mkdirSync(link());
   await (await linkDockerSocket(ours, link(), silentLog))();
@@ -91,7 +94,7 @@ test("what is no socket stays, and a daemon that came later keeps its own", asyn
   expect(lstatSync(link()).isSocket()).toBe(true);
 });
 
-test("a group's number comes from /etc/group", () => {
+test("looks up a group ID in /etc/group", () => {
   const groups = "root:x:0:\ndocker-users:x:7:\ndocker:x:999:me,you\nbroken\n";
   expect(groupId(groups, "docker")).toBe(999);
   expect(groupId(groups, "none")).toBeNull();
@@ -102,7 +105,7 @@ test.each([
   [{ LISTEN_PID: "8", LISTEN_FDS: "2" }, null],
   [{ LISTEN_PID: "7", LISTEN_FDS: "x" }, null],
   [{}, null],
-])("sockets that systemd passed with %o", (environment, sockets) => {
+])("finds the sockets that systemd passed with %o", (environment, sockets) => {
   const found = () => passedSockets(environment, 7);
   if (sockets === null) expect(found).toThrow("no sockets found via socket activation");
   else expect(found()).toEqual(sockets);

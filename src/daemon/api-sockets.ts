@@ -1,4 +1,7 @@
-/** Where the Engine API is served: its sockets with their group, and docker's usual path as a link to ours. */
+/**
+ * Opens the Engine API's sockets, sets their group, and links Docker's default socket path to this
+ * daemon.
+ */
 import { chown, lstat, mkdir, readFile, readlink, stat, symlink, unlink } from "node:fs/promises";
 import type { Server } from "node:http";
 import { connect } from "node:net";
@@ -9,12 +12,20 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config/config.ts";
 
-/** Traefik, Portainer and others mount it into their containers. */
+/**
+ * Docker's default socket path. Tools such as Traefik and Portainer mount it into their containers.
+ */
 const dockerSocket = "/var/run/docker.sock";
-/** How long another daemon may take to accept a connection, in milliseconds; a slow one lives, too. */
+/**
+ * The timeout for probing another daemon's socket. A daemon that does not respond in time is
+ * assumed to be running.
+ */
 const probeTimeoutMs = 1_000;
 
-/** Opens every host of the configuration. Resolves to a function that removes the link to the daemon's own socket. */
+/**
+ * Listens on every configured host. Returns a function that removes the link to the daemon's
+ * socket.
+ */
 export async function openApiSockets(
   api: ApiServer,
   config: Pick<Config, "hosts" | "tls" | "socketGroup">,
@@ -23,15 +34,16 @@ export async function openApiSockets(
   // All sockets of one kind share a limit.
   const unixLimit = new ConnectionLimit(listenerCaps.unixApi, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
-  const limit = (server: Server) => unixLimit.guardHttp(server);
+  const limitUnixConnections = (server: Server) => unixLimit.guardHttp(server);
   for (const host of config.hosts) {
     if (host.kind === "fd") {
-      for (const fd of passedSockets(process.env, process.pid)) await api.listen({ fd }, limit);
+      for (const fd of passedSockets(process.env, process.pid))
+        await api.listen({ fd }, limitUnixConnections);
       continue;
     }
     if (host.kind === "unix") {
       await mkdir(dirname(host.path), { recursive: true });
-      await api.listen({ path: host.path, mode: 0o660 }, limit);
+      await api.listen({ path: host.path, mode: 0o660 }, limitUnixConnections);
       const gid = groupId(await readFile("/etc/group", "utf8").catch(() => ""), config.socketGroup);
       if (gid !== null) await chown(host.path, process.getuid?.() ?? 0, gid);
       continue;
@@ -39,36 +51,40 @@ export async function openApiSockets(
     if (config.tls === null) {
       log.warn(
         { host: host.host, port: host.port },
-        "the API is served without TLS: every program and user of this machine that reaches the port is root through it",
+        "the API is served without TLS: any process or user that can reach the port has root access to this host",
       );
     }
-    const where = { host: host.host, port: host.port, tls: await readTls(config.tls) };
-    await api.listen(where, (server) => tcpLimit.guardHttp(server));
+    const endpoint = { host: host.host, port: host.port, tls: await readTls(config.tls) };
+    await api.listen(endpoint, (server) => tcpLimit.guardHttp(server));
   }
-  const socket = await apiSocketOf(config);
+  const socket = await findApiSocket(config);
   if (socket === null) return async () => {};
   const removeLink = await linkDockerSocket(socket.path, dockerSocket, log);
-  // A socket of systemd stays while the daemon is stopped, and a connection to it starts the daemon.
+  // Keep the link to a systemd socket, which outlives the daemon and starts it on the next
+  // connection.
   return socket.isPassed ? async () => {} : removeLink;
 }
 
-/** Returns true if Docker's usual path is a socket, and not that of this daemon. Shoal itself only creates a link there. */
+/**
+ * Returns true if Docker's default path is a socket that belongs to another daemon. Shoal only ever
+ * creates a symlink there.
+ */
 export async function hasDockerdSocket(
   ownSocket: string | null,
   path: string = dockerSocket,
 ): Promise<boolean> {
-  const [found, own] = await Promise.all(
-    [lstat(path), stat(ownSocket ?? "")].map((one) => one.catch(() => null)),
+  const [found, ownStats] = await Promise.all(
+    [lstat(path), stat(ownSocket ?? "")].map((pending) => pending.catch(() => null)),
   );
-  return found?.isSocket() === true && (found.ino !== own?.ino || found.dev !== own.dev);
+  return found?.isSocket() === true && (found.ino !== ownStats?.ino || found.dev !== ownStats.dev);
 }
 
 /** Returns the API's first Unix socket, or null if it has none with a path. */
-export async function apiSocketOf({
+export async function findApiSocket({
   hosts,
 }: Pick<Config, "hosts">): Promise<{ readonly path: string; readonly isPassed: boolean } | null> {
-  const own = hosts.find((host) => host.kind === "unix");
-  if (own !== undefined) return { path: own.path, isPassed: false };
+  const unixHost = hosts.find((host) => host.kind === "unix");
+  if (unixHost !== undefined) return { path: unixHost.path, isPassed: false };
   if (!hosts.some(({ kind }) => kind === "fd")) return null;
   const table = await readFile("/proc/net/unix", "utf8");
   for (const fd of passedSockets(process.env, process.pid)) {
@@ -86,12 +102,15 @@ export function unixSocketPath(table: string, target: string): string | null {
   return null;
 }
 
-/** Descriptors of the sockets that systemd passed (sd_listen_fds(3)). Throws docker's error when there is none. */
+/**
+ * Returns the socket descriptors that systemd passed (sd_listen_fds(3)). Throws Docker's error if
+ * there are none.
+ */
 export function passedSockets(
   environment: Readonly<Record<string, string | undefined>>,
   pid: number,
 ): readonly number[] {
-  const first = 3;
+  const firstFd = 3;
   const { LISTEN_PID: owner, LISTEN_FDS: count } = environment;
   const sockets = Number(owner) === pid ? Number(count) : 0;
   if (!(sockets > 0)) {
@@ -100,7 +119,7 @@ export function passedSockets(
       "no sockets found via socket activation: make sure the service was started by systemd",
     );
   }
-  return Array.from({ length: sockets }, (_, index) => first + index);
+  return Array.from({ length: sockets }, (_, index) => firstFd + index);
 }
 
 async function readTls(files: Config["tls"]) {
@@ -110,7 +129,9 @@ async function readTls(files: Config["tls"]) {
   return { ca, cert, key };
 }
 
-/** The number of a group in the text of /etc/group; null when there is none of that name. */
+/**
+ * Looks up a group's ID in the contents of /etc/group. Returns null if the group does not exist.
+ */
 export function groupId(groups: string, name: string): number | null {
   for (const line of groups.split("\n")) {
     const [group, , id] = line.split(":");
@@ -120,8 +141,9 @@ export function groupId(groups: string, name: string): number | null {
 }
 
 /**
- * Makes `path` a link to our socket, unless another daemon answers there. Resolves to what takes the link away, if it
- * is still ours: a dockerd that starts later puts its own socket in its place.
+ * Creates a symlink from `path` to `socket`, unless another daemon is listening at `path`. Returns
+ * a function that removes the link if it still exists; a dockerd that starts later replaces it with
+ * its own socket.
  */
 export async function linkDockerSocket(
   socket: string,
@@ -132,13 +154,14 @@ export async function linkDockerSocket(
   const isOurs = async () => (await readlink(path).catch(() => null)) === target;
   try {
     if (!(await isOurs())) {
-      const present = await lstat(path).catch(() => null);
-      if (present !== null) {
-        // A link to another program's socket was made by the operator, and stays while that program is down.
-        const linked = present.isSymbolicLink() ? basename(await readlink(path)) : null;
-        const isSocket = present.isSocket() || linked === "shoal.sock";
-        if (!isSocket || (await answers(path))) {
-          log.info({ path }, "another daemon's socket is left as it is");
+      const existing = await lstat(path).catch(() => null);
+      if (existing !== null) {
+        // A link to another program's socket was created by the operator. Keep it even if that
+        // program is down.
+        const linked = existing.isSymbolicLink() ? basename(await readlink(path)) : null;
+        const isSocket = existing.isSocket() || linked === "shoal.sock";
+        if (!isSocket || (await isSocketInUse(path))) {
+          log.info({ path }, "leaving another daemon's socket in place");
           return async () => {};
         }
         await unlink(path);
@@ -146,7 +169,10 @@ export async function linkDockerSocket(
       await symlink(target, path);
     }
   } catch (error) {
-    log.warn({ path, error: errorMessage(error) }, "no link to this daemon's socket could be made");
+    log.warn(
+      { path, error: errorMessage(error) },
+      "could not create a link to this daemon's socket",
+    );
     return async () => {};
   }
   return async () => {
@@ -154,13 +180,16 @@ export async function linkDockerSocket(
   };
 }
 
-/** Whether a process has the socket open. Only a refusal, or a link to nowhere, says that none has. */
-function answers(path: string): Promise<boolean> {
+/**
+ * Returns whether a process is listening on the socket. Only ECONNREFUSED and ENOENT prove that
+ * none is.
+ */
+function isSocketInUse(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = connect({ path });
-    const done = (answered: boolean) => {
+    const done = (inUse: boolean) => {
       probe.destroy();
-      resolve(answered);
+      resolve(inUse);
     };
     probe.setTimeout(probeTimeoutMs, () => done(true));
     probe.once("connect", () => done(true));

@@ -26,12 +26,12 @@ import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
-import { createElsewhereBackend } from "./backend/elsewhere.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
 import { createLocalNetworks } from "./backend/local-networks.ts";
 import { createSwarmLogs } from "./backend/logs.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
+import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
 import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
@@ -210,7 +210,7 @@ async function createBackend(
     dashboard,
     registry: sources.registry,
     builds: metrics?.countedBuilds(builds) ?? builds,
-    elsewhere: createElsewhereBackend(swarm, engine),
+    taskContainers: createTaskContainerLocator(swarm, engine),
     ...local,
     containers: metrics?.timedContainers(local.containers) ?? local.containers,
     ...createClusterBackend({
@@ -247,7 +247,7 @@ function localNetworksOf(
     bridge,
     startedAtMs,
     publish,
-    own: ownNetworks,
+    store: ownNetworks,
     containers: () => engine.list(),
     usersOf: networks.attachedIds,
     apply: networks.applyLocal,

@@ -41,8 +41,8 @@ import type { LocalNetworkStore } from "../overlay-net/node/local-network-store.
 import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
-import { apiSocketOf } from "./api-sockets.ts";
-import { placeManagers } from "./attachment-managers.ts";
+import { findApiSocket } from "./api-sockets.ts";
+import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";
 import { surveyDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
@@ -91,7 +91,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const repositories = new Repositories(dataRoot);
   await repositories.open();
   const images = await openImages(options, native, repositories);
-  const apiSocket = (await apiSocketOf(config))?.path ?? null;
+  const apiSocket = (await findApiSocket(config))?.path ?? null;
   const pools = config.defaultAddressPools;
   const { bridge, ownNetworks } = await openNetworks({
     native: patient,
@@ -124,7 +124,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     log,
     locals: () => ownNetworks.all(),
     createGateway: (avoid) => ownNetworks.createGateway(avoid),
-    managers: placeManagers(swarm),
+    managers: createAttachmentClient(swarm),
     publish,
     upstreams: async () => (await resolvConf()).nameservers,
   });

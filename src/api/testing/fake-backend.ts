@@ -72,7 +72,7 @@ export function fakeBackend(state: FakeState): Backend {
       events: ({ signal, untilNs }) => stream(state.events, untilNs === null, signal),
       diskUsage: async () => ({ layersBytes: 1_984_182 }),
     },
-    elsewhere: { find: async () => null },
+    taskContainers: { find: async () => null },
     swarm: {
       init: async (request) => {
         record("swarm.init", request);

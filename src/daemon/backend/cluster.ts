@@ -1,4 +1,4 @@
-/** The swarm's part of the Engine API: reads of this manager's store, writes through its Raft. */
+/** The swarm section of the backend. Reads use this manager's store, and writes go through Raft. */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
@@ -28,10 +28,13 @@ import { createNetworkBackend } from "./networks.ts";
 import { nodeLoads } from "./node-loads.ts";
 import { createPlacementBackend } from "./placement.ts";
 import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
-import { createFileBackends } from "./secrets.ts";
+import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
 
-/** How long `node rm` waits for a demotion that is under way; then it says that the node is still a manager. */
+/**
+ * How long `node rm` waits for a demotion in progress before it reports that the node is still a
+ * manager.
+ */
 const demotionMsMax = 5_000;
 
 export interface ClusterBackendOptions {
@@ -42,7 +45,7 @@ export interface ClusterBackendOptions {
   readonly localNetworks: LocalNetworks;
 }
 
-/** The part of the Backend that the managers answer. */
+/** Creates the backend operations that are served by managers. */
 export function createClusterBackend(
   options: ClusterBackendOptions,
 ): Pick<
@@ -51,19 +54,25 @@ export function createClusterBackend(
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
 
-  /** This manager with everything that was committed when it was asked. */
+  /** Returns the manager and a view that includes everything that was committed before the call. */
   async function current(): Promise<{ readonly manager: Manager; readonly view: View }> {
     const manager = swarm.manager();
     await manager.raft.linearize();
     return { manager, view: manager.store.view() };
   }
 
-  /** Runs a long read in slices, on one view with everything that was committed when it was asked. */
+  /**
+   * Runs a long read in time slices, on a single view that includes everything that was committed
+   * before the call.
+   */
   async function read<T>(steps: (view: View) => Steps<T>): Promise<T> {
     return await runInSlices(readPinned((await current()).manager.store, steps));
   }
 
-  /** Decides on the current view and commits; decides again when another write came between. */
+  /**
+   * Computes a change from the current view and commits it. Retries if it conflicts with a
+   * concurrent write.
+   */
   async function change<T extends { readonly group: ActionGroup }>(
     name: string,
     decide: (view: View, manager: Manager) => T,
@@ -94,7 +103,8 @@ export function createClusterBackend(
         clock.now(),
       );
       await change("default", (view) => ({
-        // Another version than the one just read is refused, so the next root fits the present one.
+        // The update fails if the version has changed, so the planned root always matches the
+        // current one.
         group: updateCluster(view, version, spec, rotate, random, next),
       }));
     },
@@ -110,7 +120,7 @@ export function createClusterBackend(
     unlock: (key) => swarm.unlock(key),
   };
 
-  // Each forecast holds a copy of the store.
+  // Run one forecast at a time, because each holds a copy of the store.
   const forecasts = new Semaphore(1);
   const nodes: NodeBackend = {
     list: async () => [...(await current()).view.table("nodes").all()],
@@ -132,7 +142,7 @@ export function createClusterBackend(
     },
     async remove(reference, force) {
       const { manager, view } = await current();
-      await untilDemoted(manager, lookUp(view, "nodes", reference).id, clock);
+      await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
       await change(reference, (view) => removeNode(view, reference, force));
     },
   };
@@ -145,9 +155,9 @@ export function createClusterBackend(
         // Tasks that only hold the address of a standalone container are internal.
         return filterInSteps(rows, ({ attached }) => attached === undefined);
       }),
-    upToDate: (some) =>
+    upToDate: (candidates) =>
       read((view) =>
-        filterInSteps(some, (task) => {
+        filterInSteps(candidates, (task) => {
           const service = view.table("services").get(task.serviceId);
           return service !== undefined && !isDirty(task, service, view);
         }),
@@ -172,34 +182,40 @@ export function createClusterBackend(
   });
   const placement = createPlacementBackend({ clock, random, change, read });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
-  const files = createFileBackends({ clock, random, change, view });
+  const files = createSecretAndConfigBackends({ clock, random, change, view });
   return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };
 }
 
-/** A demotion is answered before Raft has let the node go; until then it could not be removed. */
-async function untilDemoted(manager: Manager, nodeId: string, clock: Clock): Promise<void> {
+/**
+ * Waits for a pending demotion. A demotion request returns before the node has left Raft, and the
+ * node cannot be removed until it has.
+ */
+async function waitForDemotion(manager: Manager, nodeId: string, clock: Clock): Promise<void> {
   const isDone = () => {
     const node = manager.store.view().table("nodes").get(nodeId);
     return node === undefined || node.spec.role === "manager" || node.manager === null;
   };
   if (isDone()) return;
   await new Promise<void>((resolve) => {
-    const end = () => {
+    const finish = () => {
       unwatch();
-      forget();
+      cancelTimer();
       resolve();
     };
-    const forget = clock.wakeAt(after(clock.now(), demotionMsMax), end);
+    const cancelTimer = clock.wakeAt(after(clock.now(), demotionMsMax), finish);
     const unwatch = manager.store.watch(() => {
-      if (isDone()) end();
+      if (isDone()) finish();
     });
   });
 }
 
-/** Which managers lead and answer. A follower hears of the leader alone: the others count once their sessions show them, on every manager. */
+/**
+ * Returns the leadership and reachability of each manager. A follower has Raft contact only with
+ * the leader, so all managers also require the other managers' nodes to be ready.
+ */
 function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[] {
   const status = manager.raft.status();
-  const found: ManagerStatus[] = [];
+  const statuses: ManagerStatus[] = [];
   for (const node of view.table("nodes").all()) {
     if (node.manager === null) continue;
     const { raftId, address } = node.manager;
@@ -208,10 +224,10 @@ function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[]
       raftId === status.id ||
       raftId === status.leader ||
       (progress?.active !== false && node.state === "ready");
-    found.push({
+    statuses.push({
       nodeId: node.id,
       leader: raftId === status.leader,
-      // One that Raft does not count yet would be no help if another manager were lost.
+      // A manager that is not a voter yet would not help to keep quorum if another one failed.
       reachability: !status.membership.voters.includes(raftId)
         ? "unknown"
         : reachable
@@ -220,5 +236,5 @@ function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[]
       address,
     });
   }
-  return found;
+  return statuses;
 }

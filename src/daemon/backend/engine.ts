@@ -1,4 +1,4 @@
-/** The part of the Backend that one machine answers by itself: system, images, containers. */
+/** The backend operations that a node serves locally: system, images, containers and volumes. */
 
 import type { Backend } from "../../backend/backend.ts";
 import type { ContainerBackend, ContainerFiles } from "../../backend/containers.ts";
@@ -9,8 +9,8 @@ import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 
-/** `info` is asked anew for each `docker info`. */
-export function createEngineBackend(parts: {
+/** `info` is called for every `docker info` request. */
+export function createEngineBackend(options: {
   readonly engine: Engine;
   readonly images: ImageStore;
   readonly files: ContainerFiles;
@@ -18,12 +18,16 @@ export function createEngineBackend(parts: {
   readonly swarm: Pick<SwarmNode, "local">;
   readonly info: () => Promise<SystemInfo>;
 }): Pick<Backend, "system" | "images" | "containers" | "volumes"> {
-  const { engine, files, images, swarm, info } = parts;
-  /** The result, once the events tell that it was asked for. */
-  const told = async <T>(reference: string, action: string, result: Promise<T>): Promise<T> => {
-    const done = await result;
+  const { engine, files, images, swarm, info } = options;
+  /** Waits for `result`, then publishes a container event for the action. */
+  const withEvent = async <T>(
+    reference: string,
+    action: string,
+    result: Promise<T>,
+  ): Promise<T> => {
+    const value = await result;
     engine.events.publish(containerEvent(await engine.get(reference), action));
-    return done;
+    return value;
   };
   return {
     system: {
@@ -49,18 +53,20 @@ export function createEngineBackend(parts: {
       control: engine.control,
       files: {
         ...files,
-        read: (reference, path) => told(reference, "archive-path", files.read(reference, path)),
+        read: (reference, path) =>
+          withEvent(reference, "archive-path", files.read(reference, path)),
         write: (reference, ...rest) =>
-          told(reference, "extract-to-dir", files.write(reference, ...rest)),
-        export: (reference) => told(reference, "export", files.export(reference)),
+          withEvent(reference, "extract-to-dir", files.write(reference, ...rest)),
+        export: (reference) => withEvent(reference, "export", files.export(reference)),
       },
-      commit: parts.commit,
-      top: (reference, psArguments) => told(reference, "top", engine.top(reference, psArguments)),
+      commit: options.commit,
+      top: (reference, psArguments) =>
+        withEvent(reference, "top", engine.top(reference, psArguments)),
     },
   };
 }
 
-/** One task's log as newline-delimited JSON, for another node's `service logs`. */
+/** Streams a task's log as newline-delimited JSON to the manager that serves `service logs`. */
 export async function* taskLogLines(
   engine: Engine,
   query: URLSearchParams,
@@ -70,12 +76,14 @@ export async function* taskLogLines(
   const container = (await engine.list()).find(
     (candidate) => candidate.labels["com.docker.swarm.task.id"] === taskId,
   );
-  // A task with the log driver `none` has no lines. That is not an error of the service's log.
+  // A task with the log driver `none` has no lines. That must not fail the request for the
+  // service's logs.
   if (container === undefined || container.logPath === "") return;
-  const bound = (name: string) => {
+  const readTimeBound = (name: string) => {
     const text = query.get(name);
     if (text === null) return null;
-    if (!/^-?\d{1,20}$/.test(text)) throw failure("invalid", `logs: ${name}="${text}" is no time`);
+    if (!/^-?\d{1,20}$/.test(text))
+      throw failure("invalid", `logs: ${name}="${text}" is not a valid timestamp`);
     return BigInt(text);
   };
   const lines = engine.logs(container.id, {
@@ -83,8 +91,8 @@ export async function* taskLogLines(
     stdout: query.get("stdout") === "true",
     stderr: query.get("stderr") === "true",
     tail: Number(query.get("tail") ?? -1),
-    sinceNs: bound("since"),
-    untilNs: bound("until"),
+    sinceNs: readTimeBound("since"),
+    untilNs: readTimeBound("until"),
     signal,
   });
   for await (const { stream, time, line, attributes } of lines) {

@@ -1,4 +1,6 @@
-/** Answers `shoal simulate`: what the swarm would do if it lost some nodes. */
+/**
+ * Implements `shoal simulate`, which predicts how the swarm would react to the loss of some nodes.
+ */
 import type { LossForecast } from "../../backend/nodes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -8,24 +10,24 @@ import type { Manager } from "../../manager/manager.ts";
 import { keepsMajority, simulateNodeLoss } from "../../manager/rehearsal.ts";
 import { saveInSteps } from "../../store/pinned-reads.ts";
 
-/** Stops when `signal` is aborted. */
+/** Runs the simulation. It stops early if `signal` is aborted. */
 export async function forecastLoss(
   { store, raft }: Manager,
   references: readonly string[],
-  parts: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
+  options: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
 ): Promise<LossForecast> {
   const view = store.view();
-  const lost = new Set(references.map((one) => lookUp(view, "nodes", one).id));
+  const lost = new Set(references.map((reference) => lookUp(view, "nodes", reference).id));
   const nodes = [...view.table("nodes").all()];
   const { membership, leader } = raft.status();
   if (!keepsMajority(nodes, membership.voters, lost)) return { keepsMajority: false, tasks: [] };
-  const slices = new TimeSlices(parts.signal);
+  const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
     rows: await runInSlices(saveInSteps(store)),
     lost,
     losesLeader: nodes.some(({ id, manager }) => lost.has(id) && manager?.raftId === leader),
-    now: parts.clock.now(),
-    random: parts.random,
+    now: options.clock.now(),
+    random: options.random,
     yieldToEventLoop: () => slices.next(),
   });
   return { keepsMajority: true, tasks };

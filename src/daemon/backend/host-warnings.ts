@@ -1,4 +1,7 @@
-/** The warnings of `docker info` about features that the host lacks. Each begins with dockerd's words where it has such a warning. */
+/**
+ * The `docker info` warnings about features that the host lacks. Where dockerd has the same
+ * warning, its text comes first.
+ */
 import type { HostInfo } from "../../io/host/info.ts";
 
 export function hostWarnings(

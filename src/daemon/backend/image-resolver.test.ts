@@ -1,4 +1,7 @@
-/** Goal: a deployment never keeps an old image silently, and local images need no registry. How: a mock registry on loopback and a clock that the test fires. */
+/**
+ * Tests that a deployment never silently keeps an outdated image, and that local images need no
+ * registry. Uses a mock registry on loopback and a manual clock.
+ */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { parseReference } from "../../image/format/reference.ts";
 import { RegistryClient } from "../../image/registry-client/client.ts";
@@ -19,7 +22,7 @@ const old = `sha256:${"a".repeat(64)}`;
 const entry = { mediaType: "application/vnd.oci.image.manifest.v1+json", digest: old, size: 1 };
 let registry: TestServer;
 let client: RegistryClient;
-/** A status, or "silent" to let the current timeout expire. */
+/** The HTTP status to respond with, or "silent" to let the current timeout expire. */
 let behavior: number | "silent";
 let timer: { readonly ms: number; readonly fire: () => void };
 let warnings: string[];
@@ -82,18 +85,15 @@ async function resolve(origin: Origin): Promise<string> {
   return found.descriptor.digest;
 }
 
-test.each(fromRegistry)(
-  "the errors of the registry are returned for an image %s",
-  async (origin) => {
-    for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
-    behavior = "silent";
-    await expect(resolve(origin)).rejects.toThrow("did not answer within 20 s");
-    expect(warnings).toHaveLength(6);
-    // The timeout does not keep the next deployment from the registry.
-    behavior = 200;
-    expect(await resolve(origin)).not.toBe(old);
-  },
-);
+test.each(fromRegistry)("returns the registry's errors for an image %s", async (origin) => {
+  for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
+  behavior = "silent";
+  await expect(resolve(origin)).rejects.toThrow("did not answer within 20 s");
+  expect(warnings).toHaveLength(6);
+  // After a timeout, the next deployment still contacts the registry.
+  behavior = 200;
+  expect(await resolve(origin)).not.toBe(old);
+});
 
 test.each(fromRegistry)("an image %s is kept if the registry does not know it", async (origin) => {
   behavior = 404;
@@ -101,11 +101,14 @@ test.each(fromRegistry)("an image %s is kept if the registry does not know it", 
   expect(warnings).toEqual([expect.stringContaining("using the swarm's copy")]);
 });
 
-test.each(local)("an image %s waits for a silent registry once, for 3 s", async (origin) => {
-  for (behavior of [401, 404, 429, "silent"] as const) expect(await resolve(origin)).toBe(old);
-  expect(timer.ms).toBe(3_000);
-  const requests = registry.asked.length;
-  expect(await resolve(origin)).toBe(old);
-  expect(registry.asked).toHaveLength(requests);
-  expect(warnings).toEqual([]);
-});
+test.each(local)(
+  "an image %s waits only once, for 3 s, for an unresponsive registry",
+  async (origin) => {
+    for (behavior of [401, 404, 429, "silent"] as const) expect(await resolve(origin)).toBe(old);
+    expect(timer.ms).toBe(3_000);
+    const requests = registry.asked.length;
+    expect(await resolve(origin)).toBe(old);
+    expect(registry.asked).toHaveLength(requests);
+    expect(warnings).toEqual([]);
+  },
+);

@@ -25,7 +25,7 @@ export interface ImageResolverOptions {
   readonly images: Pick<ImageStore, "find"> & LocalBlobs;
   /** Returns the digest that the swarm's services use for a name and tag. */
   readonly pinned: (name: string) => PinnedImage | null;
-  /** Returns the image that the managers have under a name. */
+  /** Returns the image that the managers have recorded for a name. */
   readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
   readonly clock: Clock;
   readonly log: Log;
@@ -39,8 +39,9 @@ interface Fallback {
 }
 
 /**
- * Asks the registry. The swarm's copy is the result only if it is independent of the registry, or if the registry does
- * not know the name. Any other error is returned, so that the client warns and leaves the tag for the nodes to pull.
+ * Resolves the image in its registry. Falls back to the swarm's copy only if that is independent of
+ * the registry, or if the registry does not know the name. Any other error is thrown, so that the
+ * client prints a warning and the nodes pull by tag.
  */
 export async function resolveImage(
   options: ImageResolverOptions,
@@ -50,20 +51,20 @@ export async function resolveImage(
 ): ReturnType<RegistryBackend["distribution"]> {
   const { client, images, clock, log } = options;
   const { domain, digest, tag } = reference;
-  const fallback = await fallbackOf(options, reference, signal);
+  const fallback = await findFallback(options, reference, signal);
   if (fallback?.isIndependent && client.isUnreachable(domain)) return fallback.distribution;
   const repository = new Repository(client, reference, credentials, images);
   const timeoutMs = fallback?.isIndependent ? localLookupMs : lookupMs;
   try {
-    return await within(clock, timeoutMs, signal, (limited) =>
-      inspectDistribution(repository, digest ?? tag ?? "", limited),
+    return await withTimeout(clock, timeoutMs, signal, (limitedSignal) =>
+      inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
     );
   } catch (cause) {
     signal.throwIfAborted();
-    const isLate = cause instanceof Timeout;
-    if (isLate) client.markUnreachable(domain);
-    const error = isLate
-      ? failure("unavailable", `registry ${domain} did not answer within ${timeoutMs / 1000} s`)
+    const timedOut = cause instanceof Timeout;
+    if (timedOut) client.markUnreachable(domain);
+    const error = timedOut
+      ? failure("unavailable", `registry ${domain} did not respond within ${timeoutMs / 1000} s`)
       : cause;
     const fields = { image: familiarReference(reference), error: errorMessage(error) };
     if (fallback === null || !(fallback.isIndependent || error instanceof UnknownImage)) {
@@ -76,7 +77,7 @@ export async function resolveImage(
   }
 }
 
-async function fallbackOf(
+async function findFallback(
   { images, pinned, named, clock }: ImageResolverOptions,
   reference: Reference,
   signal: AbortSignal,
@@ -85,31 +86,41 @@ async function fallbackOf(
   const image = images.find(name);
   if (image !== null) {
     const isIndependent = reference.digest !== null || !isFromRegistry(image, reference);
-    return { distribution: distributionOfImage(image, reference), isIndependent };
+    return { distribution: toDistribution(image, reference), isIndependent };
   }
-  // An image that only another manager has is known here through the services that use it.
-  const used = reference.digest === null ? pinned(name) : null;
-  if (used === null) return null;
+  // If only another manager has the image, its digest can be found in the services that use it.
+  const pinnedImage = reference.digest === null ? pinned(name) : null;
+  if (pinnedImage === null) return null;
   const distribution = {
-    descriptor: { mediaType: pinnedType, digest: used.digest, size: 0 },
-    platforms: used.platforms.map((platform) => ({ ...platform, variant: "" })),
+    descriptor: { mediaType: pinnedType, digest: pinnedImage.digest, size: 0 },
+    platforms: pinnedImage.platforms.map((platform) => ({ ...platform, variant: "" })),
   };
-  // Registries name images by manifest, so a service that is pinned to an image ID did not use one.
-  if (images.find(used.digest)?.id === used.digest) return { distribution, isIndependent: true };
-  const found = await within(clock, localLookupMs, signal, (limited) => named(name, limited)).catch(
-    // Without an answer from the managers, the image is treated as the registry's.
+  // Registries identify images by manifest digest, so an image that is pinned by ID did not come
+  // from a registry.
+  if (images.find(pinnedImage.digest)?.id === pinnedImage.digest)
+    return { distribution, isIndependent: true };
+  const found = await withTimeout(clock, localLookupMs, signal, (limitedSignal) =>
+    named(name, limitedSignal),
+  ).catch(
+    // If the managers do not respond, assume that the image came from the registry.
     () => null,
   );
   return { distribution, isIndependent: found?.isOwn === true };
 }
 
 /** An image without a manifest digest is pinned by its ID, which every node that has the image knows. */
-function distributionOfImage(image: Image, reference: Reference): Distribution {
+function toDistribution(image: Image, reference: Reference): Distribution {
   const prefix = `${familiarName(reference)}@`;
-  const known = image.digests.find((name) => name.startsWith(prefix))?.slice(prefix.length);
+  const manifestDigest = image.digests
+    .find((name) => name.startsWith(prefix))
+    ?.slice(prefix.length);
   const { os, architecture, variant } = image;
   return {
-    descriptor: { mediaType: pinnedType, digest: reference.digest ?? known ?? image.id, size: 0 },
+    descriptor: {
+      mediaType: pinnedType,
+      digest: reference.digest ?? manifestDigest ?? image.id,
+      size: 0,
+    },
     platforms: [{ os: os || "linux", architecture, variant }],
   };
 }
@@ -117,17 +128,17 @@ function distributionOfImage(image: Image, reference: Reference): Distribution {
 class Timeout extends Error {}
 
 /** Runs `work`, and aborts it with a Timeout after `ms`. */
-async function within<T>(
+async function withTimeout<T>(
   clock: Clock,
   ms: number,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const late = new AbortController();
-  const cancel = clock.wakeAt(after(clock.now(), ms), () => late.abort(new Timeout()));
-  const limited = AbortSignal.any([signal, late.signal]);
+  const timeout = new AbortController();
+  const cancel = clock.wakeAt(after(clock.now(), ms), () => timeout.abort(new Timeout()));
+  const limitedSignal = AbortSignal.any([signal, timeout.signal]);
   try {
-    return await abortable(work(limited), limited);
+    return await abortable(work(limitedSignal), limitedSignal);
   } finally {
     cancel();
   }

@@ -1,4 +1,4 @@
-/** The join tokens that users make, behind the Engine API. */
+/** The backend operations for user-created join tokens. */
 import type { SwarmBackend } from "../../backend/swarm.ts";
 import { createJoinToken, removeJoinToken } from "../../manager/control/join-tokens.ts";
 import { requireCluster } from "../../manager/control/swarm.ts";
@@ -14,13 +14,13 @@ export function createJoinTokenBackend({
     joinTokens: async () => requireCluster(await view()).madeTokens ?? [],
     async createJoinToken(spec) {
       const now = clock.now();
-      const made = await change("default", (present) =>
-        createJoinToken(present, spec, random, now),
+      const created = await change("default", (currentView) =>
+        createJoinToken(currentView, spec, random, now),
       );
-      return made.token;
+      return created.token;
     },
     async removeJoinToken(reference) {
-      await change(reference, (present) => removeJoinToken(present, reference));
+      await change(reference, (currentView) => removeJoinToken(currentView, reference));
     },
   };
 }

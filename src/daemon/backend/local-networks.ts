@@ -1,4 +1,7 @@
-/** Networks that this node knows without a manager: docker's predefined ones, those that users made on it, and those that its tasks use. */
+/**
+ * The networks that this node knows without a manager: Docker's predefined networks, user-created
+ * local networks, and the swarm networks of its tasks.
+ */
 import type { LocalNetwork } from "../../backend/networks.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -13,17 +16,17 @@ import type {
 import type { LocalNetwork as LocalSubnet } from "../../overlay-net/plan/local-network.ts";
 import type { View } from "../../store/types.ts";
 
-/** Digits of a container's id in messages. */
+/** The length of a container ID in error messages. */
 const shortIdDigits = 12;
 
 export interface LocalNetworks {
-  /** Predefined ones first. */
+  /** Returns all local networks, starting with the predefined ones. */
   all(): readonly LocalNetwork[];
-  /** Default driver options of new bridge networks. */
+  /** The default driver options of new bridge networks. */
   readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
-  /** Answers its id. Its name is free. */
+  /** Creates a network and returns its ID. The caller must ensure that the name is unused. */
   create(spec: LocalNetworkSpec): Promise<string>;
-  /** Refused for predefined ones, and while a container is connected. */
+  /** Fails for a predefined network, and for a network with connected containers. */
   remove(network: LocalNetwork): Promise<void>;
   ofTasks(): Promise<readonly Network[]>;
 }
@@ -31,19 +34,22 @@ export interface LocalNetworksOptions {
   readonly engineId: string;
   readonly bridge: LocalSubnet;
   readonly startedAtMs: number;
-  readonly own: LocalNetworkStore;
+  readonly store: LocalNetworkStore;
   readonly containers: () => Promise<readonly Container[]>;
-  /** Ids of containers that are connected to a network. */
+  /** Returns the IDs of the containers that are connected to a network. */
   readonly usersOf: (networkId: string) => readonly string[];
-  /** Creates or removes the bridge of a network. Returns why it could not be created, or null. */
+  /**
+   * Creates or removes the bridge of a network. Returns an error message if it could not be
+   * created, or null.
+   */
   readonly apply: (networkId: string) => Promise<string | null>;
-  /** Asked of the worker's agent. */
+  /** Returns the swarm networks of this node's tasks from the worker's agent. */
   readonly ofTasks: () => Promise<readonly Network[]>;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
 }
 
 export function createLocalNetworks(options: LocalNetworksOptions): LocalNetworks {
-  const { bridge, engineId, own, startedAtMs } = options;
+  const { bridge, engineId, store: own, startedAtMs } = options;
   const predefined = [
     {
       name: "bridge",
@@ -69,7 +75,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       attributes: { name, type: driver },
     });
   return {
-    all: () => [...predefined, ...own.rows.map(writeOwn)],
+    all: () => [...predefined, ...own.rows.map(toLocalNetwork)],
     defaultOptions: own.defaultOptions,
     async create(spec) {
       const { id } = await own.create(spec);
@@ -87,14 +93,14 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
         throw failure("forbidden", `${name} is a pre-defined network and cannot be removed`);
       }
       const containers = await options.containers();
-      const users = options.usersOf(id).map((user) => {
-        const container = containers.find((one) => one.id === user);
-        return `name:"${container?.name ?? user}" id:"${user.slice(0, shortIdDigits)}"`;
+      const endpoints = options.usersOf(id).map((containerId) => {
+        const container = containers.find((candidate) => candidate.id === containerId);
+        return `name:"${container?.name ?? containerId}" id:"${containerId.slice(0, shortIdDigits)}"`;
       });
-      if (users.length > 0) {
+      if (endpoints.length > 0) {
         throw failure(
           "forbidden",
-          `error while removing network: network ${name} has active endpoints (${users.join(", ")})`,
+          `error while removing network: network ${name} has active endpoints (${endpoints.join(", ")})`,
         );
       }
       await own.remove(id);
@@ -105,7 +111,10 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
   };
 }
 
-/** Throws if a service names a user-defined network of this node, for which "not found" would be misleading. */
+/**
+ * Throws if a service refers to a user-defined local network, for which "not found" would be
+ * misleading.
+ */
 export function refuseLocalNetworks(
   locals: LocalNetworks,
   view: View,
@@ -124,7 +133,10 @@ export function refuseLocalNetworks(
   }
 }
 
-/** Tools read the MTU here, and make their own networks with it. */
+/**
+ * Returns the options of the default bridge. Some tools read the MTU from here to create their own
+ * networks.
+ */
 function bridgeOptions({
   bridgeName,
   isolated,
@@ -142,7 +154,7 @@ function bridgeOptions({
   };
 }
 
-function writeOwn({ createdAt, id, numbers, spec }: StoredNetwork): LocalNetwork {
+function toLocalNetwork({ createdAt, id, numbers, spec }: StoredNetwork): LocalNetwork {
   const network = { id, name: spec.name, createdAtMs: createdAt, asked: spec };
   if (numbers !== null) {
     const subnet = { block: numbers.subnet, gateway: numbers.gateway };

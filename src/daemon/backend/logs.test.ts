@@ -1,4 +1,7 @@
-/** Goal: a service's log has every line of every task, once. How: a real store, and a node that answers as taskLogLines does: nothing for a container that is not there. */
+/**
+ * Tests that a service's log contains every line of every task exactly once. Uses a real store and
+ * a fake node that, like taskLogLines, returns nothing for a missing container.
+ */
 import { expect, test } from "vitest";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { failure } from "../../lib/errors.ts";
@@ -9,7 +12,7 @@ import type { Action } from "../../store/types.ts";
 import { FakeClock } from "../../worker/testing/fake-clock.ts";
 import { createSwarmLogs } from "./logs.ts";
 
-/** Lines that a container has written: the second, and the text. */
+/** The lines that a container has written, each as a timestamp in seconds and a text. */
 type Written = [second: number, text: string][];
 
 function cluster() {
@@ -66,7 +69,7 @@ async function texts(lines: AsyncIterator<{ line: Uint8Array }>, count: number):
   return found;
 }
 
-test("a task that is followed while it starts is heard once its container is there", async () => {
+test("follows a starting task once its container exists", async () => {
   const { containers, task, read } = cluster();
   containers.set("old", [[1, "old"]]);
   task("old", "running");
@@ -74,7 +77,7 @@ test("a task that is followed while it starts is heard once its container is the
   expect(await texts(lines, 1)).toEqual(["old"]);
   task("new", "starting");
   const next = texts(lines, 1);
-  // The worker says that it starts the task before it makes the container.
+  // The worker reports the task as starting before it creates the container.
   await new Promise((resolve) => setImmediate(resolve));
   containers.set("new", [[1, "new"]]);
   task("new", "running");
@@ -82,7 +85,7 @@ test("a task that is followed while it starts is heard once its container is the
   await lines.return?.();
 });
 
-test("a node that was lost is asked again, for what was not heard", async () => {
+test("reconnects to a lost node and resumes after the last received line", async () => {
   const { containers, task, read, node, clock } = cluster();
   const written: Written = [
     [1, "one"],
@@ -93,7 +96,7 @@ test("a node that was lost is asked again, for what was not heard", async () => 
   node.lost = true;
   const lines = read(true);
   expect(await texts(lines, 2)).toEqual(["one", "two"]);
-  // The third in the very moment of the second.
+  // The third line has the same timestamp as the second.
   written.push([2, "three"], [3, "four"]);
   node.lost = false;
   const rest = texts(lines, 2);
@@ -102,7 +105,7 @@ test("a node that was lost is asked again, for what was not heard", async () => 
   await lines.return?.();
 });
 
-test("without following it ends with the lines of all that have begun, or says what is missing", async () => {
+test("without follow, returns the lines of all started tasks and reports the ones that are missing", async () => {
   const { containers, task, read, node } = cluster();
   for (const [id, state] of [
     ["a", "complete"],

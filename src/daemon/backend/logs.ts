@@ -1,4 +1,7 @@
-/** Service and task logs: asked of every node that runs a task, and merged as they come. */
+/**
+ * Collects service and task logs from every node that runs a task, and merges the lines as they
+ * arrive.
+ */
 import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { readLogs } from "../../io/cluster/client.ts";
@@ -10,66 +13,72 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 
-/** Lines that may wait for a reader that is slower than the nodes. */
-const linesWaitingMax = 4_096;
-/** How long a followed task is left alone whose node could not be asked, or was lost. */
-const askAgainMs = 1_000;
+/** The maximum number of lines that are buffered for a slow reader. */
+const bufferedLinesMax = 4_096;
+/** The delay before reconnecting to an unreachable node while a log is followed. */
+const retryDelayMs = 1_000;
 
-/** The tables that logs need of a manager: tasks and nodes. */
-type Rows = Pick<Manager, "store">;
+/** The part of a manager that is needed to look up tasks and nodes. */
+type ManagerStore = Pick<Manager, "store">;
 
 export interface SwarmLogs {
-  ofService(manager: Rows, serviceId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
-  ofTask(manager: Rows, taskId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
+  ofService(manager: ManagerStore, serviceId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
+  ofTask(manager: ManagerStore, taskId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
 }
 
-/** Logs over the cluster's own connections, as this node. */
+/** Creates a log reader that uses cluster connections, authenticated as this node. */
 export function createSwarmLogs(
   swarm: Pick<SwarmNode, "identity" | "state">,
   clock: Clock,
   read: typeof readLogs = readLogs,
 ): SwarmLogs {
-  const parts = { swarm, clock, read };
+  const dependencies = { swarm, clock, read };
   return {
     ofService(manager, serviceId, query) {
       const tasks = [...manager.store.view().table("tasks").by("service", serviceId)];
       const belongs = (task: Task): boolean => task.serviceId === serviceId;
-      return new MergedLogs(parts, manager, query).lines(tasks, belongs);
+      return new MergedLogs(dependencies, manager, query).lines(tasks, belongs);
     },
     ofTask(manager, taskId, query) {
       const task = manager.store.view().table("tasks").get(taskId);
       const belongs = ({ id }: Task): boolean => id === taskId;
-      return new MergedLogs(parts, manager, query).lines(task === undefined ? [] : [task], belongs);
+      return new MergedLogs(dependencies, manager, query).lines(
+        task === undefined ? [] : [task],
+        belongs,
+      );
     },
   };
 }
 
-interface LogParts {
+interface LogDependencies {
   readonly swarm: Pick<SwarmNode, "identity" | "state">;
   readonly clock: Clock;
   readonly read: typeof readLogs;
 }
 
-/** One request's lines, as the nodes send them. */
+/** The merged log lines of one request, in the order in which they arrive from the nodes. */
 class MergedLogs {
-  readonly #parts: LogParts;
-  readonly #manager: Rows;
+  readonly #dependencies: LogDependencies;
+  readonly #manager: ManagerStore;
   readonly #query: LogsQuery;
   readonly #stop = new AbortController();
-  readonly #waiting: TaskLogLine[] = [];
+  readonly #buffered: TaskLogLine[] = [];
   readonly #failures: string[] = [];
   readonly #followed = new Set<string>();
-  #open = 0;
+  #openStreams = 0;
   #wake: () => void = () => {};
   #resume: (() => void)[] = [];
 
-  constructor(parts: LogParts, manager: Rows, query: LogsQuery) {
-    this.#parts = parts;
+  constructor(dependencies: LogDependencies, manager: ManagerStore, query: LogsQuery) {
+    this.#dependencies = dependencies;
     this.#manager = manager;
     this.#query = query;
   }
 
-  /** The logs of `tasks`, and while they are followed of every later one that `belongs`. */
+  /**
+   * Yields the logs of `tasks`. When following, it also includes later tasks for which `belongs`
+   * returns true.
+   */
   async *lines(
     tasks: readonly Task[],
     belongs: (task: Task) => boolean,
@@ -79,10 +88,10 @@ class MergedLogs {
     const end = () => stop.abort();
     signal.addEventListener("abort", end);
     for (const task of tasks) this.#follow(task);
-    const unwatch = follow ? this.#followLater(belongs) : () => {};
+    const unwatch = follow ? this.#followNewTasks(belongs) : () => {};
     stop.signal.addEventListener("abort", () => this.#wake());
     try {
-      yield* this.#arriving();
+      yield* this.#drainBuffer();
       if (this.#failures.length > 0 && !stop.signal.aborted) {
         throw failure(
           "internal",
@@ -97,15 +106,15 @@ class MergedLogs {
     }
   }
 
-  async *#arriving(): AsyncIterable<TaskLogLine> {
+  async *#drainBuffer(): AsyncIterable<TaskLogLine> {
     while (!this.#stop.signal.aborted) {
-      const line = this.#waiting.shift();
+      const line = this.#buffered.shift();
       if (line !== undefined) {
         yield line;
         continue;
       }
       this.#resumeReading();
-      if (this.#open === 0 && !this.#query.follow) return;
+      if (this.#openStreams === 0 && !this.#query.follow) return;
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -116,7 +125,7 @@ class MergedLogs {
     for (const resume of this.#resume.splice(0)) resume();
   }
 
-  #followLater(belongs: (task: Task) => boolean): () => void {
+  #followNewTasks(belongs: (task: Task) => boolean): () => void {
     return this.#manager.store.watch(({ changes }) => {
       for (const change of changes) {
         if (change.table === "tasks" && change.after !== null && belongs(change.after)) {
@@ -127,35 +136,39 @@ class MergedLogs {
   }
 
   #follow(task: Task): void {
-    // A task that starts may have no container yet, and then its node has nothing to follow: it is asked once it runs, or has ended.
-    const from = this.#query.follow ? "running" : "starting";
+    // A starting task may not have a container to follow yet, so wait until it is running or has
+    // finished.
+    const minState = this.#query.follow ? "running" : "starting";
     if (this.#followed.has(task.id) || task.nodeId === null) return;
-    if (isBefore(task.status.state, from)) return;
+    if (isBefore(task.status.state, minState)) return;
     this.#followed.add(task.id);
-    this.#open += 1;
+    this.#openStreams += 1;
     this.#pull(task)
       .catch((error: unknown) => {
         if (this.#stop.signal.aborted) return;
-        const [why, node] = [errorMessage(error), this.#nodeName(task.nodeId ?? "")];
-        this.#failures.push(why.includes(node) ? why : `node ${node}: ${why}`);
+        const [reason, node] = [errorMessage(error), this.#nodeName(task.nodeId ?? "")];
+        this.#failures.push(reason.includes(node) ? reason : `node ${node}: ${reason}`);
       })
       .finally(() => {
-        this.#open -= 1;
+        this.#openStreams -= 1;
         this.#wake();
       });
   }
 
-  /** A node that is lost while its task is followed is asked again, for what came after the last line, as long as there is the task. */
+  /**
+   * Reads a task's log. When following, it reconnects to a lost node and resumes after the last
+   * line, for as long as the task exists.
+   */
   async #pull(task: Task): Promise<void> {
-    const heard: Heard = { time: null, lines: 0 };
+    const position: LogPosition = { time: null, lines: 0 };
     for (;;) {
       try {
-        return await this.#pullOnce(task, heard);
+        return await this.#pullOnce(task, position);
       } catch (error) {
-        const lost = error instanceof ShoalError && error.code === "unavailable";
-        if (!this.#query.follow || !lost || this.#stop.signal.aborted) throw error;
+        const isUnavailable = error instanceof ShoalError && error.code === "unavailable";
+        if (!this.#query.follow || !isUnavailable || this.#stop.signal.aborted) throw error;
       }
-      await pause(this.#parts.clock, askAgainMs, this.#stop.signal);
+      await pause(this.#dependencies.clock, retryDelayMs, this.#stop.signal);
       if (this.#manager.store.view().table("tasks").get(task.id) === undefined) return;
     }
   }
@@ -165,28 +178,30 @@ class MergedLogs {
     return name === undefined ? nodeId : `${nodeId} (${name})`;
   }
 
-  async #pullOnce(task: Task, heard: Heard): Promise<void> {
-    const { swarm, read } = this.#parts;
+  async #pullOnce(task: Task, position: LogPosition): Promise<void> {
+    const { swarm, read } = this.#dependencies;
     const nodeId = task.nodeId ?? "";
     const node = this.#manager.store.view().table("nodes").get(nodeId);
     if (node === undefined || node.state === "down") {
       throw failure("unavailable", `node ${this.#nodeName(nodeId)} is not available`);
     }
-    const search = searchFor(task.id, this.#query, heard.time);
-    // Several lines may have the time of the last one: those that were heard are said again.
-    let again = heard.lines;
+    const search = buildLogQuery(task.id, this.#query, position.time);
+    // The node resends all lines with the last timestamp, so skip the ones that were already
+    // received.
+    let linesToSkip = position.lines;
     const { signal } = this.#stop;
     const address = dialAddress(swarm.state(), node.clusterAddress);
     for await (const text of read(address, swarm.identity(), search, signal)) {
       const record = JSON.parse(text) as LogRecord;
       if (record.error !== undefined) throw failure("unavailable", record.error);
-      if (record.time !== heard.time) [heard.time, heard.lines, again] = [record.time, 0, 0];
-      if (again > 0) {
-        again--;
+      if (record.time !== position.time)
+        [position.time, position.lines, linesToSkip] = [record.time, 0, 0];
+      if (linesToSkip > 0) {
+        linesToSkip--;
         continue;
       }
-      heard.lines++;
-      this.#waiting.push({
+      position.lines++;
+      this.#buffered.push({
         taskId: task.id,
         serviceId: task.serviceId,
         nodeId,
@@ -196,14 +211,14 @@ class MergedLogs {
         attributes: record.attributes,
       });
       this.#wake();
-      if (this.#waiting.length > linesWaitingMax) {
+      if (this.#buffered.length > bufferedLinesMax) {
         await new Promise<void>((resolve) => this.#resume.push(resolve));
       }
     }
   }
 }
 
-/** A line as a node writes it. */
+/** A log line in the format that nodes send. */
 interface LogRecord {
   readonly stream: "stdout" | "stderr";
   readonly time: string;
@@ -212,32 +227,42 @@ interface LogRecord {
   readonly error?: string;
 }
 
-/** The request to a task's node; with `heardUntil` for the lines from that time on. */
-function searchFor(taskId: string, query: LogsQuery, heardUntil: string | null): URLSearchParams {
-  const since = heardUntil === null ? query.sinceNs : parseTimestampNs(heardUntil);
+/**
+ * Builds the query for a task's node. If `resumeTime` is set, it requests the lines from that time
+ * on.
+ */
+function buildLogQuery(
+  taskId: string,
+  query: LogsQuery,
+  resumeTime: string | null,
+): URLSearchParams {
+  const since = resumeTime === null ? query.sinceNs : parseTimestampNs(resumeTime);
   return new URLSearchParams({
     task: taskId,
     follow: String(query.follow),
     stdout: String(query.stdout),
     stderr: String(query.stderr),
-    tail: String(heardUntil === null ? query.tail : -1),
+    tail: String(resumeTime === null ? query.tail : -1),
     ...(since === null ? {} : { since: String(since) }),
     ...(query.untilNs === null ? {} : { until: String(query.untilNs) }),
   });
 }
 
-/** How far a task's log has come: the time of its last line, and how many lines have it. */
-interface Heard {
+/**
+ * The position in a task's log: the timestamp of the last line, and the number of lines received
+ * with that timestamp.
+ */
+interface LogPosition {
   time: string | null;
   lines: number;
 }
 
-/** Resolves after so long, or when `signal` is aborted. */
+/** Resolves after `ms` milliseconds, or when `signal` is aborted. */
 async function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
   await new Promise<void>((resolve) => {
-    const forget = clock.wakeAt(after(clock.now(), ms), done);
+    const cancelTimer = clock.wakeAt(after(clock.now(), ms), done);
     function done(): void {
-      forget();
+      cancelTimer();
       signal.removeEventListener("abort", done);
       resolve();
     }

@@ -1,4 +1,4 @@
-/** Has every node try its ways to the others, and says what is wrong. */
+/** Asks every node to test its connectivity to the other nodes, and diagnoses the results. */
 import type { NetworkFinding } from "../../backend/networks.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -12,46 +12,53 @@ import { type CheckedNode, diagnose } from "../../overlay-net/plan/doctor.ts";
 import type { View } from "../../store/types.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
 
-/** Nodes that are asked at once. */
-const asksMax = 32;
+/** The maximum number of nodes that are queried concurrently. */
+const concurrentRequestsMax = 32;
 
-/** Other nodes in one request, whose body has a limit. */
+/** The maximum number of peers per request, which keeps the request body within its size limit. */
 const peersMax = 200;
 
-/** `networkId`: the one whose entries and addresses are looked at; null: all. */
+/**
+ * `networkId` selects the network whose entries and addresses are checked. Null selects all
+ * networks.
+ */
 export async function examineNetworks(
   swarm: Pick<SwarmNode, "identity" | "state">,
   view: View,
   networkId: string | null,
 ): Promise<readonly NetworkFinding[]> {
-  // All is read before the first node is asked: a view lives until the next entry.
+  // Read everything before the first request, because a view is valid only until the next log entry
+  // is applied.
   const nodes = [...view.table("nodes").all()];
   const [cluster] = view.table("clusters").all();
   const ingressMtu = ingressNetwork(view)?.mtu ?? 0;
   const networks = [...view.table("networks").all()].filter(
     ({ id, removed }) => !removed && (networkId === null || id === networkId),
   );
-  const up = nodes.filter(({ state }) => state === "ready");
-  const slots = new Semaphore(asksMax);
+  const readyNodes = nodes.filter(({ state }) => state === "ready");
+  const semaphore = new Semaphore(concurrentRequestsMax);
   const checked = await Promise.all(
     nodes.map(async (node): Promise<CheckedNode> => {
       const { clusterAddress, description, id } = node;
       const name = description?.hostname || id;
       const routes = description?.routes ?? [];
-      const known = { id, name, clusterAddress, dataPathAddress: dataPathAddress(node), routes };
-      if (!up.includes(node)) return { ...known, reply: `it is ${node.state}` };
-      const peers = up.filter((other) => other !== node).map(peerOf);
+      const nodeInfo = { id, name, clusterAddress, dataPathAddress: dataPathAddress(node), routes };
+      if (!readyNodes.includes(node)) return { ...nodeInfo, reply: `it is ${node.state}` };
+      const peers = readyNodes.filter((other) => other !== node).map(toPeer);
       const address = dialAddress(swarm.state(), clusterAddress);
-      const ask = async (from: number): Promise<NetworkCheckReply> => {
-        const part = { peers: peers.slice(from, from + peersMax), networkId };
-        const reply = await requestNetworkCheck(address, swarm.identity(), part);
+      const checkPeersFrom = async (from: number): Promise<NetworkCheckReply> => {
+        const batch = { peers: peers.slice(from, from + peersMax), networkId };
+        const reply = await requestNetworkCheck(address, swarm.identity(), batch);
         if (from + peersMax >= peers.length) return reply;
-        return { ...reply, peers: [...reply.peers, ...(await ask(from + peersMax)).peers] };
+        return {
+          ...reply,
+          peers: [...reply.peers, ...(await checkPeersFrom(from + peersMax)).peers],
+        };
       };
       try {
-        return { ...known, reply: await slots.run(() => ask(0)) };
+        return { ...nodeInfo, reply: await semaphore.run(() => checkPeersFrom(0)) };
       } catch (error) {
-        return { ...known, reply: errorMessage(error) };
+        return { ...nodeInfo, reply: errorMessage(error) };
       }
     }),
   );
@@ -61,7 +68,7 @@ export async function examineNetworks(
   });
 }
 
-function peerOf(node: Node) {
+function toPeer(node: Node) {
   const { clusterAddress, id: nodeId, ingressAddress } = node;
   return { nodeId, clusterAddress, dataPathAddress: dataPathAddress(node), ingressAddress };
 }

@@ -1,4 +1,7 @@
-/** Networks of the Engine API: those of the cluster by its managers, and those of this node alone. */
+/**
+ * The backend operations for networks. Swarm networks are served by managers, and local networks by
+ * this node.
+ */
 
 import type { LocalNetwork, NetworkBackend } from "../../backend/networks.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
@@ -24,7 +27,7 @@ export interface NetworkBackendOptions {
   readonly swarm: SwarmNode;
   readonly random: Random;
   readonly localNetworks: LocalNetworks;
-  /** This manager's rows with everything that is committed. */
+  /** Returns a view that includes all committed changes. */
   readonly view: () => Promise<View>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
@@ -35,7 +38,10 @@ export interface NetworkBackendOptions {
 export function createNetworkBackend(options: NetworkBackendOptions): NetworkBackend {
   const { change, clock, localNetworks, random, swarm, view } = options;
 
-  /** `docker stack rm` returns while tasks are still stopping, and the next deploy asks for the same subnet. */
+  /**
+   * Waits for a removed network to release the subnet. `docker stack rm` returns while tasks are
+   * still stopping, and the next deploy requests the same subnet.
+   */
   async function createOverlay(spec: NetworkSpec): Promise<string> {
     for (let waited = 0; waited < removalWaitMs; waited += removalPollMs) {
       const rows = swarm.managerOrNull()?.store.view();
@@ -49,13 +55,13 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
     async list() {
       return swarm.managerOrNull() === null
         ? await localNetworks.ofTasks()
-        : networksOf(await view());
+        : listActiveNetworks(await view());
     },
     defaultBridgeOptions: localNetworks.defaultOptions ?? {},
     local: async () => localNetworks.all(),
     async get(reference) {
       const local = localNetworks.all();
-      // This node's own are known also while no manager can be asked.
+      // Check local networks first, so that they resolve even if no manager is reachable.
       const exact = local.find(({ id, name }) => id === reference || name === reference);
       return exact ?? findNetwork([...local, ...(await backend.list())], reference);
     },
@@ -73,8 +79,11 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
         throw failure("forbidden", `operation is not permitted on predefined ${name} network`);
       }
       const manager = swarm.managerOrNull();
-      const others = manager === null ? [] : networksOf(manager.store.view());
-      if (local !== undefined || others.some((network) => nameOf(network) === name)) {
+      const swarmNetworks = manager === null ? [] : listActiveNetworks(manager.store.view());
+      if (
+        local !== undefined ||
+        swarmNetworks.some((network) => getNetworkName(network) === name)
+      ) {
         throw failure("conflict", `network with name ${name} already exists`);
       }
       const warnings = labelWarnings("network", spec.labels);
@@ -91,11 +100,12 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
     },
     async examine(reference) {
       const rows = await view();
-      const network = reference === null ? null : findNetwork(networksOf(rows), reference);
+      const network = reference === null ? null : findNetwork(listActiveNetworks(rows), reference);
       return await examineNetworks(swarm, rows, network?.id ?? null);
     },
     async remove(reference) {
-      // A name that nobody has is told as such, also outside of a swarm.
+      // Resolve the name first, so that an unknown network is reported as not found even outside a
+      // swarm.
       const network = await backend.get(reference);
       if ("spec" in network) await change(reference, (rows) => removeNetwork(rows, network.id));
       else await localNetworks.remove(network);
@@ -104,28 +114,31 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
   return backend;
 }
 
-/** Those that nobody has removed. */
-export function networksOf(view: View): readonly Network[] {
+/** Returns the swarm networks that have not been removed. */
+export function listActiveNetworks(view: View): readonly Network[] {
   return [...view.table("networks").all()].filter((row) => !row.removed);
 }
 
-function nameOf(network: Network | LocalNetwork): string {
+function getNetworkName(network: Network | LocalNetwork): string {
   return "spec" in network ? network.spec.name : network.name;
 }
 
-/** By id, by name, or by the beginning of an id that no other has. */
+/** Finds a network by ID, name or unique ID prefix. */
 function findNetwork(
   networks: readonly (Network | LocalNetwork)[],
   reference: string,
 ): Network | LocalNetwork {
   const byId = networks.find(({ id }) => id === reference);
   if (byId !== undefined) return byId;
-  const named = networks.filter((network) => nameOf(network) === reference);
-  const begun = networks.filter(({ id }) => reference !== "" && id.startsWith(reference));
-  const [found, other] = named.length > 0 ? named : begun;
+  const nameMatches = networks.filter((network) => getNetworkName(network) === reference);
+  const prefixMatches = networks.filter(({ id }) => reference !== "" && id.startsWith(reference));
+  const [found, other] = nameMatches.length > 0 ? nameMatches : prefixMatches;
   if (found === undefined) throw failure("not-found", `network ${reference} not found`);
   if (other === undefined) return found;
-  const how = named.length > 0 ? "on name" : "based on ID prefix";
-  const count = named.length > 0 ? named.length : begun.length;
-  throw failure("invalid", `network ${reference} is ambiguous (${count} matches found ${how})`);
+  const matchKind = nameMatches.length > 0 ? "on name" : "based on ID prefix";
+  const count = nameMatches.length > 0 ? nameMatches.length : prefixMatches.length;
+  throw failure(
+    "invalid",
+    `network ${reference} is ambiguous (${count} matches found ${matchKind})`,
+  );
 }

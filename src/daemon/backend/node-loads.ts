@@ -1,4 +1,7 @@
-/** How busy the nodes of the swarm are. They tell the leader alone, so other managers ask it. */
+/**
+ * Returns the load of the swarm's nodes. Nodes report it only to the leader, so other managers
+ * request it from the leader.
+ */
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
 import { nodeLoadsPath } from "../../backend/nodes.ts";
@@ -7,7 +10,7 @@ import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { NodeLoad } from "../../model/node.ts";
 
-const answerMsMax = 5_000;
+const requestTimeoutMs = 5_000;
 
 export async function nodeLoads(
   swarm: Pick<SwarmNode, "manager" | "identity">,
@@ -21,39 +24,39 @@ export async function nodeLoads(
   }
   const { leader } = manager.raft.status();
   const nodes = [...manager.store.view().table("nodes").all()];
-  const node = nodes.find((one) => one.manager?.raftId === leader);
-  if (node === undefined) throw failure("unavailable", "the swarm has no leader now");
-  const answer = await getJson(await openEngine(node.clusterAddress, swarm.identity(), node.id));
+  const node = nodes.find((candidate) => candidate.manager?.raftId === leader);
+  if (node === undefined) throw failure("unavailable", "the swarm currently has no leader");
+  const loads = await getJson(await openEngine(node.clusterAddress, swarm.identity(), node.id));
   return new Map(
-    Object.entries(answer).map(([id, { CPU, Memory }]) => [
+    Object.entries(loads).map(([id, { CPU, Memory }]) => [
       id,
       { cpuShare: CPU, memoryShare: Memory },
     ]),
   );
 }
 
-type Answer = Readonly<Record<string, { readonly CPU: number; readonly Memory: number }>>;
+type LoadsResponse = Readonly<Record<string, { readonly CPU: number; readonly Memory: number }>>;
 
-async function getJson(connection: Duplex): Promise<Answer> {
+async function getJson(connection: Duplex): Promise<LoadsResponse> {
   try {
     return await new Promise((resolve, reject) => {
       const outgoing = request({
         path: nodeLoadsPath,
         createConnection: () => connection,
-        timeout: answerMsMax,
+        timeout: requestTimeoutMs,
         headers: { connection: "close" },
       });
-      outgoing.once("timeout", () => outgoing.destroy(new Error("no answer in time")));
+      outgoing.once("timeout", () => outgoing.destroy(new Error("the request timed out")));
       outgoing.once("error", reject);
       outgoing.once("response", (response) => {
-        const pieces: Buffer[] = [];
-        response.on("data", (piece: Buffer) => pieces.push(piece));
+        const chunks: Buffer[] = [];
+        response.on("data", (chunk: Buffer) => chunks.push(chunk));
         response.once("error", reject);
         response.once("end", () => {
-          const text = Buffer.concat(pieces).toString("utf8");
-          // A leader of an earlier release refuses.
+          const text = Buffer.concat(chunks).toString("utf8");
+          // A leader that runs an earlier release rejects the request.
           if (response.statusCode !== 200) resolve({});
-          else resolve(JSON.parse(text) as Answer);
+          else resolve(JSON.parse(text) as LoadsResponse);
         });
       });
       outgoing.end();

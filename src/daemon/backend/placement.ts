@@ -1,4 +1,7 @@
-/** Where tasks would move, and would be placed, by this manager's rows. */
+/**
+ * The backend operations that simulate placement and rebalance tasks, based on this manager's
+ * store.
+ */
 
 import type { PlacementBackend, RebalanceView } from "../../backend/services.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -14,15 +17,15 @@ import { formatSlot } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 
-/** Moves that one answer names. */
+/** The maximum number of moves in a response. */
 const movesShownMax = 1_000;
-/** Each dry run holds all tasks of its service in memory, so further ones wait. */
-const trialsAtOnceMax = 2;
+/** The limit on concurrent dry runs, each of which holds all tasks of its service in memory. */
+const concurrentTrialsMax = 2;
 
 export interface PlacementBackendOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** Runs a long read of the committed rows in slices. */
+  /** Runs a long read of the committed state in time slices. */
   readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
@@ -34,11 +37,11 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
   const { clock, random, change, read } = options;
   const plan = (references: readonly string[]) =>
     read(function* (view) {
-      const services = servicesNamed(view, references);
+      const services = resolveServices(view, references);
       const moves = yield* planRebalance(view, services, clock.now(), movesShownMax);
-      return { moves, shown: yield* viewOf(view, { services, moves }) };
+      return { moves, shown: yield* toRebalanceView(view, { services, moves }) };
     });
-  const trials = new Semaphore(trialsAtOnceMax);
+  const trials = new Semaphore(concurrentTrialsMax);
   return {
     tryService: (spec) =>
       trials.run(() =>
@@ -46,7 +49,10 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
           const named = withName(view, spec, random);
           const { placed, waiting } = yield* tryService(view, named, random, clock.now());
           return {
-            nodes: [...placed].map(([nodeId, tasks]) => ({ name: nameOf(view, nodeId), tasks })),
+            nodes: [...placed].map(([nodeId, tasks]) => ({
+              name: getNodeName(view, nodeId),
+              tasks,
+            })),
             waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
           };
         }),
@@ -70,23 +76,23 @@ interface Plan {
   readonly moves: readonly ServiceMove[];
 }
 
-/** All services when none is named. */
-function servicesNamed(view: View, references: readonly string[]): readonly Service[] {
+/** Resolves service references. An empty list selects all services. */
+function resolveServices(view: View, references: readonly string[]): readonly Service[] {
   if (references.length === 0) return [...view.table("services").all()];
   return [...new Set(references.map((reference) => lookUp(view, "services", reference)))];
 }
 
-function nameOf(view: View, nodeId: string): string {
+function getNodeName(view: View, nodeId: string): string {
   return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
 }
 
-function* viewOf(view: View, { services, moves }: Plan): Steps<RebalanceView> {
+function* toRebalanceView(view: View, { services, moves }: Plan): Steps<RebalanceView> {
   return {
     moves: moves.map(({ service, task, from, to, reason }) => ({
       taskId: task.id,
       taskName: `${service.spec.name}.${formatSlot(task)}`,
-      from: nameOf(view, from),
-      to: nameOf(view, to),
+      from: getNodeName(view, from),
+      to: getNodeName(view, to),
       reason,
     })),
     moving: yield* countMoves(view, services),

@@ -1,4 +1,4 @@
-/** A swarm after a disaster: a preview of it with this manager alone, and its backup. */
+/** Disaster recovery: previews a swarm with only this manager, and creates and reads backups. */
 
 import type { RecoveryPreview } from "../../backend/swarm.ts";
 import { acceptsTls } from "../../io/cluster/client.ts";
@@ -15,7 +15,10 @@ import {
 } from "../../membership/recovery/backup-content.ts";
 import { version } from "../config/config.ts";
 
-/** Reads this manager's own rows: without a leader nobody can say more. */
+/**
+ * Builds the preview from this manager's local store, which is the best information available
+ * without a leader.
+ */
 export async function recoveryPreview(
   { store, raft }: Pick<Manager, "store" | "raft">,
   ownId: string,
@@ -47,7 +50,10 @@ export async function recoveryPreview(
   return { ...preview, otherManagers: await Promise.all(others) };
 }
 
-/** A backup of everything that is committed; where there is no leader, of what this manager knows. */
+/**
+ * Creates a backup of all committed state. Without a leader, it contains this manager's possibly
+ * stale state.
+ */
 export async function takeBackup(
   { store, raft }: Pick<Manager, "store" | "raft">,
   nodeId: string,
@@ -66,18 +72,18 @@ export async function takeBackup(
   );
 }
 
-export async function readBackup(pieces: AsyncIterable<Uint8Array>): Promise<BackupContent> {
-  const read: Uint8Array[] = [];
+export async function readBackup(stream: AsyncIterable<Uint8Array>): Promise<BackupContent> {
+  const chunks: Uint8Array[] = [];
   let bytes = 0;
-  for await (const piece of pieces) {
-    bytes += piece.length;
+  for await (const chunk of stream) {
+    bytes += chunk.length;
     if (bytes > backupBytesMax) {
       throw failure(
         "invalid",
         `restoring a swarm: the backup has more than ${backupBytesMax} bytes`,
       );
     }
-    read.push(piece);
+    chunks.push(chunk);
   }
-  return decodeBackup(Buffer.concat(read));
+  return decodeBackup(Buffer.concat(chunks));
 }

@@ -1,4 +1,4 @@
-/** The part of the Backend that registries answer, and this node's own images where none does. */
+/** The backend operations for registries. Image resolution falls back to the swarm's own images. */
 import type { RegistryBackend } from "../../backend/registry.ts";
 import { isDigest } from "../../image/format/content-store.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -17,19 +17,19 @@ import { failure } from "../../lib/errors.ts";
 import { type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
 
 export function createRegistryBackend(
-  parts: ImageResolverOptions & { readonly images: ImageStore },
+  dependencies: ImageResolverOptions & { readonly images: ImageStore },
 ): RegistryBackend {
-  const { client, images } = parts;
+  const { client, images } = dependencies;
   return {
     async *pull({ name, tag, credentials, ...options }) {
-      const reference = referenceOf(name, tag);
+      const reference = buildReference(name, tag);
       const repository = new Repository(client, reference, credentials, images);
       const tags =
         reference.tag === null && reference.digest === null
           ? await repository.tags(options.signal)
           : [null];
-      for (const one of tags) {
-        const wanted = one === null ? reference : { ...reference, tag: one };
+      for (const listedTag of tags) {
+        const wanted = listedTag === null ? reference : { ...reference, tag: listedTag };
         yield* images.pull(familiarReference(wanted), repository, {
           ...options,
           verifiesDigest: true,
@@ -37,13 +37,18 @@ export function createRegistryBackend(
       }
     },
     async *push({ name, tag, credentials, signal }) {
-      const reference = referenceOf(name, tag);
+      const reference = buildReference(name, tag);
       if (reference.digest !== null) throw failure("invalid", "cannot push a digest reference");
       const target = new PushTarget(client, reference, credentials);
       yield* images.push(familiarReference(reference), target, signal);
     },
     distribution: async (name, credentials, signal) =>
-      await resolveImage(parts, withDefaultTag(referenceOf(name, null)), credentials, signal),
+      await resolveImage(
+        dependencies,
+        withDefaultTag(buildReference(name, null)),
+        credentials,
+        signal,
+      ),
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>
       client.login(parseRegistryDomain(credentials.serverAddress), credentials, signal),
@@ -52,13 +57,13 @@ export function createRegistryBackend(
   };
 }
 
-function referenceOf(name: string, tag: string | null): Reference {
+function buildReference(name: string, tag: string | null): Reference {
   const reference = parseReference(name);
   if (reference.domain === "docker.io" && reference.path === "library/scratch") {
     throw failure("forbidden", "'scratch' is a reserved name");
   }
   if (tag === null) return reference;
-  // Parsed together, so that the tag is checked, too.
+  // Parse the name again with the tag, so that the tag is validated too.
   const separator = isDigest(tag) ? "@" : ":";
   return parseReference(`${familiarName(reference)}${separator}${tag}`);
 }

@@ -1,4 +1,4 @@
-/** The swarm's secrets and configs behind the Engine API. */
+/** The backend operations for secrets and configs. */
 import type { Backend } from "../../backend/backend.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -8,39 +8,50 @@ import type { FileTable } from "../../manager/control/renew-file.ts";
 import { createFile, removeFile, updateFile } from "../../manager/control/secrets.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 
-/** How this manager is read and written. */
+/** Read and write access to the manager's store. */
 export interface SwarmAccess {
   readonly random: Random;
   readonly clock: Clock;
-  /** Everything that was committed when it was asked. */
+  /** Returns a view that includes everything that was committed before the call. */
   view(): Promise<View>;
-  /** Decides on the current view and commits; decides again when another write came between. */
+  /**
+   * Computes a change from the current view and commits it. Retries if it conflicts with a
+   * concurrent write.
+   */
   change<T extends { readonly group: ActionGroup }>(
     name: string,
     decide: (view: View) => T,
   ): Promise<T>;
 }
 
-export function createFileBackends(swarm: SwarmAccess): Pick<Backend, "secrets" | "configs"> {
-  return { secrets: backendOf(swarm, "secrets"), configs: backendOf(swarm, "configs") };
+export function createSecretAndConfigBackends(
+  swarm: SwarmAccess,
+): Pick<Backend, "secrets" | "configs"> {
+  return {
+    secrets: createTableBackend(swarm, "secrets"),
+    configs: createTableBackend(swarm, "configs"),
+  };
 }
 
-function backendOf({ random, clock, view, change }: SwarmAccess, table: FileTable): SecretBackend {
+function createTableBackend(
+  { random, clock, view, change }: SwarmAccess,
+  table: FileTable,
+): SecretBackend {
   return {
     list: async () => [...(await view()).table(table).all()],
     get: async (reference) => lookUp(await view(), table, reference),
     async create(spec) {
-      const { id } = await change(spec.name, (now) => createFile(now, table, spec, random));
+      const { id } = await change(spec.name, (current) => createFile(current, table, spec, random));
       return id;
     },
     async update(reference, version, spec) {
-      const at = clock.now();
-      await change(reference, (now) =>
-        updateFile(now, table, reference, version, spec, random, at),
+      const timestamp = clock.now();
+      await change(reference, (current) =>
+        updateFile(current, table, reference, version, spec, random, timestamp),
       );
     },
     async remove(reference) {
-      await change(reference, (now) => removeFile(now, table, reference));
+      await change(reference, (current) => removeFile(current, table, reference));
     },
   };
 }

@@ -1,4 +1,4 @@
-/** Services of the Engine API, from this manager's rows. */
+/** The backend operations for services, based on this manager's store. */
 
 import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
@@ -32,9 +32,9 @@ export interface ServiceBackendOptions {
   readonly random: Random;
   readonly logs: SwarmLogs;
   readonly localNetworks: LocalNetworks;
-  /** This manager's rows with everything that is committed. */
+  /** Returns a view that includes all committed changes. */
   readonly view: () => Promise<View>;
-  /** Runs a long read of those rows in slices. */
+  /** Runs a long read of the committed state in time slices. */
   readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
   readonly change: <T extends { readonly group: ActionGroup }>(
     name: string,
@@ -53,7 +53,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);
         const created = createService(view, withName(view, spec, random), random, clock.now());
-        return { ...created, warnings: warningsOf(view, spec) };
+        return { ...created, warnings: collectWarnings(view, spec) };
       });
       return { id, warnings };
     },
@@ -64,7 +64,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         if (spec === null) throw failure("invalid", "service update: the spec is missing");
         refuseLocalNetworks(options.localNetworks, view, spec);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
-        return { ...updated, warnings: warningsOf(view, spec) };
+        return { ...updated, warnings: collectWarnings(view, spec) };
       });
       return { warnings };
     },
@@ -88,14 +88,14 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         for (const { id } of tasks) {
           const view = store.view();
           const task = view.table("tasks").get(id);
-          if (task !== undefined) yield explanationOf(view, task, clock.now());
+          if (task !== undefined) yield buildExplanation(view, task, clock.now());
         }
       })();
     },
   };
 }
 
-function explanationOf(view: View, task: Task, now: InstantMs): TaskExplanation {
+function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanation {
   const { reason, since, nodes } = explainTask(view, task, now);
   const node = task.nodeId === null ? undefined : view.table("nodes").get(task.nodeId);
   return {
@@ -111,7 +111,7 @@ function explanationOf(view: View, task: Task, now: InstantMs): TaskExplanation 
   };
 }
 
-function warningsOf(view: View, spec: ServiceSpec): string[] {
+function collectWarnings(view: View, spec: ServiceSpec): string[] {
   const constraints = parseConstraints(spec.task.placement?.constraints ?? []);
   return [...serviceLabelWarnings(view, spec), ...constraintWarnings(constraints)];
 }

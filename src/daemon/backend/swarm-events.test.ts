@@ -1,4 +1,7 @@
-/** Goal: docker events tells of the swarm's changes as moby does, and of nothing that docker does not have. How: a table of row changes. */
+/**
+ * Table-driven tests that row changes produce the same swarm events as in moby, and none for
+ * changes that Docker does not report.
+ */
 import { expect, test } from "vitest";
 import {
   aNetwork,
@@ -9,7 +12,7 @@ import {
   instant,
 } from "../../model/testing/rows.ts";
 import type { Change } from "../../store/types.ts";
-import { eventOf } from "./swarm-events.ts";
+import { toSwarmEvent } from "./swarm-events.ts";
 
 const service = aService("s1", { spec: aServiceSpec("web") });
 const scaled = {
@@ -90,13 +93,13 @@ const told: readonly [string, Change, string, string, Record<string, string>][] 
   ],
 ];
 test.each(told)("%s", (_what, change, type, action, attributes) => {
-  expect(eventOf(change)).toMatchObject({
+  expect(toSwarmEvent(change)).toMatchObject({
     type,
     action,
     actorId: (change.after ?? change.before)?.id,
     scope: "swarm",
   });
-  const { name: _name, ...rest } = eventOf(change)?.attributes ?? {};
+  const { name: _name, ...rest } = toSwarmEvent(change)?.attributes ?? {};
   expect(rest).toEqual(attributes);
 });
 
@@ -104,6 +107,6 @@ const untold: readonly [string, Change][] = [
   ["a network whose cursor moved", { table: "networks", before: network, after: rewritten }],
   ["a task", { table: "tasks", before: null, after: aTask("t1") }],
 ];
-test.each(untold)("%s is no event", (_what, change) => {
-  expect(eventOf(change)).toBeNull();
+test.each(untold)("%s produces no event", (_what, change) => {
+  expect(toSwarmEvent(change)).toBeNull();
 });

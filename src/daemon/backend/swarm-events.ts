@@ -1,4 +1,4 @@
-/** Turns what a manager writes into events of this node's stream (docker events, scope swarm). */
+/** Publishes a manager's store changes as swarm-scoped events for `docker events`. */
 import type { EventLog } from "../../engine/event-log.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { EngineEvent } from "../../model/event.ts";
@@ -10,7 +10,7 @@ import { dataNotice } from "../../model/task-notice.ts";
 import { isSeparatedFromData } from "../../model/task-volumes.ts";
 import type { Change } from "../../store/types.ts";
 
-/** Follows one manager at a time; null stops. */
+/** Creates a publisher that follows one manager at a time. Pass null to `follow` to stop it. */
 export function createSwarmEvents(events: EventLog): { follow(manager: Manager | null): void } {
   let unwatch: () => void = () => {};
   return {
@@ -19,7 +19,7 @@ export function createSwarmEvents(events: EventLog): { follow(manager: Manager |
       unwatch =
         manager?.store.watch(({ changes }) => {
           for (const change of changes) {
-            const event = eventOf(change);
+            const event = toSwarmEvent(change);
             if (event !== null) events.publish(event);
           }
         }) ?? (() => {});
@@ -27,23 +27,28 @@ export function createSwarmEvents(events: EventLog): { follow(manager: Manager |
   };
 }
 
-/** The event of one row change, with what it changed (moby daemon/events.go); null where docker has none: tasks, the cluster, our own book-keeping. */
-export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
+/**
+ * Converts a row change to an event with the changed attributes, as in moby's daemon/events.go.
+ * Returns null for changes that Docker does not report, such as most task changes, the cluster row
+ * and internal bookkeeping.
+ */
+export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null {
   const row = change.after ?? change.before;
   if (row === null) return null;
-  const isGone = change.after === null || (change.table === "networks" && change.after.removed);
-  const action = change.before === null ? "create" : isGone ? "remove" : "update";
+  const isRemoved = change.after === null || (change.table === "networks" && change.after.removed);
+  const action = change.before === null ? "create" : isRemoved ? "remove" : "update";
   const base = { action, actorId: row.id, scope: "swarm" } as const;
   switch (change.table) {
     case "services": {
       const { before, after } = change;
       const attributes: Record<string, string> = { name: (after ?? before)?.spec.name ?? "" };
-      if (before !== null && after !== null) serviceChanges(attributes, before, after);
+      if (before !== null && after !== null) recordServiceChanges(attributes, before, after);
       return { ...base, type: "service", attributes };
     }
     case "networks": {
       const { before, after } = change;
-      // Of one that its user removed nothing is heard any more, until its row goes and then.
+      // The remove event is published when the network is marked as removed. Later changes,
+      // including the row's deletion, produce none.
       if (before?.removed === true) return null;
       if (before !== null && after !== null && isSameToUsers(before, after)) return null;
       const name = (after ?? before)?.spec.name ?? "";
@@ -51,11 +56,11 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
     }
     case "nodes": {
       const { before, after } = change;
-      if (before !== null && after !== null && isOnlySilence(before, after)) return null;
+      if (before !== null && after !== null && isDowntimeUpdate(before, after)) return null;
       const attributes: Record<string, string> = {
         name: (after ?? before)?.description?.hostname ?? "",
       };
-      if (before !== null && after !== null) nodeChanges(attributes, before, after);
+      if (before !== null && after !== null) recordNodeChanges(attributes, before, after);
       return { ...base, type: "node", attributes };
     }
     case "secrets":
@@ -77,7 +82,9 @@ export function eventOf(change: Change): Omit<EngineEvent, "timeNs"> | null {
   }
 }
 
-/** Returns the event for a task that has just been placed away from the data of its slot. */
+/**
+ * Returns the event for a task that has just been placed on a different node than its slot's data.
+ */
 function dataLeftEvent(before: Task | null, task: Task | null): Omit<EngineEvent, "timeNs"> | null {
   if (task?.data === undefined || before === null || isSeparatedFromData(before)) return null;
   const message = dataNotice(task);
@@ -91,46 +98,65 @@ function dataLeftEvent(before: Task | null, task: Task | null): Omit<EngineEvent
   };
 }
 
-/** The leader records from time to time how long a node has been down, which is no event. */
-function isOnlySilence(before: Node, after: Node): boolean {
+/** The leader periodically records how long a node has been down. That update is not an event. */
+function isDowntimeUpdate(before: Node, after: Node): boolean {
   const bothDown = before.state === "down" && after.state === "down";
   return bothDown && JSON.stringify(before.silence) !== JSON.stringify(after.silence);
 }
 
-function serviceChanges(attributes: Record<string, string>, before: Service, after: Service): void {
-  note(attributes, "image", before.spec.task.container.image, after.spec.task.container.image);
-  const [was, is] = [before.spec.mode, after.spec.mode];
-  if (was.kind === "replicated" && is.kind === "replicated") {
-    note(attributes, "replicas", String(was.replicas), String(is.replicas));
+function recordServiceChanges(
+  attributes: Record<string, string>,
+  before: Service,
+  after: Service,
+): void {
+  recordChange(
+    attributes,
+    "image",
+    before.spec.task.container.image,
+    after.spec.task.container.image,
+  );
+  const [oldMode, newMode] = [before.spec.mode, after.spec.mode];
+  if (oldMode.kind === "replicated" && newMode.kind === "replicated") {
+    recordChange(attributes, "replicas", String(oldMode.replicas), String(newMode.replicas));
   }
   if (after.updateStatus !== null) {
-    note(attributes, "updatestate", before.updateStatus?.state ?? "", after.updateStatus.state);
+    recordChange(
+      attributes,
+      "updatestate",
+      before.updateStatus?.state ?? "",
+      after.updateStatus.state,
+    );
   }
 }
 
-function nodeChanges(attributes: Record<string, string>, before: Node, after: Node): void {
-  note(attributes, "availability", before.spec.availability, after.spec.availability);
-  note(attributes, "role", before.spec.role, after.spec.role);
-  note(attributes, "state", before.state, after.state);
+function recordNodeChanges(attributes: Record<string, string>, before: Node, after: Node): void {
+  recordChange(attributes, "availability", before.spec.availability, after.spec.availability);
+  recordChange(attributes, "role", before.spec.role, after.spec.role);
+  recordChange(attributes, "state", before.state, after.state);
 }
 
-/** `what.old` and `what.new`, where they differ; an old value that was not there is left out. */
-function note(
+/**
+ * Sets the attributes `KEY.old` and `KEY.new` if the value changed. An empty old value is omitted.
+ */
+function recordChange(
   attributes: Record<string, string>,
-  what: string,
+  key: string,
   before: string,
   after: string,
 ): void {
   if (before === after) return;
-  if (before !== "") attributes[`${what}.old`] = before;
-  attributes[`${what}.new`] = after;
+  if (before !== "") attributes[`${key}.old`] = before;
+  attributes[`${key}.new`] = after;
 }
 
-/** Each address given out moves the cursor, and a service that joins writes the row as it is: nothing of it is docker's to tell. */
+/**
+ * Ignores internal updates: allocating an address moves the cursor, and attaching a service
+ * rewrites the row unchanged.
+ */
 function isSameToUsers(before: Network, after: Network): boolean {
-  return JSON.stringify(shown(before)) === JSON.stringify(shown(after));
+  return JSON.stringify(userVisibleFields(before)) === JSON.stringify(userVisibleFields(after));
 }
 
-function shown({ meta: _meta, cursor: _cursor, ...rest }: Network): object {
+function userVisibleFields({ meta: _meta, cursor: _cursor, ...rest }: Network): object {
   return rest;
 }

@@ -1,4 +1,4 @@
-/** The answers of `docker info` and `docker version` about this machine and its daemon. */
+/** Collects the host and daemon information for `docker info` and `docker version`. */
 import { hostname } from "node:os";
 import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
@@ -6,7 +6,7 @@ import type { NativeClient } from "../../io/native/client.ts";
 import { type Config, version } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
-export interface SystemInfoParts {
+export interface SystemInfoSources {
   readonly networks: { hostGateway(): string };
   readonly engineId: string;
   readonly config: Config;
@@ -14,13 +14,13 @@ export interface SystemInfoParts {
   readonly native: Pick<NativeClient, "identity">;
   readonly startedAtMs: number;
   readonly appArmor: boolean;
-  /** Folders with the state of swarms that a new cluster was made from. */
+  /** The directories that hold the swarm state from before a `--force-new-cluster`. */
   readonly copies: readonly string[];
-  /** Warnings of the engine. */
+  /** The engine's warnings. */
   readonly warnings: readonly string[];
 }
 
-/** As it is now: the host's name and the core may change. */
+/** Returns current values, because the hostname and the core can change while the daemon runs. */
 export function systemInfo({
   engineId,
   config,
@@ -31,7 +31,7 @@ export function systemInfo({
   copies,
   warnings,
   networks,
-}: SystemInfoParts): SystemInfo {
+}: SystemInfoSources): SystemInfo {
   return {
     id: engineId,
     hostname: config.nodeName ?? hostname(),
@@ -65,19 +65,19 @@ export function systemInfo({
       : [networks.hostGateway()],
     debug: config.logLevel === "debug",
     startedAtMs,
-    // It says "shoal-core 0.1.0".
+    // The value has the form "shoal-core 0.1.0".
     coreVersion: native.identity?.binary.split(" ").at(-1) ?? null,
     warnings: [
       ...hostWarnings(host, config.dataRoot),
-      ...warningsOf(config),
+      ...unencryptedApiWarnings(config),
       ...config.warnings,
-      ...copies.map(copyText),
+      ...copies.map(stateCopyWarning),
       ...warnings,
     ],
   };
 }
 
-function warningsOf({ hosts, tls }: Pick<Config, "hosts" | "tls">): readonly string[] {
+function unencryptedApiWarnings({ hosts, tls }: Pick<Config, "hosts" | "tls">): readonly string[] {
   if (tls !== null) return [];
   return hosts.flatMap((host) =>
     host.kind === "tcp"
@@ -88,7 +88,10 @@ function warningsOf({ hosts, tls }: Pick<Config, "hosts" | "tls">): readonly str
   );
 }
 
-/** The path is told here because docker's command shows nothing else that the daemon says of a new cluster. */
-function copyText(path: string): string {
-  return `WARNING: ${path} holds the swarm's state and keys from before --force-new-cluster.\n         Remove it once the new cluster is as it should be.`;
+/**
+ * Reports the path as a `docker info` warning, because the Docker CLI does not print daemon
+ * messages for `swarm init`.
+ */
+function stateCopyWarning(path: string): string {
+  return `WARNING: ${path} holds the swarm's state and keys from before --force-new-cluster.\n         Remove it after you have verified the new cluster.`;
 }

@@ -1,4 +1,7 @@
-/** Goal: settings from flags and file mean what dockerd's mean, and what is wrong is named. How: tables; files as people save them. */
+/**
+ * Table-driven tests that flags and configuration keys mean the same as in dockerd, and that errors
+ * name the invalid setting. Also covers the file encodings that editors produce.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +25,7 @@ function config(...args: string[]): Config {
   return parsed;
 }
 
-test("without settings: dockerd's defaults, below our own paths", () => {
+test("uses dockerd's defaults with Shoal's paths", () => {
   expect(withFile("")).toMatchObject({
     dataRoot: "/var/lib/shoal",
     execRoot: "/run/shoal",
@@ -39,7 +42,7 @@ test("without settings: dockerd's defaults, below our own paths", () => {
   });
 });
 
-test("the file's keys and the flags say the same", () => {
+test("configuration keys and flags are equivalent", () => {
   const file = {
     hosts: ["unix:///a/b.sock", "tcp://127.0.0.1:2375"],
     tls: false,
@@ -93,7 +96,7 @@ test("the file's keys and the flags say the same", () => {
   });
 });
 
-describe("a file in any marked encoding", () => {
+describe("a file with a byte order mark", () => {
   const text = '{\r\n  "labels": ["ort=Köln"]\r\n}\r\n';
   const swapped = Buffer.from(`\ufeff${text}`, "utf16le").swap16();
   test.each([
@@ -102,7 +105,7 @@ describe("a file in any marked encoding", () => {
     ["UTF-16", Buffer.from(`\ufeff${text}`, "utf16le")],
     ["UTF-16, big end first", swapped],
   ])("%s", (_name, bytes) => expect(withFile(bytes).labels).toEqual(["ort=Köln"]));
-  test("one that is not marked is refused", () =>
+  test("rejects such an encoding without a byte order mark", () =>
     expect(() => withFile(Buffer.from(text, "latin1"))).toThrow(
       "it is not UTF-8: save it as UTF-8",
     ));
@@ -131,20 +134,20 @@ test.each([
     "the following directives don't match any configuration option: bipp, mirrors",
   ],
   ['{"storage-driver": "other"}', '"storage-driver": other is not supported, only overlay2'],
-])("the file %j is refused", (content, message) => {
+])("rejects the file %j", (content, message) => {
   expect(() => withFile(content)).toThrow(message);
   expect(() => withFile(content)).toThrow(
     `unable to configure shoald with file ${join(folder, "daemon.json")}: `,
   );
 });
 
-test("a setting in both places is refused in dockerd's words", () => {
+test("rejects a setting in both the flags and the file with dockerd's message", () => {
   expect(() => withFile('{"labels": ["a=b"], "debug": false}', "--label", "c=d", "-D")).toThrow(
     "the following directives are specified both as a flag and in the configuration file: labels: (from flag: [c=d], from file: [a=b]), debug: (from flag: true, from file: false)",
   );
 });
 
-test("a file that was named must be there", () => {
+test("an explicitly specified file must exist", () => {
   const path = join(folder, "none.json");
   expect(() => config("--config-file", path)).toThrow(`with file ${path}: no such file`);
 });
@@ -179,11 +182,11 @@ test.each([
   [["--node-generic-resource", "gpu=0"], "cannot ask for 0 resource gpu"],
   [["--node-generic-resource", "gpu=a,gpu=2"], "mixed discrete and named resources"],
   [["--node-generic-resource", "gpu=a,gpu=a"], "gpu is given twice"],
-])("the flags %j are refused", (args, message) => {
+])("rejects the flags %j", (args, message) => {
   expect(() => withFile("{}", ...args)).toThrow(message);
 });
 
-test("tcp hosts: TLS with the three files, in the clear on loopback when that is asked for", () => {
+test("TCP hosts use TLS with the three files, or plain HTTP on loopback if requested", () => {
   expect(withFile("{}", "-H", "tcp://:2376", "--tlsverify", ...certificates)).toMatchObject({
     hosts: [{ host: "0.0.0.0", port: 2376 }],
     tls: { ca: "a", cert: "b", key: "c" },
@@ -191,13 +194,13 @@ test("tcp hosts: TLS with the three files, in the clear on loopback when that is
   expect(withFile("{}", "-H", "tcp://127.0.0.1:2375", "--tls=false").tls).toBeNull();
 });
 
-test("help and version win over all else that is well formed", () => {
+test("help and version take precedence over all other well-formed arguments", () => {
   expect(parseConfig(["--help"])).toBe("help");
   expect(parseConfig(["-v", "--config-file=/none"])).toBe("version");
 });
 
 test.each([["-H=tcp://127.0.0.1:2375"], ["-Htcp://127.0.0.1:2375"], ["-H=127.0.0.1:2375"]])(
-  "%s names a TCP address",
+  "%s specifies a TCP address",
   (flag) => {
     expect(withFile("{}", flag, "--tls=false", "-D=false")).toMatchObject({
       hosts: [{ kind: "tcp", host: "127.0.0.1", port: 2375 }],

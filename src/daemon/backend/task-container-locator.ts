@@ -1,4 +1,7 @@
-/** Containers of tasks on any node, for the commands that docker has for containers. */
+/**
+ * Locates the container of a task on any node, so that Docker's container commands work across the
+ * swarm.
+ */
 
 import type { Duplex } from "node:stream";
 import type { TaskContainerLocator } from "../../backend/services.ts";
@@ -12,32 +15,35 @@ import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { taskName } from "../../model/task.ts";
 
-export function createElsewhereBackend(
+export function createTaskContainerLocator(
   swarm: Pick<SwarmNode, "managerOrNull" | "state" | "identity">,
   engine: Pick<Engine, "get">,
 ): TaskContainerLocator {
   return {
     async find(reference) {
       const manager = swarm.managerOrNull();
-      if (manager === null || (await isKnown(engine, reference))) return null;
+      if (manager === null || (await existsLocally(engine, reference))) return null;
       const view = manager.store.view();
       const task = findTaskByContainer(view, reference);
       const node = task?.nodeId == null ? undefined : view.table("nodes").get(task.nodeId);
       if (task === null || node === undefined) return null;
       const { containerId, state } = task.status;
       if (containerId === null) {
-        const where = `node ${nameOf(node)}`;
-        throw failure("conflict", `task ${taskName(task)} on ${where} has no container: ${state}`);
+        const location = `node ${getNodeName(node)}`;
+        throw failure(
+          "conflict",
+          `task ${taskName(task)} on ${location} has no container: ${state}`,
+        );
       }
       if (node.id === swarm.state()?.nodeId) return { containerId, node: null };
       const connect = () => connectTo(node, swarm.identity());
-      return { containerId, node: { name: nameOf(node), connect } };
+      return { containerId, node: { name: getNodeName(node), connect } };
     },
   };
 }
 
-/** True when this node finds a container by `reference`, or several. */
-async function isKnown(engine: Pick<Engine, "get">, reference: string): Promise<boolean> {
+/** Returns true if `reference` matches one or more containers on this node. */
+async function existsLocally(engine: Pick<Engine, "get">, reference: string): Promise<boolean> {
   try {
     await engine.get(reference);
     return true;
@@ -47,24 +53,24 @@ async function isKnown(engine: Pick<Engine, "get">, reference: string): Promise<
 }
 
 async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
-  const name = nameOf(node);
+  const name = getNodeName(node);
   if (node.state === "down") {
     throw failure("unavailable", `node ${name}, which has this container, is down`);
   }
   if (isBelowLevel(node, featureLevels.secrets)) {
     throw failure(
       "unavailable",
-      `node ${name}, which has this container, runs an earlier release that takes no commands from managers: upgrade it, or ask it directly`,
+      `node ${name}, which has this container, runs an earlier release that does not accept commands from managers; upgrade it, or run the command on that node`,
     );
   }
   try {
     return await openEngine(node.clusterAddress, identity, node.id);
   } catch (error) {
-    const reason = `node ${name}, which has this container, cannot be asked: ${errorMessage(error)}`;
+    const reason = `node ${name}, which has this container, is unreachable: ${errorMessage(error)}`;
     throw failure("unavailable", reason, error);
   }
 }
 
-function nameOf(node: Node): string {
+function getNodeName(node: Node): string {
   return node.description?.hostname || node.id;
 }
