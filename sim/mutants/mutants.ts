@@ -56,7 +56,7 @@ const elections: readonly Mutant[] = [
     pitfall: "2",
     what: "a new term is not written before anybody hears of it",
     file: "src/raft/core.ts",
-    find: "      hardState.term !== before.term ||\n",
+    find: "      hardState.term !== previous.term ||\n",
     replace: "",
   },
   {
@@ -112,8 +112,8 @@ const elections: readonly Mutant[] = [
     pitfall: "9",
     what: "a request for a pre-vote raises the term of whoever hears it",
     file: "src/raft/step.ts",
-    find: 'if (message.kind === "vote") followLater(r, message, null);',
-    replace: "followLater(r, message, null);",
+    find: 'if (message.kind === "vote") enterLaterTerm(r, message, null);',
+    replace: "enterLaterTerm(r, message, null);",
   },
   {
     name: "leader-does-not-stick",
@@ -163,9 +163,9 @@ const replication: readonly Mutant[] = [
     pitfall: "14",
     what: "a leader counts its own copy of an entry before its disk has it (etcd #14370)",
     file: "src/raft/replication.ts",
-    find: "  oweAppends(r);\n  return first;",
+    find: "  scheduleAppends(r);\n  return first;",
     replace:
-      "  r.peers.get(r.id)?.maybeUpdate(r.log.lastIndex);\n  oweAppends(r);\n  return first;",
+      "  r.peers.get(r.id)?.maybeUpdate(r.log.lastIndex);\n  scheduleAppends(r);\n  return first;",
   },
   {
     name: "append-answered-early",
@@ -228,9 +228,9 @@ const replication: readonly Mutant[] = [
     pitfall: "14",
     what: "a peer that entries are deferred for counts as if it had them",
     file: "src/raft/quorum-first.ts",
-    find: "    peer.deferred = !isDue && lacks && isSteady(peer);\n",
+    find: "    peer.deferred = !sendsNow && lacksEntries && isSteady(peer);\n",
     replace:
-      "    peer.deferred = !isDue && lacks && isSteady(peer);\n    if (peer.deferred) peer.maybeUpdate(r.log.lastIndex);\n",
+      "    peer.deferred = !sendsNow && lacksEntries && isSteady(peer);\n    if (peer.deferred) peer.maybeUpdate(r.log.lastIndex);\n",
   },
   {
     name: "held-back-for-ever",
@@ -407,8 +407,8 @@ const reads: readonly Mutant[] = [
     pitfall: "12",
     what: "one answer confirms a round of reads",
     file: "src/raft/read-index.ts",
-    find: "if (isQuorum(round.acknowledged)) confirmed = at + 1;",
-    replace: "confirmed = at + 1;",
+    find: "if (isQuorum(round.acknowledged)) confirmed = position + 1;",
+    replace: "confirmed = position + 1;",
   },
   {
     name: "read-before-applied",
@@ -459,7 +459,7 @@ const storage: readonly Mutant[] = [
     pitfall: "2",
     what: "a record of the log is written and not synced (robustmq #2039)",
     file: "src/io/raft-log/segmented-log.ts",
-    find: "    await this.#file.sync(patient);\n",
+    find: "    await this.#file.sync(mayBlock);\n",
     replace: "",
   },
   {
@@ -475,7 +475,7 @@ const storage: readonly Mutant[] = [
     pitfall: "2",
     what: "a save of term and vote alone is put off like one of the commit index",
     file: "src/io/raft-log/sync/group.ts",
-    find: "promises ||= next.term !== now.term || next.vote !== now.vote;",
+    find: "termOrVoteChanged ||= next.term !== current.term || next.vote !== current.vote;",
     replace: "",
   },
   {
@@ -483,16 +483,16 @@ const storage: readonly Mutant[] = [
     pitfall: "3",
     what: "a failed sync is taken for a good one",
     file: "src/io/raft-log/segmented-log.ts",
-    find: "    await this.#file.sync(patient);\n",
-    replace: "    await this.#file.sync(patient).catch(() => {});\n",
+    find: "    await this.#file.sync(mayBlock);\n",
+    replace: "    await this.#file.sync(mayBlock).catch(() => {});\n",
   },
   {
     name: "failed-sync-tried-again",
     pitfall: "3",
     what: "a failed sync is tried again, and the second one succeeds falsely (rostam #94)",
     file: "src/io/raft-log/segmented-log.ts",
-    find: "    await this.#file.sync(patient);\n",
-    replace: "    await this.#file.sync(patient).catch(() => this.#file.sync());\n",
+    find: "    await this.#file.sync(mayBlock);\n",
+    replace: "    await this.#file.sync(mayBlock).catch(() => this.#file.sync());\n",
   },
   {
     name: "page-cache-believed",
@@ -507,7 +507,7 @@ const storage: readonly Mutant[] = [
     pitfall: "4",
     what: "a record is read without looking at its checksum",
     file: "src/io/raft-log/format.ts",
-    find: "if (head.getUint32(8, true) !== recordSum(whole)) return null;",
+    find: "if (head.getUint32(8, true) !== recordChecksum(whole)) return null;",
     replace: "",
   },
   {
@@ -523,15 +523,15 @@ const storage: readonly Mutant[] = [
     pitfall: "4",
     what: "a segment whose first write was torn is taken for damage, and the manager never starts again",
     file: "src/io/raft-log/recovery.ts",
-    find: "if (!untouched || !last || (first && number !== 1)) {",
-    replace: "if (untouched || !last || (first && number !== 1)) {",
+    find: "if (!isUnwritten || !last || (first && number !== 1)) {",
+    replace: "if (isUnwritten || !last || (first && number !== 1)) {",
   },
   {
     name: "full-disk-loses-snapshot",
     pitfall: "5",
     what: "a snapshot for which the disk had no room is taken for written",
     file: "src/io/raft-log/segmented-log.ts",
-    find: 'if (!isFull(error)) throw this.#die("writing a snapshot of the raft log", error);',
+    find: 'if (!isFull(error)) throw this.#fail("writing a snapshot of the raft log", error);',
     replace: "if (isFull(error)) return null;",
   },
   {
