@@ -1,4 +1,4 @@
-/** The whole command: its tree, its global flags, and one run of it. */
+/** Defines the command tree and the global flags of `shoal`, and runs one invocation. */
 
 import { Command, CommanderError } from "commander";
 import { defaultDataRoot } from "../model/defaults.ts";
@@ -30,23 +30,29 @@ import { type HostOptions, resolveEndpoint } from "./host.ts";
 import { shoalVersion } from "./shoal-version.ts";
 import { commandHint, serviceHint } from "./suggestions.ts";
 
-/** A group that few calls name and that has much code: it is loaded when it is called, so that the others start sooner. */
-interface LateGroup extends Omit<GroupSpec, "commands"> {
+/**
+ * A large, rarely used command group. It is loaded on demand so that other commands start faster.
+ */
+interface LazyGroup extends Omit<GroupSpec, "commands"> {
   load(): Promise<GroupSpec["commands"]>;
 }
-const machineGroup: LateGroup = {
+const machineGroup: LazyGroup = {
   name: "machine",
   summary: "Manage machines",
-  // As docker-machine has them.
+  // These are docker-machine's global flags.
   flags: [
     { name: "debug", short: "D", kind: "bool", help: "Enable debug mode" },
     {
       name: "storage-path",
       short: "s",
       kind: "string",
-      help: "Where machines are kept (MACHINE_STORAGE_PATH)",
+      help: "Directory in which machines are stored (MACHINE_STORAGE_PATH)",
     },
-    { name: "native-ssh", kind: "bool", help: "Accepted for docker-machine's sake" },
+    {
+      name: "native-ssh",
+      kind: "bool",
+      help: "Ignored; accepted for compatibility with docker-machine",
+    },
   ],
   async load() {
     const { machineCommands } = await import("./commands/machine.ts");
@@ -55,17 +61,17 @@ const machineGroup: LateGroup = {
     return [...machineCommands, ...faultCommands, clusterGroup];
   },
 };
-const raftGroup: LateGroup = {
+const raftGroup: LazyGroup = {
   name: "raft",
-  summary: `Check and repair the raft log of a stopped manager (under ${defaultDataRoot})`,
+  summary: `Check and repair the Raft log of a stopped manager (under ${defaultDataRoot})`,
   load: async () => (await import("./commands/raft.ts")).raftCommands,
 };
-const stackGroup: LateGroup = {
+const stackGroup: LazyGroup = {
   name: "stack",
   summary: "Manage Swarm stacks",
   load: async () => (await import("./commands/stack.ts")).stackCommands,
 };
-const groups: readonly (GroupSpec | LateGroup)[] = [
+const groups: readonly (GroupSpec | LazyGroup)[] = [
   imageGroup,
   machineGroup,
   networkGroup,
@@ -82,11 +88,11 @@ const commands: readonly CommandSpec[] = [
   dashboard,
   doctor,
   simulate,
-  // Its code is needed by few calls.
+  // The completion module is rarely needed, so it is loaded on demand.
   completionCommand(async (shell) => {
-    const { completionScript: completionOf } = await import("./completion.ts");
-    const all = await Promise.all([...groups, ...commands].map(loaded));
-    return completionOf(shell, "shoal", all, globalFlags);
+    const { completionScript } = await import("./completion.ts");
+    const all = await Promise.all([...groups, ...commands].map(loadSpec));
+    return completionScript(shell, "shoal", all, globalFlags);
   }),
 ];
 
@@ -112,15 +118,19 @@ const globalFlags: readonly FlagSpec[] = [
   { name: "version", short: "v", kind: "bool", help: "Print version information and quit" },
 ];
 
-/** Runs the command with these words (without `node` and the program's name). Answers the exit code; never throws but for bugs. */
+/**
+ * Runs the CLI with the arguments that follow the program name, and returns the exit code. It
+ * throws only in case of a bug.
+ */
 export async function runShoal(
-  given: readonly string[],
+  argv: readonly string[],
   terminal: Terminal,
   signal: AbortSignal,
 ): Promise<number> {
-  const words = withHelpFlag(given);
+  const args = withHelpFlag(argv);
   const root = quietCommand(new Command("shoal"));
-  // Flags after an unknown command are its own, so the error names the command.
+  // Do not parse flags after an unknown command, so that the error names the command instead of a
+  // flag.
   root.passThroughOptions();
   root.helpInformation = rootHelp;
   root.configureOutput({ writeOut: (text) => void terminal.out.write(text) });
@@ -129,7 +139,7 @@ export async function runShoal(
   let engine: EngineClient | null = null;
   const cli: Cli = {
     ...terminal,
-    ...createOutputs(terminal, words),
+    ...createOutputs(terminal, args),
     get env() {
       const directory = new Flags(root.opts()).text("config");
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
@@ -145,9 +155,10 @@ export async function runShoal(
   const finish = (code: number): void => {
     exitCode = code;
   };
-  // Only what the words can mean: making all commands takes as long as running one.
+  // Build only the commands that appear in the arguments. Building all of them takes as long as
+  // running one.
   const specs = await Promise.all(
-    [...groups, ...commands].filter((one) => isNamed(one, words)).map(loaded),
+    [...groups, ...commands].filter((spec) => appearsInArgs(spec, args)).map(loadSpec),
   );
   for (const spec of specs) {
     root.addCommand(buildCommand(spec, "shoal", async () => cli, finish));
@@ -167,48 +178,53 @@ export async function runShoal(
     terminal.out.write(isVersion ? `Shoal version ${shoalVersion}\n` : rootHelp());
   });
   try {
-    await root.parseAsync([...words], { from: "user" });
+    await root.parseAsync([...args], { from: "user" });
     return exitCode;
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0;
     if (signal.aborted) return 130;
-    const refusal = toCommandError(error, called(root, specs, words));
-    cli.err.write(`${refusal.message}${await serviceHint(cli, refusal.message)}\n`);
-    return refusal.exitCode;
+    const commandError = toCommandError(error, findInvokedCommand(root, specs, args));
+    cli.err.write(`${commandError.message}${await serviceHint(cli, commandError.message)}\n`);
+    return commandError.exitCode;
   } finally {
     (engine as EngineClient | null)?.close();
   }
 }
 
 /** Rewrites `help COMMAND` and `GROUP help COMMAND` to the flag, and docker-machine's `machine -v` to `--version`. */
-function withHelpFlag(words: readonly string[]): readonly string[] {
-  const [first, second = ""] = words;
-  if (first === "machine" && words.length === 2 && /^(-v|--version)$/.test(second)) return [second];
-  const at = groups.some(({ name }) => name === first) ? 1 : 0;
-  return words[at] === "help" ? [...words.toSpliced(at, 1), "--help"] : words;
+function withHelpFlag(args: readonly string[]): readonly string[] {
+  const [first, second = ""] = args;
+  if (first === "machine" && args.length === 2 && /^(-v|--version)$/.test(second)) return [second];
+  const index = groups.some(({ name }) => name === first) ? 1 : 0;
+  return args[index] === "help" ? [...args.toSpliced(index, 1), "--help"] : args;
 }
 
-async function loaded(spec: GroupSpec | LateGroup | CommandSpec): Promise<GroupSpec | CommandSpec> {
+async function loadSpec(
+  spec: GroupSpec | LazyGroup | CommandSpec,
+): Promise<GroupSpec | CommandSpec> {
   if (!("load" in spec)) return spec;
   const { load, ...group } = spec;
   return { ...group, commands: await load.call(spec) };
 }
 
-function isNamed(spec: GroupSpec | LateGroup | CommandSpec, words: readonly string[]): boolean {
+function appearsInArgs(
+  spec: GroupSpec | LazyGroup | CommandSpec,
+  args: readonly string[],
+): boolean {
   const aliases = "aliases" in spec ? (spec.aliases ?? []) : [];
-  return [spec.name, ...aliases].some((name) => words.includes(name));
+  return [spec.name, ...aliases].some((name) => args.includes(name));
 }
 
-/** The path and usage of the command that the words name, for messages about its flags. */
-function called(
+/** Returns the path and usage of the invoked command, for flag error messages. */
+function findInvokedCommand(
   root: Command,
   specs: readonly (GroupSpec | CommandSpec)[],
-  words: readonly string[],
+  args: readonly string[],
 ): { path: string; usage: string } {
   let path = "shoal";
   let usage = "[OPTIONS] COMMAND [ARG...]";
   let level = specs;
-  const valued = new Set([
+  const flagsWithValue = new Set([
     "-H",
     "--host",
     "-l",
@@ -220,11 +236,11 @@ function called(
     "-s",
     "--storage-path",
   ]);
-  for (let at = 0; at < words.length; at += 1) {
-    const word = words[at] ?? "";
+  for (let index = 0; index < args.length; index += 1) {
+    const word = args[index] ?? "";
     if (level.length === 0) break;
     if (word.startsWith("-")) {
-      if (valued.has(word)) at += 1;
+      if (flagsWithValue.has(word)) index += 1;
       continue;
     }
     const found = level.find(
@@ -240,7 +256,7 @@ function called(
 
 function setOutputs(command: Command, terminal: Terminal): void {
   command.configureOutput({ writeOut: (text) => void terminal.out.write(text) });
-  for (const inner of command.commands) setOutputs(inner, terminal);
+  for (const subcommand of command.commands) setOutputs(subcommand, terminal);
 }
 
 function hostOptions(values: Readonly<Record<string, unknown>>): HostOptions {
@@ -270,7 +286,7 @@ function rootHelp(): string {
   };
   return `${[
     "Usage:  shoal [OPTIONS] COMMAND",
-    "Many machines that move as one: services on a swarm, with docker's commands",
+    "Run and manage services on a swarm with Docker-compatible commands",
     section("Management Commands", groups),
     section("Commands", commands),
     `Global Options:\n${flagHelp(globalFlags)}`,

@@ -3,7 +3,7 @@
 import { ownPrograms } from "../daemon/program-paths.ts";
 import type { NetnsPrograms } from "../machine/netns/driver.ts";
 
-/** This project's own; SHOAL_CORE and SHOALD name others. */
+/** Returns Shoal's own binaries, unless SHOAL_CORE or SHOALD overrides them. */
 export function netnsPrograms(env: Readonly<Record<string, string | undefined>>): NetnsPrograms {
   const core = env["SHOAL_CORE"] || ownPrograms().core;
   const daemon = env["SHOALD"] || ownPrograms().daemon;

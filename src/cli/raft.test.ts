@@ -1,4 +1,7 @@
-/** Goal: `shoal raft` on a real directory: its words, its exit codes, and that it keeps away from a log in use. */
+/**
+ * Tests `shoal raft` on a real directory: its output, its exit codes, and its refusal to open a log
+ * that is in use.
+ */
 import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,7 +27,7 @@ afterEach(() => rm(root, { recursive: true, force: true }));
 
 const raft = (...words: string[]): ReturnType<typeof runWords> => runWords(["raft", ...words], {});
 
-test("check of a whole log: what is in it, exit code 0; by data root, by directory and as JSON", async () => {
+test("check summarizes an intact log and exits 0, given a data root or a directory, and also as JSON", async () => {
   const ran = await raft("check", root);
   expect(ran.err).toBe("");
   expect(ran.code).toBe(0);
@@ -37,7 +40,7 @@ test("check of a whole log: what is in it, exit code 0; by data root, by directo
   expect(json).toMatchObject({ problems: [], state: { indexes: { first: 1, last: 5 } } });
 });
 
-test("the log of a manager with autolock is read with the swarm's unlock key", async () => {
+test("reads the log of an autolocked manager with the swarm's unlock key", async () => {
   const key = `SWMKEY-1-${"A".repeat(43)}`;
   await nodeKeyFile(join(root, "swarm/certificates/swarm-node.pem")).lockWith(key);
   const refused = await raft("check", root);
@@ -48,7 +51,7 @@ test("the log of a manager with autolock is read with the swarm's unlock key", a
   expect((await raft("check", "--unlock-key", key, root)).out).toContain("No problems found.");
 });
 
-test("a torn tail: check exits 1, repair says what it would lose, and does it only with --yes", async () => {
+test("with a torn tail, check exits 1, and repair reports the data loss and proceeds only with --yes", async () => {
   const bytes = await readFile(segment);
   const used = bytes.subarray(0, 4096).findLastIndex((byte) => byte !== 0);
   bytes[used] = (bytes[used] ?? 0) ^ 1;
@@ -73,7 +76,7 @@ test("a torn tail: check exits 1, repair says what it would lose, and does it on
   expect((await raft("repair", root)).out).toContain("nothing to repair");
 });
 
-test("damage before the tail: both name file, byte and the two ways out, and change nothing", async () => {
+test("with corruption before the tail, both commands report the file, offset and two remedies, and change nothing", async () => {
   const bytes = await readFile(segment);
   bytes[130] = (bytes[130] ?? 0) ^ 1;
   await writeFile(segment, bytes);
@@ -88,7 +91,7 @@ test("damage before the tail: both name file, byte and the two ways out, and cha
   expect((await readFile(segment)).equals(bytes)).toBe(true);
 });
 
-test("a log in use, or none, is exit code 2 with the reason", async () => {
+test("exits 2 with the reason if the log is in use or missing", async () => {
   const unlock = await lockLog(directory);
   for (const verb of ["check", "repair"]) {
     const ran = await raft(verb, root);
@@ -101,7 +104,7 @@ test("a log in use, or none, is exit code 2 with the reason", async () => {
   expect((await raft("check", join(root, "swarm", "certificates"))).code).toBe(2);
 });
 
-test("the key file of another node is told, and told apart from damage", async () => {
+test("reports another node's key file as such, not as corruption", async () => {
   const other = await mkdtemp(join(tmpdir(), "shoal-raft-cli-"));
   try {
     await makeLog(other, "def", 1);

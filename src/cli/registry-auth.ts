@@ -31,9 +31,13 @@ export function registryAuthHeader(env: Terminal["env"], image: string): Record<
   const address = domain === "docker.io" ? hubAddress : domain;
   const config = readConfig(env);
   const helper = config.credHelpers?.[address] ?? config.credsStore;
-  const found = helper ? askHelper(env, helper, address) : storedCredentials(config, address);
-  const json = JSON.stringify(found === null ? {} : { ...found, serveraddress: address });
-  // Padded URL-safe base64, as Go decodes it.
+  const credentials = helper
+    ? runCredentialHelper(env, helper, address)
+    : storedCredentials(config, address);
+  const json = JSON.stringify(
+    credentials === null ? {} : { ...credentials, serveraddress: address },
+  );
+  // Go's decoder expects padded URL-safe base64.
   const encoded = Buffer.from(json).toString("base64").replaceAll("+", "-").replaceAll("/", "_");
   return { "x-registry-auth": encoded };
 }
@@ -45,15 +49,16 @@ function readConfig(env: Terminal["env"]): DockerConfig {
   try {
     return (JSON.parse(text || "{}") as DockerConfig | null) ?? {};
   } catch (error) {
-    // The parser's message quotes the file, which contains passwords.
+    // Omit the parser's message, because it quotes the file, which contains passwords.
     throw failure("invalid", `reading registry credentials: ${path} is not valid JSON`, error);
   }
 }
 
 function storedCredentials({ auths }: DockerConfig, address: string): Credentials | null {
-  const hostOf = (key: string) => key.replace(/^https?:\/\//, "").split("/")[0];
+  const registryHost = (key: string) => key.replace(/^https?:\/\//, "").split("/")[0];
   const entry =
-    auths?.[address] ?? Object.entries(auths ?? {}).find(([key]) => hostOf(key) === address)?.[1];
+    auths?.[address] ??
+    Object.entries(auths ?? {}).find(([key]) => registryHost(key) === address)?.[1];
   if (entry === undefined) return null;
   const { auth, ...rest } = entry;
   if (!auth) return rest;
@@ -61,7 +66,11 @@ function storedCredentials({ auths }: DockerConfig, address: string): Credential
   return { ...rest, username, password };
 }
 
-function askHelper(env: Terminal["env"], helper: string, address: string): Credentials | null {
+function runCredentialHelper(
+  env: Terminal["env"],
+  helper: string,
+  address: string,
+): Credentials | null {
   const program = `docker-credential-${helper}`;
   const { error, status, stdout } = spawnSync(program, ["get"], {
     input: address,
@@ -70,12 +79,12 @@ function askHelper(env: Terminal["env"], helper: string, address: string): Crede
     timeout: helperTimeoutMs,
     stdio: ["pipe", "pipe", "inherit"],
   });
-  const refusal = (problem: string) =>
+  const helperError = (problem: string) =>
     failure("invalid", `getting the credentials of ${address} from ${program}: ${problem}`);
-  if (status === null) throw refusal(errorMessage(error ?? "it was ended by a signal"));
+  if (status === null) throw helperError(errorMessage(error ?? "it was killed by a signal"));
   if (status !== 0) {
     if (stdout.includes("credentials not found")) return null;
-    throw refusal(stdout.trim() || `exit status ${status}`);
+    throw helperError(stdout.trim() || `exit status ${status}`);
   }
   try {
     const { Username, Secret } = JSON.parse(stdout) as { Username: string; Secret: string };
@@ -83,6 +92,6 @@ function askHelper(env: Terminal["env"], helper: string, address: string): Crede
       ? { identitytoken: Secret }
       : { username: Username, password: Secret };
   } catch {
-    throw refusal("its output is not valid JSON");
+    throw helperError("its output is not valid JSON");
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Goal: a command asks the daemon for what docker's command asks. Method: both run the same words against the same engine,
- * and every request that changes something is compared; the recordings of shared/data are compared where they are.
+ * Checks that commands send the same requests as the Docker CLI. Both CLIs run the same arguments
+ * against the same engine, and all mutating requests are compared. The recordings in shared/data
+ * are also compared if they are available.
  */
 import { execFile, execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -91,25 +92,28 @@ afterEach(async () => {
   await engine.close();
 });
 
-describe.skipIf(!hasDocker)("requests beside docker 28 (skipped where it is not on PATH)", () => {
-  it.for(cases)("%s", async (text) => {
-    const words = text.split(/(?<!\\) /).map((word) => word.replace("\\ ", " "));
-    const theirs = await docker(words);
-    const asked = writes(engine.asked);
-    const ours = await engine.run(...words);
-    expect(writes(engine.asked).slice(asked.length)).toEqual(asked);
-    expect({ code: ours.code, out: ours.out }).toEqual(theirs);
-  });
-});
+describe.skipIf(!hasDocker)(
+  "requests compared with Docker CLI 28 (skipped if it is not on PATH)",
+  () => {
+    it.for(cases)("%s", async (text) => {
+      const words = text.split(/(?<!\\) /).map((word) => word.replace("\\ ", " "));
+      const theirs = await docker(words);
+      const asked = writes(engine.asked);
+      const ours = await engine.run(...words);
+      expect(writes(engine.asked).slice(asked.length)).toEqual(asked);
+      expect({ code: ours.code, out: ours.out }).toEqual(theirs);
+    });
+  },
+);
 
 const recordings = join(
   process.env["SHOAL_SHARED"] ?? join(import.meta.dirname, "../../../shared"),
   "data/engine-api/recordings",
 );
 describe.skipIf(!existsSync(recordings))(
-  "the recordings (skipped: shared/data is not beside the checkout)",
+  "recorded requests (skipped if shared/data is not next to the checkout)",
   () => {
-    it("service create sends what the recording holds, but for the platforms that the registry told docker", () => {
+    it("service create sends the recorded request, except for the platforms that Docker fetched from the registry", () => {
       const flags = new Flags({
         name: ["web"],
         replicas: ["2"],
@@ -130,7 +134,7 @@ describe.skipIf(!existsSync(recordings))(
       expect(createSpec(image, ["sleep", "1000"], flags, context)).toEqual(recorded);
     });
 
-    it("service update adds to the spec that the daemon gave", () => {
+    it("service update modifies the spec that the daemon returned", () => {
       const lines = exchanges("svc-update");
       const got = lines.find(({ m, u }) => m === "GET" && u.includes("/services/web"));
       const spec = (JSON.parse(got?.rb ?? "{}") as typeof webService).Spec;
@@ -141,7 +145,7 @@ describe.skipIf(!existsSync(recordings))(
   },
 );
 
-it("explain asks Shoal's own path and shows one line a task, with --verbose the nodes", async () => {
+it("explain calls Shoal's own endpoint and shows one line per task, plus the nodes with --verbose", async () => {
   await engine.close();
   engine = await FixtureEngine.open({
     "GET /shoal/v1/services/web/explain": {
@@ -196,7 +200,7 @@ it("explain asks Shoal's own path and shows one line a task, with --verbose the 
   expect(verbose.out).toContain("constraint   node.role==worker does not hold");
 });
 
-it("rebalance shows the moves, and without --dry-run waits until they are made", async () => {
+it("rebalance shows the moves and, without --dry-run, waits until they finish", async () => {
   await engine.close();
   const moves = [{ TaskID: "t", TaskName: "web.3", From: "m1", To: "m2", Reason: "m2 is empty" }];
   const path = "/shoal/v1/placement/rebalance";
@@ -215,7 +219,7 @@ it("rebalance shows the moves, and without --dry-run waits until they are made",
   );
 });
 
-it("join tokens are listed with what is left of them", async () => {
+it("lists join tokens with their uses and remaining lifetime", async () => {
   await engine.close();
   const token = {
     ID: "abc",
@@ -242,7 +246,7 @@ it("join tokens are listed with what is left of them", async () => {
   ]);
 });
 
-it("network doctor shows what failed, and its exit code says whether anything did", async () => {
+it("network doctor shows failed checks and reports them in its exit code", async () => {
   const check = (Check: string, Problem: string | null, Advice: string | null) => {
     return { Node: "m1", Peer: "w1", Check, Problem, Advice };
   };
@@ -270,7 +274,7 @@ it("network doctor shows what failed, and its exit code says whether anything di
   });
 });
 
-it("an option that does not exist yet is refused by name before anything is asked", async () => {
+it("rejects an unsupported option and names it before sending any request", async () => {
   const refused = await engine.run("service", "create", "--secret", "s", "busybox");
   expect(refused).toEqual({
     code: 1,

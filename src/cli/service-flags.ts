@@ -1,8 +1,8 @@
-/** The flags that say what a service is; create and update share most of them. */
+/** The flags that define a service. `service create` and `service update` share most of them. */
 import { failure } from "../lib/errors.ts";
 import type { FlagKind, FlagSpec, Flags } from "./flag.ts";
 
-type Row = readonly [
+type FlagRow = readonly [
   name: string,
   kind: FlagKind,
   help: string,
@@ -10,7 +10,7 @@ type Row = readonly [
   short?: string,
 ];
 
-const shared: readonly Row[] = [
+const shared: readonly FlagRow[] = [
   ["cap-add", "list", "Add Linux capabilities"],
   ["cap-drop", "list", "Drop Linux capabilities"],
   [
@@ -115,7 +115,7 @@ const shared: readonly Row[] = [
   ["with-registry-auth", "bool", "Send registry authentication details to swarm agents"],
   ["workdir", "string", "Working directory inside the container", undefined, "w"],
 ];
-const createOnly: readonly Row[] = [
+const createOnly: readonly FlagRow[] = [
   ["config", "list", "Specify configurations to expose to the service", "config"],
   ["constraint", "list", "Placement constraints"],
   ["container-label", "list", "Container labels"],
@@ -138,7 +138,7 @@ const createOnly: readonly Row[] = [
   ["sysctl", "list", "Sysctl options"],
   ["ulimit", "list", "Ulimit options", "ulimit"],
 ];
-const updateOnly: readonly Row[] = [
+const updateOnly: readonly FlagRow[] = [
   ["args", "string", "Service command args", "command"],
   ["config-add", "list", "Add or update a config file on a service", "config"],
   ["config-rm", "list", "Remove a configuration file"],
@@ -181,32 +181,41 @@ const updateOnly: readonly Row[] = [
   ["ulimit-rm", "list", "Remove a ulimit option"],
 ];
 
-export const serviceCreateFlags: readonly FlagSpec[] = [...shared, ...createOnly].map(flag);
-export const serviceUpdateFlags: readonly FlagSpec[] = [...shared, ...updateOnly].map(flag);
+export const serviceCreateFlags: readonly FlagSpec[] = [...shared, ...createOnly].map(toFlagSpec);
+export const serviceUpdateFlags: readonly FlagSpec[] = [...shared, ...updateOnly].map(toFlagSpec);
 
-/** Docker's options that this version has not: known, so that they are refused by name and not as unknown. */
-const notYet = ["config", "secret", "credential-spec", "generic-resource", "max-concurrent"];
+/**
+ * Docker options that this version does not support. They are declared so that the error says "not
+ * supported" instead of "unknown flag".
+ */
+const unsupportedFlags = [
+  "config",
+  "secret",
+  "credential-spec",
+  "generic-resource",
+  "max-concurrent",
+];
 
-/** Throws `not-implemented` for the first flag that this version cannot carry out. */
+/** Throws `not-implemented` for the first unsupported flag that is set. */
 export function refuseUnsupported(command: string, flags: Flags): void {
-  for (const name of notYet) {
-    for (const given of [name, `${name}-add`, `${name}-rm`]) {
-      if (flags.has(given)) {
+  for (const name of unsupportedFlags) {
+    for (const flagName of [name, `${name}-add`, `${name}-rm`]) {
+      if (flags.has(flagName)) {
         throw failure(
           "not-implemented",
-          `${command}: --${given} is not supported by this version of shoal`,
+          `${command}: --${flagName} is not supported by this version of shoal`,
         );
       }
     }
   }
 }
 
-function flag([name, kind, help, shown, short]: Row): FlagSpec {
+function toFlagSpec([name, kind, help, placeholder, short]: FlagRow): FlagSpec {
   return {
     name,
     kind,
     help,
-    ...(shown === undefined ? {} : { shown }),
+    ...(placeholder === undefined ? {} : { shown: placeholder }),
     ...(short === undefined ? {} : { short }),
   };
 }

@@ -25,7 +25,7 @@ import { type ListLayout, renderList } from "../output/list.ts";
 import { waitForService } from "../output/progress.ts";
 import { writeServiceLogs } from "../output/service-logs.ts";
 import { servicePretty } from "../output/service-pretty.ts";
-import { formatPorts, imageOf, taskTable } from "../output/tasks.ts";
+import { formatImage, formatPorts, taskTable } from "../output/tasks.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
@@ -479,7 +479,7 @@ const layout: ListLayout<ServiceJson> = {
     Replicas: { header: "REPLICAS", value: formatReplicas },
     Image: {
       header: "IMAGE",
-      value: (service) => imageOf(service.Spec.TaskTemplate.ContainerSpec?.Image ?? "", false),
+      value: (service) => formatImage(service.Spec.TaskTemplate.ContainerSpec?.Image ?? "", false),
     },
     Ports: {
       header: "PORTS",

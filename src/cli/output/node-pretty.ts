@@ -1,12 +1,11 @@
-/** `node inspect --pretty`, line by line as docker's. */
+/** Formats the output of `node inspect --pretty` exactly as the Docker CLI does. */
 
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { escapeValues } from "./escape.ts";
 import { bytesSize } from "./units.ts";
 
-/** The description of one node. */
-export function nodePretty(given: NodeJson): string {
-  const node = escapeValues(given);
+export function nodePretty(rawNode: NodeJson): string {
+  const node = escapeValues(rawNode);
   const description = node.Description ?? {};
   const lines: string[] = [`ID:\t\t\t${node.ID}`];
   if (node.Spec.Name) lines.push(`Name:\t\t\t${node.Spec.Name}`);
@@ -16,18 +15,19 @@ export function nodePretty(given: NodeJson): string {
     `Hostname:              \t${description.Hostname ?? ""}`,
     `Joined at:             \t${goTime(node.CreatedAt)}`,
     "Status:",
-    ` State:\t\t\t${capital(node.Status.State)}`,
+    ` State:\t\t\t${capitalize(node.Status.State)}`,
   );
-  if (node.Status.Message) lines.push(` Message:              \t${capital(node.Status.Message)}`);
+  if (node.Status.Message)
+    lines.push(` Message:              \t${capitalize(node.Status.Message)}`);
   lines.push(
-    ` Availability:         \t${capital(node.Spec.Availability)}`,
+    ` Availability:         \t${capitalize(node.Spec.Availability)}`,
     ` Address:\t\t${node.Status.Addr ?? ""}`,
   );
   if (node.ManagerStatus) {
     lines.push(
       "Manager Status:",
       ` Address:\t\t${node.ManagerStatus.Addr ?? ""}`,
-      ` Raft Status:\t\t${capital(node.ManagerStatus.Reachability ?? "")}`,
+      ` Raft Status:\t\t${capitalize(node.ManagerStatus.Reachability ?? "")}`,
       ` Leader:\t\t${node.ManagerStatus.Leader === true ? "Yes" : "No"}`,
     );
   }
@@ -57,7 +57,7 @@ export function nodePretty(given: NodeJson): string {
     lines.push(
       "TLS Info:",
       " TrustRoot:",
-      given.Description?.TLSInfo?.TrustRoot ?? "",
+      rawNode.Description?.TLSInfo?.TrustRoot ?? "",
       ` Issuer Subject:\t${tls.CertIssuerSubject ?? ""}`,
       ` Issuer Public Key:\t${tls.CertIssuerPublicKey ?? ""}`,
     );
@@ -65,7 +65,10 @@ export function nodePretty(given: NodeJson): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** As Go's Time.String in UTC: `2026-11-20 15:01:07.768212858 +0000 utc`, in lower case, as docker prints it. */
+/**
+ * Formats a UTC time like Go's Time.String, but in lower case as Docker prints it: `2026-11-20
+ * 15:01:07.768212858 +0000 utc`.
+ */
 export function goTime(time: string): string {
   const match = /^(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(\.\d*?)?0*Z$/.exec(time);
   if (match === null) return time;
@@ -73,11 +76,11 @@ export function goTime(time: string): string {
   return `${match[1]} ${match[2]}${fraction} +0000 utc`;
 }
 
-function sortedEntries(entries: readonly (readonly [string, string])[], before: string): string[] {
+function sortedEntries(entries: readonly (readonly [string, string])[], prefix: string): string[] {
   return [...entries]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([key, value]) => `${before}${key}=${value}`);
+    .map(([key, value]) => `${prefix}${key}=${value}`);
 }
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

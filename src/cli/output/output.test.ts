@@ -1,4 +1,4 @@
-/** Pieces of output: tables, templates, units, streams. */
+/** Tests the output helpers: tables, templates, units and streams. */
 import { describe, expect, it } from "vitest";
 import {
   formatGoDuration,
@@ -15,12 +15,12 @@ import { parseTemplate } from "./template.ts";
 import { bytesSize, ellipsis, humanDuration, humanSize, naturalOrder } from "./units.ts";
 
 describe("tables", () => {
-  it("columns are ten wide at least, three apart, and the last is not padded", () => {
+  it("columns are at least ten wide and three spaces apart, and the last is not padded", () => {
     expect(renderTable(["A", "LONGER NAME", "C"], [["1", "2", "3"]])).toBe(
       "A         LONGER NAME   C\n1         2             3\n",
     );
   });
-  it("a terminal gets long reasons whole, below each other in their column", () => {
+  it("wraps long reasons within their column on a terminal", () => {
     const rows = [["web.1", "no node has room for 4 CPUs"]];
     expect(renderFitted(["NAME", "WHY"], rows, 30)).toBe(
       "NAME      WHY\nweb.1     no node has room for\n          4 CPUs\n",
@@ -29,7 +29,7 @@ describe("tables", () => {
       expect(renderFitted(["NAME", "WHY"], rows, columns)).toBe(renderTable(["NAME", "WHY"], rows));
     }
   });
-  it("a line without the column ends its block, as in tabwriter", () => {
+  it("a line with fewer cells ends the column block, as in tabwriter", () => {
     expect(renderColumns([["a", "b"], ["x"], ["long one", "d"]], 0, 1)).toBe(
       "a b\nx\nlong one d\n",
     );
@@ -61,7 +61,7 @@ describe("templates", () => {
   it.each(["{{.Name", "{{nosuch .}}", "{{if .}}", "{{end}}", "{{}}"])("%s is refused", (text) => {
     expect(() => parseTemplate(text)).toThrow("template parsing error");
   });
-  it("a field that is not there is refused by name", () => {
+  it("rejects an unknown field and names it in the error", () => {
     expect(() => parseTemplate("{{.Nme}}")(value)).toThrow("can't evaluate field Nme");
   });
 });
@@ -82,11 +82,11 @@ describe("units", () => {
   ])("%d ms is %s", (ms, words) => {
     expect(humanDuration(ms)).toBe(words);
   });
-  it("sizes are docker's", () => {
+  it("formats sizes like Docker", () => {
     expect([humanSize(4261550), humanSize(999), humanSize(0)]).toEqual(["4.26MB", "999B", "0B"]);
     expect([bytesSize(25276502016), bytesSize(67108864)]).toEqual(["23.54GiB", "64MiB"]);
   });
-  it("names with numbers are in their order", () => {
+  it("sorts names that contain numbers in natural order", () => {
     expect(["web.10", "web.2", "api.1"].sort(naturalOrder)).toEqual(["api.1", "web.2", "web.10"]);
     expect(ellipsis("abcdef", 4)).toBe("abc…");
   });
@@ -103,7 +103,7 @@ describe("values", () => {
   ])("duration %s", (text, ns) => {
     expect(goDurationNs(text)).toBe(ns);
   });
-  it("durations are written as Go does", () => {
+  it("formats durations like Go", () => {
     expect([0, 1.5e9, 90e9, 7776000e9, 2e6].map(formatGoDuration)).toEqual([
       "0s",
       "1.5s",
@@ -112,7 +112,7 @@ describe("values", () => {
       "2ms",
     ]);
   });
-  it("sizes, processors, words and times are read", () => {
+  it("parses sizes, CPU counts, shell words and timestamps", () => {
     expect([ramBytes("64m"), ramBytes("1.5GiB"), ramBytes("10"), ramBytes("x")]).toEqual([
       67108864,
       1610612736,
@@ -128,7 +128,7 @@ describe("values", () => {
 });
 
 describe("streams", () => {
-  it("frames cut anywhere are put together, and each keeps its stream", async () => {
+  it("reassembles frames that are split at any byte, and preserves their streams", async () => {
     const frame = (kind: number, text: string): Buffer => {
       const header = Buffer.from([kind, 0, 0, 0, 0, 0, 0, 0]);
       header.writeUInt32BE(Buffer.byteLength(text), 4);
@@ -148,7 +148,7 @@ describe("streams", () => {
       "does not start a frame",
     );
   });
-  it("JSON lines cut anywhere are put together", async () => {
+  it("reassembles JSON lines that are split at any byte", async () => {
     const text = Buffer.from('{"a":"ü"}\r\n{"b":2}');
     for (let size = 1; size <= text.length; size += 1) {
       const found: unknown[] = [];

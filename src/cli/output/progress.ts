@@ -1,4 +1,7 @@
-/** Shows how a service converges, as docker's command does: overall count, a line for each task, then the verification. */
+/**
+ * Shows a service's progress like the Docker CLI: an overall count, one line per task, and then the
+ * verification phase.
+ */
 
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
@@ -7,11 +10,13 @@ import { filterQuery } from "../client.ts";
 import { escapeLine } from "./escape.ts";
 import { ellipsis } from "./units.ts";
 
-/** Between two looks at the service (docker's command has the same). */
-const lookMs = 200;
-/** More tasks than this get no line of their own. */
+/** The polling interval, which is the same as in the Docker CLI. */
+const pollIntervalMs = 200;
+/** Per-task progress lines are shown only for services with at most this many tasks. */
 const barsMax = 20;
-/** Without a setting, a service must stay up this long to be converged. */
+/**
+ * How long a service must stay up to count as converged, unless it sets an update monitor period.
+ */
 const defaultMonitorNs = 5e9;
 const states = [
   "new",
@@ -23,12 +28,12 @@ const states = [
   "starting",
   "running",
 ];
-/** Ended states rank above all that are still to run. */
-const ended = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
+/** Terminal states, which rank above all other states. */
+const terminalStates = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
 
 /**
- * Returns when the service has run as wanted for its monitor time, or Ctrl-C was pressed. Throws `failed-precondition`
- * when its update was paused. `quiet` shows nothing.
+ * Waits until the service has been converged for its monitor period, or until Ctrl-C is pressed.
+ * Throws `failed-precondition` if its update is paused. `quiet` suppresses progress output.
  */
 export async function waitForService(cli: Cli, serviceId: string, quiet: boolean): Promise<void> {
   const lines = new ProgressLines(cli, quiet);
@@ -71,23 +76,24 @@ export async function waitForService(cli: Cli, serviceId: string, quiet: boolean
       }),
       cli.engine().json<NodeJson[]>("GET", "/nodes"),
     ]);
-    const active = new Set(
+    const activeNodes = new Set(
       nodes.filter((node) => node.Status.State !== "down").map((node) => node.ID),
     );
-    // A completed task stays so: there is nothing to verify.
+    // Completed tasks stay completed, so a job needs no verification phase.
     if (service.JobStatus !== undefined && showJob(lines, service, tasks)) return;
     const isConverged =
-      service.JobStatus === undefined && showTasks(lines, service, tasks, active, isRollingBack);
+      service.JobStatus === undefined &&
+      showTasks(lines, service, tasks, activeNodes, isRollingBack);
     if (isConverged) {
       convergedAt ??= cli.now();
-      const left = Math.floor((monitorMs - (cli.now() - convergedAt)) / 1000) + 1;
-      if (left > 0)
-        lines.set("verify", `Waiting ${left} seconds to verify that tasks are stable...`);
+      const secondsLeft = Math.floor((monitorMs - (cli.now() - convergedAt)) / 1000) + 1;
+      if (secondsLeft > 0)
+        lines.set("verify", `Waiting ${secondsLeft} seconds to verify that tasks are stable...`);
     } else {
       if (convergedAt !== null) lines.set("verify", "Detected task failure");
       convergedAt = null;
     }
-    if (await pauseOrAbort(lookMs, cli.signal)) {
+    if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
       if (!isConverged) {
         cli.out.write("Operation continuing in background.\n");
         cli.out.write(`Use \`docker service ps ${serviceId}\` to check progress.\n`);
@@ -97,12 +103,12 @@ export async function waitForService(cli: Cli, serviceId: string, quiet: boolean
   }
 }
 
-/** Shows the tasks; answers whether as many run as are wanted. */
+/** Shows task progress, and returns whether the desired number of tasks is running. */
 function showTasks(
   lines: ProgressLines,
   service: ServiceJson,
   tasks: readonly TaskJson[],
-  active: ReadonlySet<string>,
+  activeNodes: ReadonlySet<string>,
   isRollingBack: boolean,
 ): boolean {
   const mode = service.Spec.Mode;
@@ -110,49 +116,49 @@ function showTasks(
   const current = new Map<string, TaskJson>();
   for (const task of tasks) {
     const key = isGlobal ? (task.NodeID ?? "") : String(task.Slot ?? 0);
-    const rival = current.get(key);
-    if (task.NodeID && !active.has(task.NodeID)) continue;
+    const other = current.get(key);
+    if (task.NodeID && !activeNodes.has(task.NodeID)) continue;
     if (isGlobal && !task.NodeID) continue;
-    if (rival === undefined || isMoreCurrent(task, rival)) current.set(key, task);
+    if (other === undefined || isMoreCurrent(task, other)) current.set(key, task);
   }
-  const wanted = isGlobal
-    ? [...current.values()].filter((task) => !ended.includes(task.DesiredState)).length
+  const desiredCount = isGlobal
+    ? [...current.values()].filter((task) => !terminalStates.includes(task.DesiredState)).length
     : (mode.Replicated?.Replicas ?? mode.ReplicatedJob?.TotalCompletions ?? 0);
-  if (isGlobal && wanted === 0 && active.size > 0 && tasks.length === 0) {
+  if (isGlobal && desiredCount === 0 && activeNodes.size > 0 && tasks.length === 0) {
     lines.set("overall progress", "waiting for new tasks");
     return false;
   }
   const running = [...current].filter(
     ([key, task]) =>
-      (isGlobal || Number(key) <= wanted) &&
+      (isGlobal || Number(key) <= desiredCount) &&
       (task.Status.State === "running" ||
         (service.Spec.Mode.ReplicatedJob !== undefined && task.Status.State === "complete")) &&
-      !ended.includes(task.DesiredState),
+      !terminalStates.includes(task.DesiredState),
   ).length;
-  const verb = isRollingBack ? "rolling back update: " : "";
-  lines.set("overall progress", `${verb}${running} out of ${wanted} tasks`);
-  if (wanted <= barsMax) {
+  const prefix = isRollingBack ? "rolling back update: " : "";
+  lines.set("overall progress", `${prefix}${running} out of ${desiredCount} tasks`);
+  if (desiredCount <= barsMax) {
     const keys = isGlobal
       ? [...current.keys()].sort()
-      : Array.from({ length: wanted }, (_, at) => String(at + 1));
+      : Array.from({ length: desiredCount }, (_, index) => String(index + 1));
     for (const key of keys) {
       const task = current.get(key);
-      const id = isGlobal ? ellipsis(key, 13).replace("…", "") : `${key}/${wanted}`;
+      const id = isGlobal ? ellipsis(key, 13).replace("…", "") : `${key}/${desiredCount}`;
       lines.bar(id, task?.Status.State ?? "", task?.Status.Err ?? "");
     }
   }
-  return running === wanted;
+  return running === desiredCount;
 }
 
-/** Shows how far a job is; answers whether it is complete. */
+/** Shows job progress, and returns whether the job is complete. */
 function showJob(lines: ProgressLines, service: ServiceJson, tasks: readonly TaskJson[]): boolean {
   const { ReplicatedJob: replicated } = service.Spec.Mode;
   const current = new Map<string, TaskJson>();
   for (const task of tasks) {
     if (task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) continue;
     const key = replicated === undefined ? (task.NodeID ?? "") : String((task.Slot ?? 0) + 1);
-    const rival = current.get(key);
-    if (rival === undefined || rank(task.Status.State) < rank(rival.Status.State)) {
+    const other = current.get(key);
+    if (other === undefined || rank(task.Status.State) < rank(other.Status.State)) {
       current.set(key, task);
     }
   }
@@ -166,22 +172,28 @@ function showJob(lines: ProgressLines, service: ServiceJson, tasks: readonly Tas
       lines.bar(id, status.State, status.Err ?? "");
     }
   }
-  // Before the managers have looked at it, a global job has no tasks.
+  // A global job has no tasks until the orchestrator has processed it.
   return completed === total && (total > 0 || replicated !== undefined);
 }
 
-/** The newer of two tasks of one slot: wanted to go less far, then being further. */
-function isMoreCurrent(task: TaskJson, rival: TaskJson): boolean {
-  const wantedOrder = rank(task.DesiredState) - rank(rival.DesiredState);
-  if (wantedOrder !== 0) return wantedOrder < 0;
-  return rank(task.Status.State) > rank(rival.Status.State);
+/**
+ * Returns whether `task` is more current than another task in the same slot. The earlier desired
+ * state wins, and then the later actual state.
+ */
+function isMoreCurrent(task: TaskJson, other: TaskJson): boolean {
+  const desiredOrder = rank(task.DesiredState) - rank(other.DesiredState);
+  if (desiredOrder !== 0) return desiredOrder < 0;
+  return rank(task.Status.State) > rank(other.Status.State);
 }
 function rank(state: string): number {
-  const place = states.indexOf(state);
-  return place >= 0 ? place : states.length + ended.indexOf(state);
+  const index = states.indexOf(state);
+  return index >= 0 ? index : states.length + terminalStates.indexOf(state);
 }
 
-/** Named lines that change: drawn over each other on a terminal, else written when they change. */
+/**
+ * Named progress lines. On a terminal, they are redrawn in place. Otherwise, each change is printed
+ * as a new line.
+ */
 class ProgressLines {
   readonly #cli: Cli;
   readonly #quiet: boolean;
@@ -202,8 +214,8 @@ class ProgressLines {
     }
     const isNew = !this.#lines.has(id);
     this.#lines.set(id, line);
-    const place = [...this.#lines.keys()].indexOf(id);
-    const up = this.#lines.size - place - (isNew ? 1 : 0);
+    const index = [...this.#lines.keys()].indexOf(id);
+    const up = this.#lines.size - index - (isNew ? 1 : 0);
     const shown = ellipsis(line, (out.columns ?? 80) - 1);
     if (isNew) out.write(`\x1b[2K\r${shown}\n`);
     else out.write(`\x1b[${up}A\x1b[2K\r${shown}\x1b[${up}B\r`);
@@ -211,17 +223,17 @@ class ProgressLines {
   bar(id: string, state: string, error: string): void {
     const isTty = this.#cli.out.isTTY === true;
     if (error !== "") this.set(id, error.replace(/\n.*/s, ""));
-    else if (isTty && state !== "") this.set(id, `${state.padEnd(9)} ${barOf(state)}`);
-    // Without a terminal docker's command names the task and draws no bar.
+    else if (isTty && state !== "") this.set(id, `${state.padEnd(9)} ${renderBar(state)}`);
+    // Without a terminal, the Docker CLI prints the task's label but no bar.
     else this.set(id, " ");
   }
 }
 
-function barOf(state: string): string {
+function renderBar(state: string): string {
   const width = 50;
-  const share = Math.min(1, (rank(state) + 2) / 9);
-  const full = Math.round(share * width);
-  return `[${"=".repeat(full)}${full < width ? `>${" ".repeat(width - full - 1)}` : ""}]`;
+  const fraction = Math.min(1, (rank(state) + 2) / 9);
+  const filled = Math.round(fraction * width);
+  return `[${"=".repeat(filled)}${filled < width ? `>${" ".repeat(width - filled - 1)}` : ""}]`;
 }
 
 /** Resolves after `ms` with false, or with true as soon as `signal` is aborted. */

@@ -1,26 +1,26 @@
-/** The report that `shoal raft check` prints of a log. */
+/** Formats the output of `shoal raft check`. */
 import type { LogReport, Range } from "../../membership/recovery/raft-offline.ts";
 import { renderColumns, renderTable } from "./table.ts";
 import { humanSize } from "./units.ts";
 
-/** The report as text: what a manager would start from, the segments, and each problem with its remedy. */
+/** Formats the state that a manager would load, the segments, and each problem with its remedy. */
 export function raftReport(report: LogReport): string {
   const parts = [renderColumns(summary(report), 12, 2)];
   if (report.segments.length > 0) parts.push(segmentTable(report));
-  const files = report.problems.map(
+  const problems = report.problems.map(
     ({ file, offset, why, remedy, loss, kind }) =>
       `${file}, byte ${offset}: ${why}\n` +
       (kind === "torn" || kind === "leftover" ? `  data lost: ${loss}\n` : "") +
       `  ${remedy}\n`,
   );
-  const count = files.length === 1 ? "1 problem" : `${files.length} problems`;
-  parts.push(files.length === 0 ? "No problems found.\n" : `${count}:\n${files.join("")}`);
+  const count = problems.length === 1 ? "1 problem" : `${problems.length} problems`;
+  parts.push(problems.length === 0 ? "No problems found.\n" : `${count}:\n${problems.join("")}`);
   return parts.join("\n");
 }
 
 function summary({ directory, state, keyIds, spareBytes }: LogReport): string[][] {
   const lines = [["Directory:", directory]];
-  if (state === null) lines.push(["State:", "a manager would not start from this"]);
+  if (state === null) lines.push(["State:", "a manager cannot start from this log"]);
   else {
     const { term, vote, commit } = state.hardState;
     const { snapshot } = state;

@@ -1,10 +1,10 @@
-/** Text of `swarm recover`: the rows that a swarm keeps, and the managers that it loses. */
+/** Formats the output of `swarm recover` and the summary of a backup. */
 import type { BackupSummary } from "../../membership/recovery/backup.ts";
 import type { RecoveryJson } from "../../specs/engine-types.ts";
 import { renderColumns, renderTable } from "./table.ts";
 import { ago } from "./units.ts";
 
-/** The preview as text. */
+/** Formats the recovery preview: the objects that are kept and the managers that are demoted. */
 export function recoveryText(preview: RecoveryJson, nowMs: number): string {
   const { OtherManagers: others } = preview;
   const kept = renderColumns(
@@ -14,26 +14,30 @@ export function recoveryText(preview: RecoveryJson, nowMs: number): string {
         `entry ${preview.LastIndex}, ${ago(preview.ChangedAt, nowMs).toLowerCase()}`,
       ],
       ["Kept:", countsText(preview)],
-      ["Lost:", "what other managers acknowledged after the last change"],
+      ["Lost:", "any later changes that only other managers acknowledged"],
     ],
     12,
     2,
   );
-  const leader = preview.HasLeader
+  const leaderWarning = preview.HasLeader
     ? "\nThe swarm has a leader, so it needs no recovery. Recovering it anyway demotes the other managers.\n"
     : "";
-  if (others.length === 0) return `${kept}${leader}`;
+  if (others.length === 0) return `${kept}${leaderWarning}`;
   const table = renderTable(
-    ["MANAGER", "ADDRESS", "ANSWERS"],
-    others.map((one) => [one.Hostname || one.NodeID, one.Addr, one.Answers ? "yes" : "no"]),
+    ["MANAGER", "ADDRESS", "REACHABLE"],
+    others.map((manager) => [
+      manager.Hostname || manager.NodeID,
+      manager.Addr,
+      manager.Answers ? "yes" : "no",
+    ]),
   );
-  const living = others.some((one) => one.Answers)
-    ? "\nSome of them answer. Bring a majority back instead if you can; if not, stop them first.\n"
+  const reachableWarning = others.some((manager) => manager.Answers)
+    ? "\nSome of these managers are reachable. If possible, restore quorum instead. Otherwise, stop them before you recover.\n"
     : "";
-  return `${kept}\nThese managers become workers:\n${table}${living}${leader}`;
+  return `${kept}\nThese managers become workers:\n${table}${reachableWarning}${leaderWarning}`;
 }
 
-/** The summary of a backup as text. */
+/** Formats the summary of a backup. */
 export function backupText(summary: BackupSummary, nowMs: number): string {
   const { OtherManagers: others } = summary;
   const lines = [
@@ -44,16 +48,16 @@ export function backupText(summary: BackupSummary, nowMs: number): string {
     ["Swarm:", `${summary.ClusterID}, root certificate ${summary.RootDigest}`],
     [
       "State:",
-      `entry ${summary.Index}${summary.Current ? "" : "; the swarm had no leader, newer entries may be missing"}`,
+      `entry ${summary.Index}${summary.Current ? "" : "; the swarm had no leader, so newer entries may be missing"}`,
     ],
-    ["Holds:", countsText(summary)],
-    ["Autolock:", summary.Autolock ? "on, with the unlock key that it had" : "off"],
-    ...(others.length === 0 ? [] : [["Then workers:", `its managers ${others.join(", ")}`]]),
+    ["Contains:", countsText(summary)],
+    ["Autolock:", summary.Autolock ? "on, with the unlock key from the time of the backup" : "off"],
+    ...(others.length === 0 ? [] : [["To demote:", `managers ${others.join(", ")}`]]),
   ];
   return renderColumns(lines, 12, 2);
 }
 
-/** Of the swarm's objects. */
+/** Formats the number of swarm objects of each type. */
 function countsText(counts: {
   readonly Nodes: number;
   readonly Services: number;

@@ -1,4 +1,4 @@
-/** `service logs`: lines of many tasks, each with its task's name in front, aligned and coloured by nothing. */
+/** Formats the output of `service logs`, with each line prefixed by its task's name. */
 
 import type { TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
@@ -14,7 +14,7 @@ export interface ServiceLogOptions {
   readonly noTaskIds: boolean;
   readonly details: boolean;
   readonly timestamps: boolean;
-  /** Most digits a slot has, so that names line up. */
+  /** The number of digits in the highest slot number, used to align the names. */
   readonly slotDigits: number;
 }
 const contextKeys = {
@@ -23,24 +23,27 @@ const contextKeys = {
   task: "com.docker.swarm.task.id",
 } as const;
 
-/** Writes the frames of a service's log until it ends. Every line begins with its details (`details=1`). */
+/**
+ * Writes a service's log stream until it ends. The stream must be requested with `details=1`, so
+ * that each line identifies its task.
+ */
 export async function writeServiceLogs(
   cli: Cli,
   source: AsyncIterable<Buffer>,
   options: ServiceLogOptions,
 ): Promise<void> {
   const names = new TaskNames(cli, options);
-  const held = { stdout: "", stderr: "" };
+  const partialLines = { stdout: "", stderr: "" };
   for await (const { stream, payload } of readFrames(source)) {
-    const lines = (held[stream] + payload.toString("utf8")).split("\n");
-    held[stream] = lines.pop() ?? "";
+    const lines = (partialLines[stream] + payload.toString("utf8")).split("\n");
+    partialLines[stream] = lines.pop() ?? "";
     const out = stream === "stdout" ? cli.raw.out : cli.raw.err;
     for (const line of lines) out.write(`${await formatLine(line, names, options)}\n`);
   }
   for (const stream of ["stdout", "stderr"] as const) {
-    if (held[stream] === "") continue;
+    if (partialLines[stream] === "") continue;
     (stream === "stdout" ? cli.raw.out : cli.raw.err).write(
-      await formatLine(held[stream], names, options),
+      await formatLine(partialLines[stream], names, options),
     );
   }
 }
@@ -54,30 +57,33 @@ async function formatLine(
   const time = options.timestamps ? `${parts.shift() ?? ""} ` : "";
   const details = new Map<string, string>();
   for (const detail of (parts.shift() ?? "").split(",")) {
-    const at = detail.indexOf("=");
-    if (at > 0)
+    const separatorIndex = detail.indexOf("=");
+    if (separatorIndex > 0)
       details.set(
-        decodeURIComponent(detail.slice(0, at)),
-        decodeURIComponent(detail.slice(at + 1)),
+        decodeURIComponent(detail.slice(0, separatorIndex)),
+        decodeURIComponent(detail.slice(separatorIndex + 1)),
       );
   }
   const message = parts.join(" ");
   if (options.raw) return `${time}${message}`;
   const name = await names.of(details);
   for (const key of Object.values(contextKeys)) details.delete(key);
-  const more =
+  const extraDetails =
     options.details && details.size > 0
       ? `${[...details].map(([key, value]) => `${key}=${value}`).join(",")} `
       : "";
-  return `${time}${escapeLine(`${name}    | ${more}`)}${message}`;
+  return `${time}${escapeLine(`${name}    | ${extraDetails}`)}${message}`;
 }
 
-/** `web.1.abcdefghijkl@host`, padded so that slots of different length line up; asked for once a task. */
+/**
+ * Resolves and caches task names such as `web.1.abcdefghijkl@host`. Names are padded to align slot
+ * numbers of different lengths.
+ */
 class TaskNames {
   readonly #cli: Cli;
   readonly #options: ServiceLogOptions;
   readonly #names: NameResolver;
-  readonly #known = new Map<string, string>();
+  readonly #cache = new Map<string, string>();
   constructor(cli: Cli, options: ServiceLogOptions) {
     this.#cli = cli;
     this.#options = options;
@@ -85,21 +91,21 @@ class TaskNames {
   }
   async of(details: ReadonlyMap<string, string>): Promise<string> {
     const taskId = details.get(contextKeys.task) ?? "";
-    const known = this.#known.get(taskId);
-    if (known !== undefined) return known;
+    const cached = this.#cache.get(taskId);
+    if (cached !== undefined) return cached;
     const node = await this.#names.node(details.get(contextKeys.node) ?? "");
     const task = await this.#cli.engine().json<TaskJson>("GET", `/tasks/${taskId}`);
     const service = await this.#names.service(details.get(contextKeys.service) ?? "");
     const slot = task.Slot ? String(task.Slot) : "";
-    const place = slot === "" ? (task.NodeID ?? "") : slot;
-    let name = this.#options.noResolve ? taskId : `${service}.${place}`;
+    const slotOrNode = slot === "" ? (task.NodeID ?? "") : slot;
+    let name = this.#options.noResolve ? taskId : `${service}.${slotOrNode}`;
     if (!this.#options.noResolve && !this.#options.noTaskIds) {
       name += `.${this.#options.noTrunc ? taskId : shortId(taskId)}`;
     }
     const padding =
       slot === "" ? "" : " ".repeat(Math.max(0, this.#options.slotDigits - slot.length));
-    const full = `${name}@${node}${padding}`;
-    this.#known.set(taskId, full);
-    return full;
+    const fullName = `${name}@${node}${padding}`;
+    this.#cache.set(taskId, fullName);
+    return fullName;
   }
 }

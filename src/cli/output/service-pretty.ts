@@ -1,10 +1,10 @@
-/** `service inspect --pretty`, line by line as docker's. */
+/** Formats the output of `service inspect --pretty` exactly as the Docker CLI does. */
 import type { ContainerSpecJson, ServiceJson, UpdateConfigJson } from "../../specs/engine-types.ts";
 import { formatGoDuration } from "../../specs/values.ts";
 import { escapeLine } from "./escape.ts";
 import { ago, bytesSize } from "./units.ts";
 
-/** The description of one service. `networkNames` by id. */
+/** Formats one service. `networkNames` maps network IDs to names. */
 export function servicePretty(
   service: ServiceJson,
   networkNames: ReadonlyMap<string, string>,
@@ -121,14 +121,14 @@ function containerLines(container: ContainerSpecJson): string[] {
 function resourceLines({ Spec: spec }: ServiceJson): string[] {
   const { Limits: limits, Reservations: reservations } = spec.TaskTemplate.Resources ?? {};
   const lines: string[] = [];
-  const part = (title: string, value: typeof reservations | typeof limits): void => {
+  const addSection = (title: string, value: typeof reservations | typeof limits): void => {
     if (value === undefined || ((value.NanoCPUs ?? 0) === 0 && (value.MemoryBytes ?? 0) === 0))
       return;
     lines.push(` ${title}:`);
     if ((value.NanoCPUs ?? 0) > 0) lines.push(`  CPU:\t\t${(value.NanoCPUs ?? 0) / 1e9}`);
     if ((value.MemoryBytes ?? 0) > 0) lines.push(`  Memory:\t${bytesSize(value.MemoryBytes ?? 0)}`);
   };
-  part("Reservations", reservations);
-  part("Limits", limits);
+  addSection("Reservations", reservations);
+  addSection("Limits", limits);
   return lines.length > 0 ? ["Resources:", ...lines] : ["Resources:"];
 }

@@ -1,47 +1,55 @@
-/** Tables as Go's tabwriter lays them out for docker: columns at least 10 wide, 3 spaces between. */
+/**
+ * Lays out tables like Go's tabwriter in the Docker CLI, with a minimum column width of 10 and 3
+ * spaces of padding.
+ */
 import { escapeValues } from "./escape.ts";
 
 const columnWidthMin = 10;
 const padding = 3;
 
-/** The lines of a table; every row has as many cells as the header. The last cell is not padded. */
+/**
+ * Renders a table. Every row must have as many cells as the header. The last cell is not padded.
+ */
 export function renderTable(
   header: readonly string[],
   rows: readonly (readonly string[])[],
-  minimum: number = columnWidthMin,
+  minWidth: number = columnWidthMin,
 ): string {
-  return renderColumns([header, ...rows], minimum, padding);
+  return renderColumns([header, ...rows], minWidth, padding);
 }
 
-/** Least room for the last column beside the others. */
+/** The last column is wrapped only if at least this width is available for it. */
 const lastColumnMin = 20;
 
-/** As `renderTable`, with the last column's texts broken between words so that no line is longer than `columns`; null: no limit. */
+/**
+ * Like `renderTable`, but wraps the last column so that lines fit in `columns`. Null means no
+ * limit.
+ */
 export function renderFitted(
   header: readonly string[],
-  given: readonly (readonly string[])[],
+  rawRows: readonly (readonly string[])[],
   columns: number | null,
 ): string {
-  const rows = escapeValues(given);
-  const before = [header, ...rows].map((cells) => cells.slice(0, -1));
-  const taken = header
+  const rows = escapeValues(rawRows);
+  const leadingCells = [header, ...rows].map((cells) => cells.slice(0, -1));
+  const usedWidth = header
     .slice(0, -1)
-    .map((_, at) =>
-      Math.max(columnWidthMin, ...before.map((row) => width(row[at] ?? "") + padding)),
+    .map((_, index) =>
+      Math.max(columnWidthMin, ...leadingCells.map((row) => width(row[index] ?? "") + padding)),
     )
-    .reduce((sum, one) => sum + one, 0);
-  const room = (columns ?? Number.POSITIVE_INFINITY) - taken;
-  if (room < lastColumnMin) return renderTable(header, rows);
-  const broken = rows.flatMap((row) => {
-    const [first = "", ...more] = linesOf(row.at(-1) ?? "", room);
+    .reduce((sum, cellWidth) => sum + cellWidth, 0);
+  const availableWidth = (columns ?? Number.POSITIVE_INFINITY) - usedWidth;
+  if (availableWidth < lastColumnMin) return renderTable(header, rows);
+  const wrappedRows = rows.flatMap((row) => {
+    const [first = "", ...more] = wrapWords(row.at(-1) ?? "", availableWidth);
     const empty = row.slice(0, -1).map(() => "");
     return [[...row.slice(0, -1), first], ...more.map((line) => [...empty, line])];
   });
-  return renderTable(header, broken);
+  return renderTable(header, wrappedRows);
 }
 
-/** Lines of whole words; a word that is longer than a line has one to itself. */
-function linesOf(text: string, length: number): readonly string[] {
+/** Wraps text at word boundaries. A word that is longer than `length` gets its own line. */
+function wrapWords(text: string, length: number): readonly string[] {
   const lines: string[] = [];
   let line = "";
   for (const word of text.split(" ")) {
@@ -53,22 +61,22 @@ function linesOf(text: string, length: number): readonly string[] {
   return [...lines, line];
 }
 
-/** Cells in aligned columns, each within one line. */
+/** Escapes the cells and aligns them in columns. */
 export function renderColumns(
   lines: readonly (readonly string[])[],
-  minimum: number,
+  minWidth: number,
   pad: number,
 ): string {
-  return alignColumns(escapeValues(lines), minimum, pad);
+  return alignColumns(escapeValues(lines), minWidth, pad);
 }
 
 /**
- * Aligns cells that are escaped already. As in tabwriter a column is made of the lines that follow each other and have it:
- * a line with fewer cells ends the columns beyond.
+ * Aligns cells that are already escaped. As in tabwriter, a column's width depends only on
+ * consecutive lines that have that column.
  */
 export function alignColumns(
   lines: readonly (readonly string[])[],
-  minimum: number,
+  minWidth: number,
   pad: number,
 ): string {
   return lines
@@ -77,7 +85,7 @@ export function alignColumns(
         .map((cell, column) =>
           column === cells.length - 1
             ? cell
-            : cell + " ".repeat(columnWidth(lines, row, column, minimum, pad) - width(cell)),
+            : cell + " ".repeat(columnWidth(lines, row, column, minWidth, pad) - width(cell)),
         )
         .join(""),
     )
@@ -89,20 +97,22 @@ function columnWidth(
   lines: readonly (readonly string[])[],
   row: number,
   column: number,
-  minimum: number,
+  minWidth: number,
   pad: number,
 ): number {
-  const has = (at: number): boolean => (lines[at]?.length ?? 0) > column + 1;
+  const hasColumn = (index: number): boolean => (lines[index]?.length ?? 0) > column + 1;
   let first = row;
-  while (has(first - 1)) first -= 1;
-  let widest = minimum;
-  for (let at = first; has(at); at += 1) {
-    widest = Math.max(widest, width(lines[at]?.[column] ?? "") + pad);
+  while (hasColumn(first - 1)) first -= 1;
+  let widest = minWidth;
+  for (let index = first; hasColumn(index); index += 1) {
+    widest = Math.max(widest, width(lines[index]?.[column] ?? "") + pad);
   }
   return widest;
 }
 
-/** Code points: tabwriter counts those, whatever the terminal shows. */
+/**
+ * Returns the number of code points, which is what tabwriter counts, regardless of display width.
+ */
 function width(text: string): number {
   return [...text].length;
 }

@@ -1,4 +1,4 @@
-/** Tables of tasks: `service ps` and `node ps`. */
+/** Renders the task tables of `service ps` and `node ps`. */
 
 import type { NodeJson, PortConfig, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import type { Cli } from "../cli.ts";
@@ -6,7 +6,7 @@ import { DaemonError } from "../client.ts";
 import { type ListLayout, renderList } from "./list.ts";
 import { ago, ellipsis, naturalOrder, shortId } from "./units.ts";
 
-/** Longest error that is shown when not asked for all. */
+/** The length to which errors are truncated unless --no-trunc is set. */
 const errorLengthMax = 30;
 
 export interface TaskListOptions {
@@ -21,7 +21,10 @@ interface TaskRow {
   readonly node: string;
 }
 
-/** The text of a task table: by name, newest first, older tasks of the same slot under ` \_ `. */
+/**
+ * Renders tasks sorted by name, newest first. Older tasks in the same slot are prefixed with ` \_
+ * `.
+ */
 export async function taskTable(
   cli: Cli,
   tasks: readonly TaskJson[],
@@ -45,21 +48,24 @@ export async function taskTable(
           : 1),
   );
   const isDefaultTable = options.format === null || /^table\b/.test(options.format);
-  const named = rows.map((row, at) => {
-    const isOlder = rows[at - 1]?.name === row.name;
+  const indentedRows = rows.map((row, index) => {
+    const isOlder = rows[index - 1]?.name === row.name;
     return isOlder && isDefaultTable && !options.quiet ? { ...row, name: ` \\_ ${row.name}` } : row;
   });
-  return renderList(layout(cli, options.noTrunc || options.quiet), named, options);
+  return renderList(layout(cli, options.noTrunc || options.quiet), indentedRows, options);
 }
 
-/** Names of services and nodes by id, each asked for once; the id itself when it is gone. */
+/**
+ * Resolves service and node IDs to names, with a cache. The ID of a removed object is returned
+ * unchanged.
+ */
 export class NameResolver {
   readonly #cli: Cli;
-  readonly #plain: boolean;
-  readonly #known = new Map<string, Promise<string>>();
-  constructor(cli: Cli, plain: boolean) {
+  readonly #noResolve: boolean;
+  readonly #cache = new Map<string, Promise<string>>();
+  constructor(cli: Cli, noResolve: boolean) {
     this.#cli = cli;
-    this.#plain = plain;
+    this.#noResolve = noResolve;
   }
   service(id: string): Promise<string> {
     return this.#resolve(`/services/${id}`, id, (value) => (value as ServiceJson).Spec.Name ?? id);
@@ -72,24 +78,24 @@ export class NameResolver {
     );
   }
   #resolve(path: string, id: string, name: (value: unknown) => string): Promise<string> {
-    if (this.#plain || id === "") return Promise.resolve(id);
-    const known = this.#known.get(path);
-    if (known !== undefined) return known;
-    const asked = this.#cli
+    if (this.#noResolve || id === "") return Promise.resolve(id);
+    const cached = this.#cache.get(path);
+    if (cached !== undefined) return cached;
+    const lookup = this.#cli
       .engine()
       .json<unknown>("GET", path)
       .then(name)
       .catch((error: unknown) => {
-        // Removed meanwhile: its id is all that can be said of it.
+        // The object has been removed, so fall back to its ID.
         if (error instanceof DaemonError && error.status === 404) return id;
         throw error;
       });
-    this.#known.set(path, asked);
-    return asked;
+    this.#cache.set(path, lookup);
+    return lookup;
   }
 }
 
-/** `*:8080->80/tcp`, in docker's order. */
+/** Formats ports as `*:8080->80/tcp`, sorted as in Docker. */
 export function formatPorts(ports: readonly PortConfig[], separator: string): string {
   return [...ports]
     .sort(
@@ -110,16 +116,16 @@ function layout(cli: Cli, noTrunc: boolean): ListLayout<TaskRow> {
       Name: { header: "NAME", value: ({ name }) => name },
       Image: {
         header: "IMAGE",
-        value: ({ task }) => imageOf(task.Spec.ContainerSpec?.Image ?? "", noTrunc),
+        value: ({ task }) => formatImage(task.Spec.ContainerSpec?.Image ?? "", noTrunc),
       },
       Node: { header: "NODE", value: ({ node }) => node },
-      DesiredState: { header: "DESIRED STATE", value: ({ task }) => capital(task.DesiredState) },
+      DesiredState: { header: "DESIRED STATE", value: ({ task }) => capitalize(task.DesiredState) },
       CurrentState: {
         header: "CURRENT STATE",
         value: ({ task }) =>
-          `${capital(task.Status.State)} ${ago(task.Status.Timestamp, cli.now()).toLowerCase()}`,
+          `${capitalize(task.Status.State)} ${ago(task.Status.Timestamp, cli.now()).toLowerCase()}`,
       },
-      Error: { header: "ERROR", value: ({ task }) => errorOf(task.Status.Err ?? "", noTrunc) },
+      Error: { header: "ERROR", value: ({ task }) => formatError(task.Status.Err ?? "", noTrunc) },
       Ports: {
         header: "PORTS",
         value: ({ task }) => formatPorts(task.Status.PortStatus?.Ports ?? [], ","),
@@ -130,14 +136,14 @@ function layout(cli: Cli, noTrunc: boolean): ListLayout<TaskRow> {
   };
 }
 
-/** `busybox:latest` of `busybox:latest@sha256:…`. */
-export function imageOf(image: string, whole: boolean): string {
-  return whole || !image.includes("@") ? image : image.replace(/@sha256:[0-9a-f]+$/, "");
+/** Shortens `busybox:latest@sha256:…` to `busybox:latest`, unless `noTrunc` is set. */
+export function formatImage(image: string, noTrunc: boolean): string {
+  return noTrunc || !image.includes("@") ? image : image.replace(/@sha256:[0-9a-f]+$/, "");
 }
-function errorOf(error: string, whole: boolean): string {
+function formatError(error: string, noTrunc: boolean): string {
   if (error === "") return "";
-  return `"${whole ? error : ellipsis(error, errorLengthMax)}"`;
+  return `"${noTrunc ? error : ellipsis(error, errorLengthMax)}"`;
 }
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }

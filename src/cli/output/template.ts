@@ -1,22 +1,27 @@
-/** Docker's `--format`: Go templates over the JSON that the API answers. A field that is not there is refused by name. */
+/**
+ * Implements Docker's `--format`, which applies Go templates to API responses. An unknown field is
+ * an error.
+ */
 import { failure } from "../../lib/errors.ts";
 import { compileTemplate, type Template } from "../../lib/go-template.ts";
 import { TemplateError, templateBudget } from "../../lib/go-template-limits.ts";
 import { goFunctions, isMapLike } from "../../lib/go-values.ts";
 
-/** Reads a template. Throws `invalid` with docker's "template parsing error" for one that cannot be read. */
+/**
+ * Parses a template. Throws `invalid` with Docker's "template parsing error" if it is malformed.
+ */
 export function parseTemplate(text: string): Template {
   return compileTemplate(text, {
     name: "",
     functions,
-    getField: fieldOf,
+    getField: getField,
     // The template runs in the user's own process, once for each row of a list.
     budget: templateBudget(Number.POSITIVE_INFINITY),
-    createError: (why) => failure("invalid", `template parsing error: ${why}`),
+    createError: (reason) => failure("invalid", `template parsing error: ${reason}`),
   });
 }
 
-function fieldOf(value: unknown, name: string): unknown {
+function getField(value: unknown, name: string): unknown {
   if (value === null || value === undefined) return undefined;
   if (typeof value === "object" && !Array.isArray(value) && name in value) {
     return (value as Record<string, unknown>)[name];
@@ -41,7 +46,10 @@ const functions: Readonly<Record<string, (...args: readonly unknown[]) => unknow
   truncate: (text, length) => [...String(text)].slice(0, Number(length)).join(""),
 };
 
-/** JSON as docker's `json` function writes it: maps by key, `<`, `>` and `&` as they are. */
+/**
+ * Serializes like Docker's `json` function: map keys are sorted, and `<`, `>` and `&` are not
+ * escaped.
+ */
 export function goJson(value: unknown): string {
   return JSON.stringify(value === undefined ? null : value, (_, inner: unknown) =>
     typeof inner === "object" && inner !== null && !Array.isArray(inner) && isMapLike(inner)
@@ -50,7 +58,7 @@ export function goJson(value: unknown): string {
   );
 }
 
-/** JSON as Go's json.Marshal: the three characters that mean something in HTML are escaped. */
+/** Serializes like Go's json.Marshal, which escapes `<`, `>` and `&`. */
 export function goJsonForHtml(value: unknown): string {
   return goJson(value).replace(/[<>&]/g, (char) => `\\u00${char.charCodeAt(0).toString(16)}`);
 }

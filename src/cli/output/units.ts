@@ -1,6 +1,6 @@
-/** Numbers and times in docker's words (go-units). */
+/** Formats sizes and durations like Docker's go-units package. */
 
-/** "About a minute", "2 hours", "5 days". */
+/** Formats a duration, for example as "About a minute", "2 hours" or "5 days". */
 export function humanDuration(ms: number): string {
   const seconds = Math.trunc(ms / 1000);
   if (seconds < 1) return "Less than a second";
@@ -18,7 +18,7 @@ export function humanDuration(ms: number): string {
   return `${Math.trunc(ms / 3_600_000 / 24 / 365)} years`;
 }
 
-/** "2 minutes ago" for an RFC 3339 time or Unix seconds. */
+/** Formats an RFC 3339 time or Unix seconds as a relative time, such as "2 minutes ago". */
 export function ago(when: string | number, nowMs: number): string {
   return `${humanDuration(nowMs - instantMs(when))} ago`;
 }
@@ -28,34 +28,38 @@ function instantMs(when: string | number): number {
   return typeof when === "number" ? when * 1000 : Date.parse(when);
 }
 
-/** `77.5MB`: powers of 1000 with three significant digits, as `docker images`. */
+/**
+ * Formats a size like `docker images` (`77.5MB`), in powers of 1000 with three significant digits.
+ */
 export function humanSize(bytes: number): string {
   return withUnit(bytes, 1000, ["B", "kB", "MB", "GB", "TB", "PB"], 3);
 }
 
-/** `23.54GiB`: powers of 1024 with four significant digits, as `docker info`. */
+/**
+ * Formats a size like `docker info` (`23.54GiB`), in powers of 1024 with four significant digits.
+ */
 export function bytesSize(bytes: number): string {
   return withUnit(bytes, 1024, ["B", "KiB", "MiB", "GiB", "TiB", "PiB"], 4);
 }
 
-/** The first 12 characters of an id, without `sha256:`. */
+/** Returns the first 12 characters of an ID, without the `sha256:` prefix. */
 export function shortId(id: string): string {
   return id.replace(/^sha256:/, "").slice(0, 12);
 }
 
-/** At most `length` characters, the last one an ellipsis when some are left out. */
+/** Truncates text to `length` characters. Truncated text ends with an ellipsis. */
 export function ellipsis(text: string, length: number): string {
   const characters = [...text];
   if (characters.length <= length) return text;
   return length <= 1 ? (characters[0] ?? "") : `${characters.slice(0, length - 1).join("")}…`;
 }
 
-/** Order of names with numbers in them: web.2 before web.10. */
+/** Compares names in natural order, so that web.2 sorts before web.10. */
 export function naturalOrder(a: string, b: string): number {
   const pieces = /(\d+|\D+)/g;
   const [left, right] = [a.match(pieces) ?? [], b.match(pieces) ?? []];
-  for (let at = 0; at < Math.min(left.length, right.length); at += 1) {
-    const [x = "", y = ""] = [left[at], right[at]];
+  for (let index = 0; index < Math.min(left.length, right.length); index += 1) {
+    const [x = "", y = ""] = [left[index], right[index]];
     if (x === y) continue;
     if (/^\d/.test(x) && /^\d/.test(y) && Number(x) !== Number(y)) return Number(x) - Number(y);
     return x < y ? -1 : 1;
@@ -70,7 +74,7 @@ function withUnit(value: number, base: number, units: readonly string[], digits:
     size /= base;
     unit += 1;
   }
-  // Go's %.3g: significant digits, no trailing zeros.
+  // Like Go's %.3g, round to significant digits and omit trailing zeros.
   const shown =
     size >= 10 ** digits ? String(Math.round(size)) : String(Number(size.toPrecision(digits)));
   return `${shown}${units[unit]}`;
