@@ -1,4 +1,7 @@
-/** The composition root: opens every part of a node, hands each what it needs, and closes them in turn. */
+/**
+ * The composition root. It creates all components of a node, injects their dependencies, and shuts
+ * them down in order.
+ */
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -46,7 +49,7 @@ export interface Daemon {
   stop(): Promise<void>;
 }
 
-/** The settings and host facts that every part of the daemon receives. */
+/** The configuration and host information that every component of the daemon receives. */
 interface Environment {
   readonly config: Config;
   readonly log: Log;
@@ -69,7 +72,7 @@ export async function startDaemon(
   for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
   const unlock = await lockDirectory(dataRoot);
   const [engineId, host] = await Promise.all([
-    engineIdOf(dataRoot),
+    loadEngineId(dataRoot),
     hostInfo(dataRoot, config.coreBinary),
   ]);
   const environment = { config, log, clock, random: systemRandom, engineId, host, startedAtMs };
@@ -79,21 +82,29 @@ export async function startDaemon(
     (connection, peer) => api.serveManagerConnection(connection, peer.nodeId),
     onFatal,
   );
-  const { parts, swarm, registries, metrics, joiner, shutdown, dashboard } = node;
+  const {
+    parts: nodeEngine,
+    swarm,
+    registries,
+    metrics,
+    joiner: autoJoin,
+    shutdown,
+    dashboard,
+  } = node;
   const backend = await createBackend(environment, node);
   const onAnswered = metrics?.onAnswered ?? null;
   const api = createApiServer({ backend, log, clock, acceptWebSocket, onAnswered });
 
   await swarm.resume();
-  parts.networks.start();
+  nodeEngine.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
-  const unlink = await openApiSockets(api, config, log);
+  const removeSocketLink = await openApiSockets(api, config, log);
   await dashboard.open(config, backend, api);
   await metrics?.open(backend);
   const closeRegistry = await openRegistry({
     config,
-    repositories: parts.repositories,
-    images: parts.images,
+    repositories: nodeEngine.repositories,
+    images: nodeEngine.images,
     client: registries,
     swarm,
     clock,
@@ -101,36 +112,36 @@ export async function startDaemon(
   });
   const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version }, "API listening");
-  void joiner?.run();
+  void autoJoin?.run();
   return {
     async stop() {
-      joiner?.stop();
+      autoJoin?.stop();
       closeShutdownSocket();
-      await unlink();
+      await removeSocketLink();
       await closeRegistry();
       await dashboard.close();
       await metrics?.close();
       await api.close();
       await swarm.stop();
-      parts.networks.stop();
-      parts.engine.close();
+      nodeEngine.networks.stop();
+      nodeEngine.engine.close();
       await registries.close();
-      parts.native.close();
-      parts.supervisor.close();
+      nodeEngine.native.close();
+      nodeEngine.supervisor.close();
       await unlock();
       await removePidFile();
     },
   };
 }
 
-/** Opens the engine and connects it to the swarm. Nothing listens or joins yet. */
+/** Opens the engine and connects it to the swarm node, without listening or joining yet. */
 async function openNode(
   { config, log, clock, random, engineId, host }: Environment,
   serveManager: ClusterHandlers["engine"],
   onFatal: (error: Error) => void,
 ) {
   let openedSwarm: SwarmNode | null = null;
-  const parts = await openEngine({
+  const nodeEngine = await openEngine({
     config,
     log,
     clock,
@@ -139,9 +150,9 @@ async function openNode(
     host,
     swarm: () => openedSwarm,
   });
-  const { native, images, engine, networks } = parts;
-  const registries = registryClientOf(config, () => openedSwarm, log);
-  const metrics = await metricsOf({ config, engine, clock, log, swarm: () => swarm });
+  const { native, images, engine, networks } = nodeEngine;
+  const registries = createRegistryClient(config, () => openedSwarm, log);
+  const metrics = await createMetrics({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
   const worker = createWorkerOpener({
@@ -160,7 +171,7 @@ async function openNode(
     clock,
     random,
     log,
-    describe: (place) => describeNode(config, host, place, encryption, parts.ownNetworks),
+    describe: (place) => describeNode(config, host, place, encryption, nodeEngine.ownNetworks),
     openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
@@ -173,11 +184,21 @@ async function openNode(
   openedSwarm = swarm;
   swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager((manager) => metrics?.follow(manager));
-  const joiner =
+  const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
   const shutdown = new NodeShutdown({ engine, swarm, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
-  return { parts, registries, metrics, sources, worker, swarm, joiner, shutdown, dashboard };
+  return {
+    parts: nodeEngine,
+    registries,
+    metrics,
+    sources,
+    worker,
+    swarm,
+    joiner: autoJoin,
+    shutdown,
+    dashboard,
+  };
 }
 
 /** Combines the engine, the builder and the swarm into the backend that the API calls. */
@@ -185,20 +206,30 @@ async function createBackend(
   { config, log, clock, random, engineId, host, startedAtMs }: Environment,
   node: Awaited<ReturnType<typeof openNode>>,
 ): Promise<Backend> {
-  const { parts, registries, metrics, sources, worker, swarm, joiner, shutdown, dashboard } = node;
-  const { native, images, files, commit, engine, networks } = parts;
+  const {
+    parts: nodeEngine,
+    registries,
+    metrics,
+    sources,
+    worker,
+    swarm,
+    joiner: autoJoin,
+    shutdown,
+    dashboard,
+  } = node;
+  const { native, images, files, commit, engine, networks } = nodeEngine;
   const { dataRoot } = config;
   const info = async () => {
     const [copies, engineWarnings] = await Promise.all([
       listSafetyCopies(dataRoot),
-      parts.warnings(),
+      nodeEngine.warnings(),
     ]);
-    const warnings = [...(joiner?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
-    const status = { appArmor: parts.appArmor.isActive, copies, warnings };
+    const warnings = [...(autoJoin?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
+    const status = { appArmor: nodeEngine.appArmor.isActive, copies, warnings };
     return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
   };
   const builds = await openBuilder({
-    ...builderParts(parts, host.architecture),
+    ...builderDependencies(nodeEngine, host.architecture),
     dataRoot,
     pull: (request) => sources.registry.pull(request),
     downloader: registries.downloader,
@@ -218,12 +249,12 @@ async function createBackend(
       clock,
       random,
       logs: createSwarmLogs(swarm, clock),
-      localNetworks: localNetworksOf(parts, worker, engineId, startedAtMs),
+      localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
     }),
   };
 }
 
-/** Prepares for `shoald --host-shutdown`. Resolves to a function that closes the socket. */
+/** Opens the socket for `shoald --host-shutdown`. Returns a function that closes it. */
 async function openShutdownSocket(
   config: Config,
   shutdown: NodeShutdown,
@@ -236,7 +267,7 @@ async function openShutdownSocket(
   return await listenForShutdown(config.execRoot, () => shutdown.run());
 }
 
-function localNetworksOf(
+function openLocalNetworks(
   { bridge, publish, ownNetworks, engine, networks }: NodeEngine,
   worker: WorkerOpener,
   engineId: string,
@@ -256,7 +287,10 @@ function localNetworksOf(
 }
 
 /** Returns the parts of the engine that the builder uses. */
-function builderParts({ patient, images, engine, records }: NodeEngine, architecture: string) {
+function builderDependencies(
+  { patient, images, engine, records }: NodeEngine,
+  architecture: string,
+) {
   return {
     native: patient,
     images,
@@ -268,7 +302,10 @@ function builderParts({ patient, images, engine, records }: NodeEngine, architec
   };
 }
 
-/** Returns a function that removes the file, unless another process has written it since. */
+/**
+ * Writes the PID file. Returns a function that removes it, unless another process has overwritten
+ * it.
+ */
 async function writePidFile(path: string | null): Promise<() => Promise<void>> {
   if (path === null) return async () => {};
   const text = `${process.pid}\n`;
@@ -278,14 +315,21 @@ async function writePidFile(path: string | null): Promise<() => Promise<void>> {
   };
 }
 
-/** Null where the settings ask for none: then their code is not loaded. */
-async function metricsOf(options: NodeMetricsOptions): Promise<NodeMetrics | null> {
+/**
+ * Returns null if metrics are disabled. The module is imported lazily, so that it is loaded only if
+ * needed.
+ */
+async function createMetrics(options: NodeMetricsOptions): Promise<NodeMetrics | null> {
   if (options.config.metrics === null) return null;
-  const { NodeMetrics: Opened } = await import("./node-metrics.ts");
-  return new Opened(options);
+  const { NodeMetrics: NodeMetricsClass } = await import("./node-metrics.ts");
+  return new NodeMetricsClass(options);
 }
 
-function registryClientOf(config: Config, swarm: () => SwarmNode | null, log: Log): RegistryClient {
+function createRegistryClient(
+  config: Config,
+  swarm: () => SwarmNode | null,
+  log: Log,
+): RegistryClient {
   const swarmRoot = (host: string) => {
     const addresses = swarm()?.local().managers ?? [];
     const isManager = addresses.some(({ address }) => address.replace(/:\d+$/, "") === host);
@@ -308,8 +352,11 @@ function registryClientOf(config: Config, swarm: () => SwarmNode | null, log: Lo
   });
 }
 
-/** The engine's own id, made once: docker shows it, and the ids of the predefined networks come from it. */
-async function engineIdOf(dataRoot: string): Promise<string> {
+/**
+ * Returns the engine ID, and generates it on first use. `docker info` shows it, and the IDs of the
+ * predefined networks are derived from it.
+ */
+async function loadEngineId(dataRoot: string): Promise<string> {
   const path = join(dataRoot, "engine-id.json");
   const saved = (await readChecked(path)) as { id?: unknown } | null;
   if (typeof saved?.id === "string") return saved.id;

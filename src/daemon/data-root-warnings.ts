@@ -1,34 +1,37 @@
-/** The warnings of `docker info` about files in the data root that Shoal neither uses nor removes. */
+/** The `docker info` warnings about files in the data root that Shoal neither uses nor removes. */
 import { foreignPaths, isPresent } from "../io/files/own-files.ts";
 import type { Log } from "../lib/log.ts";
 
-/** The most paths that are named one by one. */
-const namedPathsMax = 20;
+/** The maximum number of paths that are listed individually. */
+const listedPathsMax = 20;
 
-/** Surveys the data root once. The returned function leaves out the paths that have been removed since. */
-export async function surveyDataRoot(
+/**
+ * Scans the data root once. The returned function produces the warnings and omits paths that have
+ * since been removed.
+ */
+export async function scanDataRoot(
   dataRoot: string,
-  besideVolumes: readonly string[],
+  unknownVolumePaths: readonly string[],
   log: Log,
 ): Promise<() => Promise<readonly string[]>> {
-  const paths = [...besideVolumes, ...(await foreignPaths(dataRoot))];
-  const named = paths.slice(0, namedPathsMax);
+  const paths = [...unknownVolumePaths, ...(await foreignPaths(dataRoot))];
+  const listed = paths.slice(0, listedPathsMax);
   if (paths.length > 0) {
-    log.warn({ paths: named, count: paths.length }, "the data root has files without a record");
+    log.warn({ paths: listed, count: paths.length }, "the data root has files without a record");
   }
   return async () => {
-    const present = await Promise.all(named.map(isPresent));
-    const warnings = named
+    const present = await Promise.all(listed.map(isPresent));
+    const warnings = listed
       .filter((_, index) => present[index])
       .map(
         (path) =>
           `WARNING: Shoal has no record of ${JSON.stringify(path)} and leaves it alone. Move or remove it if it is not needed.`,
       );
-    const more = paths.length - named.length;
-    if (more === 0) return warnings;
+    const unlistedCount = paths.length - listed.length;
+    if (unlistedCount === 0) return warnings;
     return [
       ...warnings,
-      `WARNING: ${dataRoot} had ${more} more such paths when the daemon started.`,
+      `WARNING: ${dataRoot} had ${unlistedCount} more such paths when the daemon started.`,
     ];
   };
 }

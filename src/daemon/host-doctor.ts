@@ -1,4 +1,7 @@
-/** Gathers the facts for `shoal doctor`, with the settings that the daemon on this host has or would have. */
+/**
+ * Gathers host information for `shoal doctor`, using the settings of the running daemon or those
+ * that it would start with.
+ */
 import { join, resolve } from "node:path";
 import type { HostFacts, Settings } from "../doctor/types.ts";
 import { readChecked } from "../io/files/checked-json.ts";
@@ -13,7 +16,7 @@ import { defaultBridgeSettings, defaultPools } from "../overlay-net/node/default
 import { type Config, parseConfig } from "./config/config.ts";
 
 const defaultClusterPort = 2377;
-/** The default address of the API, which is also that of the package's socket unit. */
+/** The default API socket, which the package's systemd socket unit also uses. */
 const defaultSocket = "/run/shoal/shoal.sock";
 
 export interface DoctorOptions {
@@ -26,11 +29,14 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
   const daemon = findDaemon();
   const daemonPid = daemon?.pid ?? null;
   const { config, configuration } = readConfig(
-    options.configFile === null ? argumentsOf(daemon) : ["--config-file", options.configFile],
+    options.configFile === null
+      ? getDaemonArguments(daemon)
+      : ["--config-file", options.configFile],
   );
   const dataRoot = resolve(options.dataRoot ?? config?.dataRoot ?? defaultDataRoot);
-  // The ports belong to the running daemon's swarm, even if the options name another data root.
-  const stateRoot = (daemon && readConfig(argumentsOf(daemon)).config?.dataRoot) ?? dataRoot;
+  // Read the ports from the running daemon's swarm state, even if the options specify another data
+  // root.
+  const stateRoot = (daemon && readConfig(getDaemonArguments(daemon)).config?.dataRoot) ?? dataRoot;
   // Undefined means that the state is unreadable, and null that the node is not in a swarm.
   const swarm = (await readChecked(join(stateRoot, "swarm/state.json")).catch(() => undefined)) as
     | SwarmState
@@ -65,7 +71,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
 }
 
 /** Returns the daemon's arguments, with relative paths resolved against its working directory. */
-function argumentsOf(daemon: Daemon | null): readonly string[] {
+function getDaemonArguments(daemon: Daemon | null): readonly string[] {
   if (daemon === null) return [];
   return daemon.args
     .join("\0")

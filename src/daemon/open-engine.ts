@@ -44,7 +44,7 @@ import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
 import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";
-import { surveyDataRoot } from "./data-root-warnings.ts";
+import { scanDataRoot } from "./data-root-warnings.ts";
 import { openNetworks } from "./open-networks.ts";
 
 export interface EngineOptions {
@@ -155,7 +155,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     defaults: config.containerDefaults,
   });
   await Promise.all([engine.open(), firewall.start()]);
-  const foreignFiles = await surveyDataRoot(dataRoot, engine.volumes.foreignPaths, log);
+  const foreignFiles = await scanDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
     native: patient,
     images,

@@ -88,7 +88,7 @@ async function resolve(origin: Origin): Promise<string> {
 test.each(fromRegistry)("returns the registry's errors for an image %s", async (origin) => {
   for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
   behavior = "silent";
-  await expect(resolve(origin)).rejects.toThrow("did not answer within 20 s");
+  await expect(resolve(origin)).rejects.toThrow("did not respond within 20 s");
   expect(warnings).toHaveLength(6);
   // After a timeout, the next deployment still contacts the registry.
   behavior = 200;

@@ -1,4 +1,7 @@
-/** shoald's settings as the daemon uses them: read from its command line and its JSON file, checked, with their defaults. */
+/**
+ * Builds shoald's configuration from its command line and JSON file, validates it, and applies the
+ * defaults.
+ */
 
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -17,16 +20,16 @@ import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
 import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
 import { ownPrograms } from "../program-paths.ts";
-import { noticesOf, nvidiaRuntimeOf, warningsOf } from "./dockerd-keys.ts";
+import { collectNotices, collectWarnings, readNvidiaRuntime } from "./dockerd-keys.ts";
 import {
-  bridgeOptionsOf,
-  bridgeSettingsOf,
-  dnsSettingsOf,
-  firewallSettingsOf,
-  hostGatewayIpsOf,
-  networkNoticesOf,
+  collectNetworkNotices,
+  readBridgeOptions,
+  readBridgeSettings,
+  readDnsSettings,
+  readFirewallSettings,
+  readHostGatewayIps,
 } from "./network-settings.ts";
-import { proxiesOf } from "./proxy-settings.ts";
+import { readProxies } from "./proxy-settings.ts";
 import {
   type Arguments,
   flagHelp,
@@ -44,71 +47,84 @@ export interface TlsFiles {
 export type ApiAddress =
   | { readonly kind: "unix"; readonly path: string }
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  /** Sockets that systemd opened. */
+  /** The sockets that systemd passes to the daemon. */
   | { readonly kind: "fd" };
 export interface Config {
   readonly dataRoot: string;
   readonly execRoot: string;
   readonly hosts: readonly ApiAddress[];
-  /** For tcp hosts; null: they are served in the clear, which is allowed on loopback only. */
+  /**
+   * The TLS files for TCP hosts. If null, they use plain HTTP, which is allowed only on loopback.
+   */
   readonly tls: TlsFiles | null;
-  /** Owns the unix sockets, where this machine has such a group. */
+  /** The group that owns the Unix sockets, if it exists on the host. */
   readonly socketGroup: string;
-  /** Below which containers' cgroups are made, from each hierarchy's mount. */
+  /** The parent of all container cgroups, relative to the mount point of each hierarchy. */
   readonly cgroupParent: string;
-  /** Null: the host's name, as it is at any time. */
+  /** If null, the current hostname is used. */
   readonly nodeName: string | null;
   readonly labels: readonly string[];
   readonly genericResources: readonly GenericResource[];
   readonly logLevel: "debug" | "info" | "warn" | "error";
-  /** Of containers that name no log driver. */
+  /** The default log driver for containers. */
   readonly logDriver: NonNullable<TaskSpec["logDriver"]>;
-  /** Of containers that say nothing of them. */
+  /** The defaults for settings that a container does not specify. */
   readonly containerDefaults: ContainerDefaults;
-  /** URLs with a slash at their end, asked in this order before Docker Hub. */
+  /** Mirror URLs with a trailing slash. They are tried in order before Docker Hub. */
   readonly registryMirrors: readonly string[];
-  /** `host`, `host:port` or CIDR of registries that may have no TLS, or a certificate that nobody knows. */
+  /**
+   * Registries that may use plain HTTP or an untrusted certificate, as `host`, `host:port` or a
+   * CIDR block.
+   */
   readonly insecureRegistries: readonly string[];
-  /** From the settings, or else from the environment. */
+  /** The proxies from the settings, with the environment as a fallback. */
   readonly proxies: Proxies;
-  /** Layers of one image that are pulled at once. */
+  /** The number of layers of one image that are pulled concurrently. */
   readonly maxConcurrentDownloads: number;
-  /** Layers of one image that are pushed at once. 0: the default. */
+  /** The number of layers of one image that are pushed concurrently. 0 selects the default. */
   readonly maxConcurrentUploads: number;
-  /** Where this node's own networks get their subnets from; empty: the defaults. */
+  /**
+   * The pools from which local networks get their subnets. If empty, the default pools are used.
+   */
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
   readonly firewall: FirewallSettings;
-  /** Default driver options of new bridge networks. */
+  /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions: Readonly<Record<string, string>>;
-  /** Each non-empty field replaces that of the host's resolv.conf for containers. */
+  /** DNS settings for containers. Each non-empty field overrides the host's resolv.conf. */
   readonly dns: ResolvConf;
   /** Log messages about accepted settings that have no effect. */
   readonly notices: readonly string[];
   /** Warnings for `docker info` about accepted settings under which dockerd would behave differently. */
   readonly warnings: readonly string[];
-  /** Where the dashboard is served; null: nowhere. */
-  readonly dashboard: ServedAddress | null;
-  /** Where Prometheus finds this node's figures; null: nowhere. */
-  readonly metrics: ServedAddress | null;
-  /** The registry of this node; null: it has none. */
+  /** The listen address of the dashboard, or null if it is disabled. */
+  readonly dashboard: ListenAddress | null;
+  /** The listen address for Prometheus metrics, or null if they are disabled. */
+  readonly metrics: ListenAddress | null;
+  /** The settings of the built-in registry, or null if it is disabled. */
   readonly registry: RegistryConfig | null;
-  /** Null: the node joins a swarm only by a command. */
+  /** The settings for joining a swarm at startup. If null, the node joins only on command. */
   readonly autoJoin: AutoJoinSettings | null;
   readonly coreBinary: string;
   readonly pidFile: string | null;
-  /** How long a stop may take before the process ends anyway. */
+  /** How long a graceful shutdown may take before the process exits anyway. */
   readonly shutdownTimeoutMs: number;
-  /** The factor on heartbeats, elections and timeouts between nodes, for slow machines. */
+  /**
+   * A multiplier for heartbeat intervals and for election and request timeouts between nodes, for
+   * slow hosts.
+   */
   readonly slowdown: number;
 }
-export type ServedAddress = { readonly host: string; readonly port: number };
+export type ListenAddress = { readonly host: string; readonly port: number };
 export interface RegistryConfig {
   readonly host: string;
   readonly port: number;
-  /** Null: in the clear on loopback, and elsewhere the node's certificate of the swarm. */
+  /**
+   * If null, the registry uses plain HTTP on loopback and the node's swarm certificate on other
+   * addresses.
+   */
   readonly tls: Pick<TlsFiles, "cert" | "key"> | null;
-  /** File of users; null: whoever reaches the port may push. */
+  /** The path of the htpasswd file. If null, anyone who can reach the port may push. */
   readonly passwords: string | null;
   readonly pullThrough: boolean;
 }
@@ -116,7 +132,7 @@ export interface RegistryConfig {
 const defaultConfigFile = "/etc/shoal/daemon.json";
 const defaultDownloads = 3;
 const defaultShutdownSeconds = 15;
-/** Largest `--slowdown`: an election takes up to a minute with it. */
+/** The maximum `--slowdown`, at which an election takes up to a minute. */
 const slowdownMax = 30;
 
 export const usage: string = `Usage:  shoald [OPTIONS]
@@ -127,51 +143,60 @@ Options:
 ${flagHelp()}
 `;
 
-/** The version that `shoald --version`, `docker version` and the native core are released under. */
+/**
+ * The release version of `shoald` and the native core, as shown by `shoald --version` and `docker
+ * version`.
+ */
 export const version = "0.1.0";
 
 /**
- * Settings from arguments and from the file that they name. Throws ShoalError("invalid") naming the flag or the key;
- * "help" and "version" when only those were asked.
+ * Parses the arguments and the configuration file. Returns "help" or "version" if that flag was
+ * passed. Throws ShoalError("invalid") with the name of an invalid flag or key.
  */
 export function parseConfig(args: readonly string[]): Config | "help" | "version" {
-  const given = readArguments(args);
-  if (given.help) return "help";
-  if (given.version) return "version";
-  return configOf(withFile(given));
+  const parsedArgs = readArguments(args);
+  if (parsedArgs.help) return "help";
+  if (parsedArgs.version) return "version";
+  return buildConfig(mergeWithConfigFile(parsedArgs));
 }
 
-/** Returns the settings for `--host-shutdown`, or null without that flag. A wrong setting does not prevent the shutdown. */
+/**
+ * Returns the settings for `--host-shutdown`, or null without that flag. An invalid setting does
+ * not prevent the shutdown.
+ */
 export function hostShutdownConfig(args: readonly string[]): Config | null {
-  const given = readArguments(args);
-  if (!given.hostShutdown || given.help || given.version) return null;
+  const parsedArgs = readArguments(args);
+  if (!parsedArgs.hostShutdown || parsedArgs.help || parsedArgs.version) return null;
   try {
-    return configOf(withFile(given));
+    return buildConfig(mergeWithConfigFile(parsedArgs));
   } catch {
-    const execRoot = [...given.values].filter(([key]) => key === "exec-root");
-    return configOf(mergeSettings(new Map(execRoot), new Map()));
+    const execRoot = [...parsedArgs.values].filter(([key]) => key === "exec-root");
+    return buildConfig(mergeSettings(new Map(execRoot), new Map()));
   }
 }
 
-/** The command line together with the file, which need not be there unless it was named. */
-function withFile({ values, configFile }: Arguments): Settings {
+/**
+ * Merges the command line with the configuration file. The file must exist only if it was specified
+ * explicitly.
+ */
+function mergeWithConfigFile({ values, configFile }: Arguments): Settings {
   const path = configFile ?? defaultConfigFile;
   try {
     return mergeSettings(values, readSettingsFile(readFileSync(path)));
   } catch (error) {
     const isAbsent = (error as NodeJS.ErrnoException).code === "ENOENT";
     if (isAbsent && configFile === null) return mergeSettings(values, new Map());
-    const why = isAbsent ? "no such file" : errorMessage(error);
-    throw failure("invalid", `unable to configure shoald with file ${path}: ${why}`, error);
+    const reason = isAbsent ? "no such file" : errorMessage(error);
+    throw failure("invalid", `unable to configure shoald with file ${path}: ${reason}`, error);
   }
 }
 
-function configOf(settings: Settings): Config {
+function buildConfig(settings: Settings): Config {
   const execRoot = resolve(settings.text("exec-root") ?? "/run/shoal");
-  const given = settings.list("hosts");
-  const hosts = (given.length > 0 ? given : [`unix://${join(execRoot, "shoal.sock")}`]).map(
-    parseHost,
-  );
+  const configuredHosts = settings.list("hosts");
+  const hosts = (
+    configuredHosts.length > 0 ? configuredHosts : [`unix://${join(execRoot, "shoal.sock")}`]
+  ).map(parseHost);
   const cgroupParent = settings.text("cgroup-parent") ?? "/shoal";
   if (!/^\/[A-Za-z0-9_./-]+$/.test(cgroupParent) || cgroupParent.split("/").includes("..")) {
     throw invalid("cgroup-parent", cgroupParent, 'an absolute path without ".."');
@@ -182,48 +207,48 @@ function configOf(settings: Settings): Config {
     dataRoot: resolve(settings.text("data-root") ?? defaultDataRoot),
     execRoot,
     hosts,
-    tls: tlsOf(settings, hosts),
+    tls: readTlsFiles(settings, hosts),
     socketGroup: settings.text("group") ?? "docker",
     cgroupParent,
     nodeName: settings.text("node-name"),
-    labels: labelsOf(settings.list("labels")),
+    labels: validateLabels(settings.list("labels")),
     genericResources: parseGenericResources(settings.list("node-generic-resources")),
     logLevel,
-    logDriver: logDriverOf(settings),
+    logDriver: readLogDriver(settings),
     containerDefaults: {
       ulimits: settings.list("default-ulimits").map(parseUlimit),
       init: settings.switch("init") ?? false,
-      ipcMode: modeOf(settings, "default-ipc-mode", ["private", "shareable"]),
-      cgroupnsMode: modeOf(settings, "default-cgroupns-mode", ["private", "host"]),
-      shmBytes: shmBytesOf(settings.text("default-shm-size") ?? "0"),
+      ipcMode: readMode(settings, "default-ipc-mode", ["private", "shareable"]),
+      cgroupnsMode: readMode(settings, "default-cgroupns-mode", ["private", "host"]),
+      shmBytes: parseShmSize(settings.text("default-shm-size") ?? "0"),
       noNewPrivileges: settings.switch("no-new-privileges") ?? false,
-      hostGatewayIps: hostGatewayIpsOf(settings),
-      ...nvidiaRuntimeOf(settings),
+      hostGatewayIps: readHostGatewayIps(settings),
+      ...readNvidiaRuntime(settings),
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
-    proxies: proxiesOf((key) => settings.text(key), process.env),
+    proxies: readProxies((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     maxConcurrentUploads: settings.count("max-concurrent-uploads") ?? 0,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
-    bridge: bridgeSettingsOf(settings),
-    firewall: firewallSettingsOf(settings),
-    defaultBridgeOptions: bridgeOptionsOf(settings),
-    dns: dnsSettingsOf(settings),
-    notices: [...noticesOf(settings), ...networkNoticesOf(settings)],
-    warnings: warningsOf(settings),
-    dashboard: addressOf("dashboard", settings.text("dashboard")),
-    metrics: addressOf("metrics-addr", settings.text("metrics-addr")),
-    registry: registryOf(settings),
-    autoJoin: autoJoinOf(settings),
+    bridge: readBridgeSettings(settings),
+    firewall: readFirewallSettings(settings),
+    defaultBridgeOptions: readBridgeOptions(settings),
+    dns: readDnsSettings(settings),
+    notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],
+    warnings: collectWarnings(settings),
+    dashboard: parseListenAddress("dashboard", settings.text("dashboard")),
+    metrics: parseListenAddress("metrics-addr", settings.text("metrics-addr")),
+    registry: readRegistryConfig(settings),
+    autoJoin: readAutoJoin(settings),
     coreBinary: settings.text("core") ?? ownPrograms().core,
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
-    slowdown: checkedSlowdown(settings.count("slowdown") ?? 1),
+    slowdown: validateSlowdown(settings.count("slowdown") ?? 1),
   };
 }
 
-function autoJoinOf(settings: Settings): AutoJoinSettings | null {
+function readAutoJoin(settings: Settings): AutoJoinSettings | null {
   const managers = settings.list("join");
   const tokenFile = settings.text("join-token-file");
   if (managers.length === 0 && tokenFile === null) return null;
@@ -237,30 +262,33 @@ function autoJoinOf(settings: Settings): AutoJoinSettings | null {
   return { managers, tokenFile: resolve(tokenFile) };
 }
 
-function checkedSlowdown(factor: number): number {
+function validateSlowdown(factor: number): number {
   if (factor >= 1 && factor <= slowdownMax) return factor;
-  throw failure("invalid", `slowdown ${factor}: give a factor from 1 to ${slowdownMax}`);
+  throw failure("invalid", `slowdown ${factor}: use a factor from 1 to ${slowdownMax}`);
 }
 
-/** Null: the API is in the clear, and then on loopback alone. */
-function tlsOf(settings: Settings, hosts: readonly ApiAddress[]): TlsFiles | null {
+/**
+ * Returns the TLS files for the API, or null if it uses no TLS. Plain TCP is allowed only on
+ * loopback.
+ */
+function readTlsFiles(settings: Settings, hosts: readonly ApiAddress[]): TlsFiles | null {
   const [ca, cert, key] = ["tlscacert", "tlscert", "tlskey"].map((name) => settings.text(name));
   const isOff = settings.switch("tls") === false;
   if (settings.switch("tlsverify") === false && !isOff) {
     throw failure(
       "invalid",
-      "tlsverify: false is not supported: clients show a certificate wherever TLS is used",
+      "tlsverify: false is not supported: client certificates are always required with TLS",
     );
   }
   if (isOff) {
     if (ca || cert || key || settings.switch("tlsverify")) {
       throw failure("invalid", "tls: false contradicts the other tls settings");
     }
-    const open = hosts.find((host) => host.kind === "tcp" && !isLoopback(host.host));
-    if (open?.kind === "tcp") {
+    const exposedHost = hosts.find((host) => host.kind === "tcp" && !isLoopback(host.host));
+    if (exposedHost?.kind === "tcp") {
       throw failure(
         "invalid",
-        `tcp://${open.host}:${open.port} without TLS would give root on this machine to everybody who reaches it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
+        `tcp://${exposedHost.host}:${exposedHost.port} without TLS would give root on this machine to everybody who reaches it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
       );
     }
     return null;
@@ -269,7 +297,7 @@ function tlsOf(settings: Settings, hosts: readonly ApiAddress[]): TlsFiles | nul
   if (ca || cert || key || settings.switch("tls") || hosts.some((host) => host.kind === "tcp")) {
     throw failure(
       "invalid",
-      "a tcp host needs --tlscacert, --tlscert and --tlskey: the API gives root on this machine; on 127.0.0.1 it is served in the clear with --tls=false",
+      "a tcp host needs --tlscacert, --tlscert and --tlskey: the API grants root access to this host; to serve it without TLS, use 127.0.0.1 and --tls=false",
     );
   }
   return null;
@@ -279,7 +307,7 @@ function isLoopback(host: string): boolean {
   return host === "localhost" || /^127\./.test(host);
 }
 
-function labelsOf(labels: readonly string[]): readonly string[] {
+function validateLabels(labels: readonly string[]): readonly string[] {
   const values = new Map<string, string>();
   for (const label of labels) {
     const [, name, value] = /^([^=\s]+)=(.*)$/s.exec(label) ?? [];
@@ -293,13 +321,16 @@ function labelsOf(labels: readonly string[]): readonly string[] {
   return labels;
 }
 
-/** Checked as a container's own would be, so that a wrong one is known before containers fail. */
-function logDriverOf(settings: Settings): Config["logDriver"] {
+/**
+ * Reads the default log driver and validates it now, so that a mistake does not make containers
+ * fail later.
+ */
+function readLogDriver(settings: Settings): Config["logDriver"] {
   const options: Record<string, string> = {};
   for (const option of settings.list("log-opts")) {
-    const at = option.indexOf("=");
-    if (at < 1) throw invalid("log-opt", option, "NAME=VALUE");
-    options[option.slice(0, at)] = option.slice(at + 1);
+    const separatorIndex = option.indexOf("=");
+    if (separatorIndex < 1) throw invalid("log-opt", option, "NAME=VALUE");
+    options[option.slice(0, separatorIndex)] = option.slice(separatorIndex + 1);
   }
   const driver = { name: settings.text("log-driver") ?? "json-file", options };
   if (!["none", ...logDrivers].includes(driver.name)) {
@@ -313,14 +344,14 @@ function logDriverOf(settings: Settings): Config["logDriver"] {
   return driver;
 }
 
-function modeOf(settings: Settings, key: string, modes: readonly string[]): string {
+function readMode(settings: Settings, key: string, modes: readonly string[]): string {
   const mode = settings.text(key) ?? "";
   if (mode === "" || modes.includes(mode)) return mode;
   throw invalid(key, mode, modes.join(" or "));
 }
 
-/** Reads a size such as `64M` or `1.5GiB`. All units are powers of 1024, as in dockerd. */
-function shmBytesOf(text: string): number {
+/** Parses a size such as `64M` or `1.5GiB`. All units are powers of 1024, as in dockerd. */
+function parseShmSize(text: string): number {
   const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
   const power = ["", "k", "m", "g", "t"].indexOf(unit.toLowerCase());
   const bytes = Math.floor(Number(amount) * 1024 ** power);
@@ -328,16 +359,17 @@ function shmBytesOf(text: string): number {
   throw invalid("default-shm-size", text, "use a size such as 64M or 1G");
 }
 
-/** Reads `nofile=SOFT:HARD`, or one number for both. */
+/** Parses `nofile=SOFT:HARD`. A single number sets both limits. */
 function parseUlimit(text: string): ContainerDefaults["ulimits"][number] {
   const [, name = "", soft = "", hard = soft] = /^(\w+)=(-?\d+)(?::(-?\d+))?$/.exec(text) ?? [];
   const limit = { name, soft: Number(soft), hard: Number(hard) };
-  const isOver = limit.hard !== -1 && (limit.soft === -1 || limit.soft > limit.hard);
-  if (!ulimitNames.has(name) || isOver) throw invalid("default-ulimits", text, "NAME=SOFT:HARD");
+  const softExceedsHard = limit.hard !== -1 && (limit.soft === -1 || limit.soft > limit.hard);
+  if (!ulimitNames.has(name) || softExceedsHard)
+    throw invalid("default-ulimits", text, "NAME=SOFT:HARD");
   return limit;
 }
 
-/** In dockerd's words (moby registry/config.go). */
+/** Validates a mirror URL with dockerd's error messages. See registry/config.go in moby. */
 function parseMirror(text: string): string {
   const schemes = "must use either 'https://' or 'http://'";
   if (!/^[^/]+:\/\//.test(text)) {
@@ -372,8 +404,8 @@ function parseInsecureRegistry(text: string): string {
 function parsePool(text: string): AddressPool {
   const fields = new Map(
     text.split(",").map((field) => {
-      const at = field.indexOf("=");
-      return [field.slice(0, at).trim(), field.slice(at + 1).trim()];
+      const separatorIndex = field.indexOf("=");
+      return [field.slice(0, separatorIndex).trim(), field.slice(separatorIndex + 1).trim()];
     }),
   );
   const base = fields.get("base") ?? "";
@@ -383,7 +415,11 @@ function parsePool(text: string): AddressPool {
     throw invalid("default-address-pool", text, "base=CIDR,size=BITS");
   }
   if (size < block.block.prefixLength || size > 30) {
-    throw invalid("default-address-pool", text, "size is from the base's prefix length to 30");
+    throw invalid(
+      "default-address-pool",
+      text,
+      "size must be between the base's prefix length and 30",
+    );
   }
   return { base, size };
 }
@@ -399,21 +435,21 @@ function parseHost(text: string): ApiAddress {
   return { kind: "tcp", host: tcp[1] || "0.0.0.0", port: Number(tcp[2]) };
 }
 
-/** `ADDRESS:PORT`, `[ADDRESS]:PORT`, or `:PORT` for all addresses. */
-function addressOf(name: string, text: string | null): ServedAddress | null {
+/** Parses `ADDRESS:PORT`, `[ADDRESS]:PORT`, or `:PORT` for all addresses. */
+function parseListenAddress(name: string, text: string | null): ListenAddress | null {
   if (text === null) return null;
   const [, host, port = ""] = /^([^:[\]]*|\[[0-9A-Fa-f:]+\]):(\d{1,5})$/.exec(text) ?? [];
   if (host === undefined || !isPort(port)) throw invalid(name, text, "ADDRESS:PORT");
   return { host: host.replace(/^\[|\]$/g, "") || "0.0.0.0", port: Number(port) };
 }
 
-function registryOf(settings: Settings): RegistryConfig | null {
-  const where = addressOf("registry", settings.text("registry"));
+function readRegistryConfig(settings: Settings): RegistryConfig | null {
+  const address = parseListenAddress("registry", settings.text("registry"));
   const [cert, key, passwords] = ["tlscert", "tlskey", "htpasswd"].map((name) =>
     settings.text(`registry-${name}`),
   );
   const pullThrough = settings.switch("registry-pull-through") ?? false;
-  if (where === null) {
+  if (address === null) {
     if (!cert && !key && !passwords && !pullThrough) return null;
     throw failure("invalid", "the registry- settings need --registry ADDRESS:PORT");
   }
@@ -424,7 +460,7 @@ function registryOf(settings: Settings): RegistryConfig | null {
     );
   }
   const tls = cert && key ? { cert, key } : null;
-  return { ...where, tls, passwords: passwords ?? null, pullThrough };
+  return { ...address, tls, passwords: passwords ?? null, pullThrough };
 }
 
 function isPort(text: string): boolean {
@@ -435,6 +471,6 @@ function isLevel(text: string): text is Config["logLevel"] {
   return ["debug", "info", "warn", "error"].includes(text);
 }
 
-function invalid(name: string, value: string, form: string): ShoalError {
-  return failure("invalid", `invalid ${name} "${value}": ${form}`);
+function invalid(name: string, value: string, expected: string): ShoalError {
+  return failure("invalid", `invalid ${name} "${value}": ${expected}`);
 }

@@ -1,4 +1,7 @@
-/** Goal: each of dockerd's settings works, is logged as having no effect, or is refused with a remedy; the manual lists them all. */
+/**
+ * Tests that each dockerd setting either works, is logged as having no effect, or is rejected with
+ * a remedy, and that the manual lists them all.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -83,11 +86,11 @@ test.each([
   [{ "default-shm-size": "large" }, "such as 64M"],
   [{ "default-network-opts": { overlay: { encrypted: "" } } }, "only the bridge driver"],
   [{ "default-network-opts": { bridge: { mtu: "1400" } } }, "option mtu is not supported"],
-])("%j is refused", (content, message) => {
+])("rejects %j", (content, message) => {
   expect(() => parse(content)).toThrow(message);
 });
 
-test("flags mean the same as keys", () => {
+test("flags are equivalent to configuration keys", () => {
   const mtu = "com.docker.network.driver.mtu";
   const fromFile = parse({
     bip: "10.1.0.1/24",
@@ -113,11 +116,11 @@ test('"iptables": false is accepted with a log message about published ports', (
 
 const manual = readFileSync(new URL("../../../docs/daemon.md", import.meta.url), "utf8");
 
-test("the manual names every key", () => {
+test("the manual lists every key", () => {
   expect(settingKeys.filter((key) => !manual.includes(`\`${key}\``))).toEqual([]);
 });
 
-test.each(dockerdKeys)("the manual has the row of $key", ({ accepts, behavior, key, remedy }) => {
+test.each(dockerdKeys)("the manual has a row for $key", ({ accepts, behavior, key, remedy }) => {
   const row = manual.split("\n").find((line) => line.startsWith(`| \`${key}\` |`));
   expect(row).toContain(behavior);
   if (typeof accepts === "function") return;

@@ -1,4 +1,7 @@
-/** The settings of dockerd 28 that Shoal does not implement: the values it accepts, and what to do about the others. */
+/**
+ * The dockerd 28 settings that Shoal does not implement, with the values that it accepts and advice
+ * for the others.
+ */
 
 import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import { failure } from "../../lib/errors.ts";
@@ -9,13 +12,22 @@ export interface DockerdKey {
   readonly flag: string;
   readonly short?: string;
   readonly kind: "text" | "list" | "switch" | "count" | "tree";
-  /** The values that describe what Shoal does anyway, or a test for them. Each item of a list is checked. */
+  /**
+   * The values that match Shoal's fixed behavior, or a predicate for them. Each item of a list is
+   * checked.
+   */
   readonly accepts: readonly (string | number | boolean)[] | ((item: string) => boolean);
-  /** Further values that are accepted with a warning in `docker info`, because dockerd would behave differently. */
+  /**
+   * Additional values that are accepted with a warning in `docker info`, because dockerd would
+   * behave differently.
+   */
   readonly tolerates?: RegExp;
-  /** Shoal's behavior. It is logged for an accepted value, and it is the reason for a refusal. */
+  /**
+   * A description of Shoal's behavior. It is logged for an accepted value and included in the error
+   * for a rejected one.
+   */
   readonly behavior: string;
-  /** The advice for a refused value. */
+  /** The advice for a rejected value. */
   readonly remedy: string;
 }
 
@@ -112,7 +124,8 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   row("default-gateway", "text", [""], ownGateway, useMacvlan),
   row("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
-  // Sandboxes such as gVisor and Kata Containers protect the host, so they are refused.
+  // Sandboxed runtimes such as gVisor and Kata Containers are rejected, because ignoring them would
+  // weaken isolation.
   tolerating(
     /^(crun|youki)$/,
     row(
@@ -226,7 +239,7 @@ export const dockerdKeys: readonly DockerdKey[] = [
       "Remove the setting, and put the data root on a file system that supports overlayfs.",
     ),
   ),
-  // Options that limit disk usage, or that put the data on another device, are refused.
+  // Options that limit disk usage or put the data on another device are rejected.
   row(
     ["storage-opts", "storage-opt"],
     "list",
@@ -253,16 +266,16 @@ function isAccepted({ accepts }: DockerdKey, item: string): boolean {
   return typeof accepts === "function" ? accepts(item) : accepts.map(String).includes(item);
 }
 
-/** Returns why the value is refused, or null if it is accepted or the key is not in the table. */
-function refusalOf(
+/** Returns why the value is rejected, or null if it is accepted or the key is not in the table. */
+function getRejectionReason(
   key: string,
   value: string | number | boolean | readonly string[],
 ): string | null {
-  const known = dockerdKeys.find((candidate) => candidate.key === key);
-  if (known === undefined) return null;
-  const { accepts, behavior, remedy } = known;
+  const definition = dockerdKeys.find((candidate) => candidate.key === key);
+  if (definition === undefined) return null;
+  const { accepts, behavior, remedy } = definition;
   const refused = (typeof value === "object" ? value : [String(value)]).find(
-    (item) => !isAccepted(known, item) && known.tolerates?.test(item) !== true,
+    (item) => !isAccepted(definition, item) && definition.tolerates?.test(item) !== true,
   );
   if (refused === undefined) return null;
   const choices = typeof accepts === "function" ? [] : accepts.filter((item) => item !== "");
@@ -270,26 +283,28 @@ function refusalOf(
   return `${refused} is not supported${only}. ${behavior} ${remedy}`;
 }
 
-/** Throws one error that lists every refused setting, so that a file can be corrected in one pass. */
+/**
+ * Throws one error that lists every rejected setting, so that a file can be corrected in one pass.
+ */
 export function refuseUnsupported(
   values: ReadonlyMap<string, string | number | boolean | readonly string[]>,
   source: "file" | "flags",
 ): void {
   const problems = dockerdKeys.flatMap(({ flag, key }) => {
     const value = values.get(key);
-    const refusal = value === undefined ? null : refusalOf(key, value);
+    const refusal = value === undefined ? null : getRejectionReason(key, value);
     return refusal === null ? [] : `${source === "file" ? `"${key}"` : `--${flag}`}: ${refusal}`;
   });
   if (problems.length > 0) throw failure("invalid", problems.join("\n"));
 }
 
-interface GivenSettings {
+interface SettingsReader {
   has(key: string): boolean;
   items(key: string): readonly string[];
 }
 
 /** Returns a log message for each accepted setting that has no effect. */
-export function noticesOf(settings: GivenSettings): readonly string[] {
+export function collectNotices(settings: SettingsReader): readonly string[] {
   const selectsNvidia = (key: string) =>
     ["runtimes", "default-runtime"].includes(key) && settings.items(key).some(isNvidia);
   return dockerdKeys
@@ -298,23 +313,25 @@ export function noticesOf(settings: GivenSettings): readonly string[] {
 }
 
 /** Returns a warning for each setting under which dockerd would behave differently. */
-export function warningsOf(settings: GivenSettings): readonly string[] {
-  const warnings = dockerdKeys.flatMap((known) => {
-    const { key, behavior } = known;
-    const items = settings.items(key).filter((item) => !isAccepted(known, item));
+export function collectWarnings(settings: SettingsReader): readonly string[] {
+  const warnings = dockerdKeys.flatMap((definition) => {
+    const { key, behavior } = definition;
+    const items = settings.items(key).filter((item) => !isAccepted(definition, item));
     // The entries of a runtime begin with its name, which is enough to identify it.
     const shown = new Set(items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)));
     if (shown.size === 0) return [];
     return `WARNING: The setting "${key}": ${[...shown].join(", ")} has no effect. ${behavior}`;
   });
-  if (nvidiaRuntimeOf(settings).nvidiaRuntime === undefined) return warnings;
+  if (readNvidiaRuntime(settings).nvidiaRuntime === undefined) return warnings;
   return [
     ...warnings,
     'WARNING: Shoal does not run the nvidia runtime, but adds the GPUs in NVIDIA_VISIBLE_DEVICES itself.\n         The driver\'s libraries are mounted only if "nvidia-ctk cdi generate" has described them in /etc/cdi or /var/run/cdi.',
   ];
 }
 
-export function nvidiaRuntimeOf(settings: GivenSettings): Pick<ContainerDefaults, "nvidiaRuntime"> {
+export function readNvidiaRuntime(
+  settings: SettingsReader,
+): Pick<ContainerDefaults, "nvidiaRuntime"> {
   if (settings.items("default-runtime").some(isNvidia)) return { nvidiaRuntime: "default" };
   return settings.items("runtimes").some(isNvidia) ? { nvidiaRuntime: "available" } : {};
 }

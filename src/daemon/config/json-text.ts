@@ -1,16 +1,26 @@
-/** JSON files as people save them: in any Unicode encoding that is marked, and with the line named where they are broken. */
+/**
+ * Parses hand-edited JSON files. Supports UTF-8 and, with a byte order mark, UTF-16. Syntax errors
+ * include the line number.
+ */
 import { failure } from "../../lib/errors.ts";
 
-/** The value that the bytes say; undefined when there is nothing but white space. Throws ShoalError("invalid") with line and reason. */
+/**
+ * Parses the bytes as JSON. Returns undefined if they contain only whitespace. Throws
+ * ShoalError("invalid") with the line and the reason.
+ */
 export function parseJsonText(bytes: Uint8Array): unknown {
   const text = decode(bytes);
   if (text.trim() === "") return undefined;
   try {
     return JSON.parse(text);
   } catch (error) {
-    const { at, expected } = firstFault(text);
+    const { at, expected } = findSyntaxError(text);
     const line = text.slice(0, at).split(/\r\n|\n|\r/).length;
-    throw failure("invalid", `line ${line} is no JSON: ${reasonAt(text, at, expected)}`, error);
+    throw failure(
+      "invalid",
+      `line ${line} is not valid JSON: ${describeError(text, at, expected)}`,
+      error,
+    );
   }
 }
 
@@ -29,24 +39,27 @@ function decode(bytes: Uint8Array): string {
   }
 }
 
-const quotedText = /"(?:[^"\\\p{Cc}]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*"/u.source;
-const plainWord = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?(?![\w.])|(?:true|false|null)(?!\w)/
-  .source;
-const token = new RegExp(`[ \\t\\r\\n]*(?:(${quotedText})|(${plainWord})|([{}[\\],:]))`, "uy");
+const stringPattern = /"(?:[^"\\\p{Cc}]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*"/u.source;
+const literalPattern =
+  /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?(?![\w.])|(?:true|false|null)(?!\w)/.source;
+const token = new RegExp(
+  `[ \\t\\r\\n]*(?:(${stringPattern})|(${literalPattern})|([{}[\\],:]))`,
+  "uy",
+);
 
 type Expected = "value" | "value or ]" | "name" | "name or }" | ":" | ", or end";
 
-/** Where the text stops being JSON: JSON.parse does not always say. */
-function firstFault(text: string): { readonly at: number; readonly expected: Expected } {
+/** Finds the position of the first syntax error, which JSON.parse does not always report. */
+function findSyntaxError(text: string): { readonly at: number; readonly expected: Expected } {
   const open: string[] = [];
   let expected: Expected = "value";
   let at = 0;
   for (;;) {
     token.lastIndex = at;
     const match = token.exec(text);
-    const [, quoted, plain, mark] = match ?? [];
+    const [, quoted, literal, punctuation] = match ?? [];
     const next: Expected | null =
-      match === null ? null : follow(expected, open, quoted, plain, mark);
+      match === null ? null : nextState(expected, open, quoted, literal, punctuation);
     if (match === null || next === null) {
       return { at: text.length - text.slice(at).trimStart().length, expected };
     }
@@ -55,44 +68,47 @@ function firstFault(text: string): { readonly at: number; readonly expected: Exp
   }
 }
 
-/** The tokens that may follow this one; null when it must not be here. Keeps `open`, the brackets around it. */
-function follow(
+/**
+ * Returns what is expected after this token, or null if the token is not allowed here. Updates
+ * `open`, the stack of open brackets.
+ */
+function nextState(
   expected: Expected,
   open: string[],
   quoted: string | undefined,
-  plain: string | undefined,
-  mark: string | undefined,
+  literal: string | undefined,
+  punctuation: string | undefined,
 ): Expected | null {
   const inObject = open.at(-1) === "{";
   if (expected === "name" || expected === "name or }") {
     if (quoted !== undefined) return ":";
-    if (mark !== "}" || expected === "name") return null;
+    if (punctuation !== "}" || expected === "name") return null;
   } else if (expected === ":") {
-    return mark === ":" ? "value" : null;
+    return punctuation === ":" ? "value" : null;
   } else if (expected === ", or end") {
-    if (mark === ",") return inObject ? "name" : open.length > 0 ? "value" : null;
-    if (mark !== (inObject ? "}" : "]") || open.length === 0) return null;
+    if (punctuation === ",") return inObject ? "name" : open.length > 0 ? "value" : null;
+    if (punctuation !== (inObject ? "}" : "]") || open.length === 0) return null;
   } else {
-    if (quoted !== undefined || plain !== undefined) return ", or end";
-    if (mark === "{" || mark === "[") {
-      open.push(mark);
-      return mark === "{" ? "name or }" : "value or ]";
+    if (quoted !== undefined || literal !== undefined) return ", or end";
+    if (punctuation === "{" || punctuation === "[") {
+      open.push(punctuation);
+      return punctuation === "{" ? "name or }" : "value or ]";
     }
-    if (mark !== "]" || expected === "value") return null;
+    if (punctuation !== "]" || expected === "value") return null;
   }
   open.pop();
   return ", or end";
 }
 
-function reasonAt(text: string, at: number, expected: Expected): string {
+function describeError(text: string, at: number, expected: Expected): string {
   const rest = text.slice(at);
   const found = /^(?:"[^"\r\n]*"|[\w.-]+|.)/u.exec(rest)?.[0];
-  if (found === undefined) return "the file ends too early";
-  if (/^(?:\/\/|\/\*|#)/.test(rest)) return "JSON has no comments";
-  if (/^['‘’“”„«]/u.test(rest)) return `texts are in plain double quotes, not ${found}`;
-  if (found === '"') return "a text has no end";
+  if (found === undefined) return "unexpected end of file";
+  if (/^(?:\/\/|\/\*|#)/.test(rest)) return "comments are not allowed";
+  if (/^['‘’“”„«]/u.test(rest)) return `strings must use plain double quotes, not ${found}`;
+  if (found === '"') return "unterminated string";
   if (/^[\]}]/.test(found) && text.slice(0, at).trimEnd().endsWith(",")) {
-    return `the comma before ${found} is too many`;
+    return `trailing comma before ${found}`;
   }
   if (/^["{[\w]/.test(found)) {
     if (expected === ", or end") return `a comma is missing before ${found}`;

@@ -21,17 +21,17 @@ const mtuMin = 68;
 const ipv6MtuMin = 1280;
 const mtuMax = 65_535;
 
-export function bridgeSettingsOf(settings: Settings): BridgeSettings {
-  const ipv6 = ipv6Of(settings);
+export function readBridgeSettings(settings: Settings): BridgeSettings {
+  const ipv6 = readBridgeIpv6(settings);
   const mtu = settings.count("mtu") || defaultBridgeSettings.mtu;
-  const least = ipv6 === null ? mtuMin : ipv6MtuMin;
-  if (mtu < least || mtu > mtuMax) {
-    throw invalid("mtu", String(mtu), `use a number of bytes from ${least} to ${mtuMax}`);
+  const minimumMtu = ipv6 === null ? mtuMin : ipv6MtuMin;
+  if (mtu < minimumMtu || mtu > mtuMax) {
+    throw invalid("mtu", String(mtu), `use a number of bytes from ${minimumMtu} to ${mtuMax}`);
   }
   const ip = settings.text("ip") ?? "0.0.0.0";
   if (parseIpv4(ip) === null) throw invalid("ip", ip, "use an IPv4 address of this host");
   return {
-    ipv4: ipv4Of(settings.text("bip"), settings.text("fixed-cidr")),
+    ipv4: parseBridgeIpv4(settings.text("bip"), settings.text("fixed-cidr")),
     ipv6,
     mtu,
     isolated: settings.switch("icc") === false,
@@ -39,14 +39,14 @@ export function bridgeSettingsOf(settings: Settings): BridgeSettings {
   };
 }
 
-function ipv4Of(bip: string | null, fixedCidr: string | null): BridgeSettings["ipv4"] {
-  const range = fixedCidr === null ? null : checkedCidr("fixed-cidr", fixedCidr).block;
+function parseBridgeIpv4(bip: string | null, fixedCidr: string | null): BridgeSettings["ipv4"] {
+  const range = fixedCidr === null ? null : validateCidr("fixed-cidr", fixedCidr).block;
   if (bip === null) {
     if (range === null) return null;
     const subnet = formatCidr(range);
     return { subnet, gateway: formatIpv4(defaultGateway(range)), addressRange: null };
   }
-  const { address, block } = checkedCidr("bip", bip);
+  const { address, block } = validateCidr("bip", bip);
   if (!isHostAddress(block, address)) {
     const example = `${formatIpv4(defaultGateway(block))}/${block.prefixLength}`;
     throw invalid("bip", bip, `use the address of the gateway, such as ${example}`);
@@ -61,7 +61,7 @@ function ipv4Of(bip: string | null, fixedCidr: string | null): BridgeSettings["i
   };
 }
 
-function checkedCidr(key: string, text: string): NonNullable<ReturnType<typeof parseCidr>> {
+function validateCidr(key: string, text: string): NonNullable<ReturnType<typeof parseCidr>> {
   const parsed = parseCidr(text);
   const length = parsed?.block.prefixLength ?? 0;
   if (parsed !== null && length >= prefixLengthMin && length <= prefixLengthMax) return parsed;
@@ -72,7 +72,7 @@ function checkedCidr(key: string, text: string): NonNullable<ReturnType<typeof p
   );
 }
 
-function ipv6Of(settings: Settings): BridgeSettings["ipv6"] {
+function readBridgeIpv6(settings: Settings): BridgeSettings["ipv6"] {
   if (settings.switch("ipv6") !== true) return null;
   const text = settings.text("fixed-cidr-v6");
   if (text === null) return { subnet: null };
@@ -82,7 +82,7 @@ function ipv6Of(settings: Settings): BridgeSettings["ipv6"] {
 }
 
 /** Returns a log message for each network setting that has no effect, or less effect than in dockerd. */
-export function networkNoticesOf(settings: Settings): readonly string[] {
+export function collectNetworkNotices(settings: Settings): readonly string[] {
   const unused = settings.text("fixed-cidr-v6") !== null && settings.switch("ipv6") !== true;
   return [
     ...(unused ? ['The setting "fixed-cidr-v6" has no effect, because "ipv6" is not true.'] : []),
@@ -95,7 +95,7 @@ export function networkNoticesOf(settings: Settings): readonly string[] {
   ];
 }
 
-export function firewallSettingsOf(settings: Settings): FirewallSettings {
+export function readFirewallSettings(settings: Settings): FirewallSettings {
   return {
     iptables: settings.switch("iptables") ?? true,
     ip6tables: settings.switch("ip6tables") ?? true,
@@ -104,30 +104,33 @@ export function firewallSettingsOf(settings: Settings): FirewallSettings {
   };
 }
 
-/** Each non-empty field replaces that of the host's resolv.conf. */
-export function dnsSettingsOf(settings: Settings): ResolvConf {
-  const words = (key: string) => {
-    const wrong = settings.list(key).find((word) => !/^[^\s\p{Cc}]+$/u.test(word));
-    if (wrong !== undefined) throw invalid(key, wrong, "each entry must be a single word");
+/**
+ * Returns the DNS settings for containers. Each non-empty field overrides the host's resolv.conf.
+ */
+export function readDnsSettings(settings: Settings): ResolvConf {
+  const readWords = (key: string) => {
+    const invalidEntry = settings.list(key).find((word) => !/^[^\s\p{Cc}]+$/u.test(word));
+    if (invalidEntry !== undefined)
+      throw invalid(key, invalidEntry, "each entry must be a single word");
     return settings.list(key);
   };
   const servers = settings.list("dns").flatMap((entry) => entry.split(","));
   return {
-    nameservers: servers.map((server) => checkedAddress("dns", server)),
-    search: words("dns-search"),
-    options: words("dns-opts"),
+    nameservers: servers.map((server) => validateAddress("dns", server)),
+    search: readWords("dns-search"),
+    options: readWords("dns-opts"),
   };
 }
 
 /** Returns the addresses that replace `host-gateway` in a container's extra hosts. */
-export function hostGatewayIpsOf(settings: Settings): readonly string[] {
+export function readHostGatewayIps(settings: Settings): readonly string[] {
   const single = settings.text("host-gateway-ip");
   const list = settings.list("host-gateway-ips");
   if (single !== null && list.length > 0) {
     throw failure("invalid", "host-gateway-ip and host-gateway-ips cannot be used together");
   }
   const addresses = (single === null ? list : [single]).map((address) =>
-    checkedAddress("host-gateway-ip", address),
+    validateAddress("host-gateway-ip", address),
   );
   if (new Set(addresses.map((address) => isIP(address))).size < addresses.length) {
     throw invalid("host-gateway-ip", list.join(","), "use at most one IPv4 and one IPv6 address");
@@ -135,13 +138,13 @@ export function hostGatewayIpsOf(settings: Settings): readonly string[] {
   return addresses;
 }
 
-function checkedAddress(key: string, text: string): string {
+function validateAddress(key: string, text: string): string {
   if (isIP(text) !== 0 && !text.includes("%")) return text;
   throw invalid(key, text, "use an IP address without a port or a zone");
 }
 
 /** Returns the default driver options of new bridge networks. They are checked now, so that `network create` does not fail later. */
-export function bridgeOptionsOf(settings: Settings): LocalNetworkSpec["driverOptions"] {
+export function readBridgeOptions(settings: Settings): LocalNetworkSpec["driverOptions"] {
   const key = "default-network-opts";
   const entries = settings.list(key).map((entry) => {
     const [, driver, name, value = ""] = /^([^=]+)=([^=]+)=(.*)$/.exec(entry) ?? [];

@@ -1,13 +1,15 @@
-/** Goal: the daemon reads its proxies as dockerd does and never prints their passwords. How: flags, files and environments as values. */
+/**
+ * Tests that the daemon reads its proxy settings as dockerd does and never prints their passwords.
+ */
 import { expect, test } from "vitest";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import { proxiesOf } from "./proxy-settings.ts";
+import { readProxies } from "./proxy-settings.ts";
 import { mergeSettings, readArguments, readSettingsFile } from "./settings.ts";
 
 function read(args: readonly string[], file: object, environment: Record<string, string> = {}) {
   const fromFile = readSettingsFile(Buffer.from(JSON.stringify(file)));
   const settings = mergeSettings(readArguments(args).values, fromFile);
-  return proxiesOf((key) => settings.text(key), environment);
+  return readProxies((key) => settings.text(key), environment);
 }
 
 test("flags and the proxies key override the environment, value by value", () => {
@@ -31,7 +33,7 @@ test.each([
     { proxies: { "http-proxy": "http://ana:sesame@b" } },
     "http-proxy: (from flag: http://xxxxx:xxxxx@a, from file: http://xxxxx:xxxxx@b)",
   ],
-])("%j with %j is refused without printing the password", (args, file, message) => {
+])("rejects %j with %j without printing the password", (args, file, message) => {
   expect(() => read(args, file)).toThrow(message);
   expect(() => read(args, file)).not.toThrow("sesame");
 });

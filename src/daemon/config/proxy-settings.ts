@@ -8,7 +8,10 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const proxyKeys: readonly string[] = ["http-proxy", "https-proxy", "no-proxy"];
 const proxySchemes: readonly string[] = ["http:", "https:", "socks5:"];
 
-/** Moves the members of the configuration file's `proxies` object to the top level, where the flags of the same names are. */
+/**
+ * Moves the members of the configuration file's `proxies` object to the top level, so that they
+ * match the flags of the same names.
+ */
 export function withFlatProxies(
   file: Readonly<Record<string, unknown>>,
 ): Readonly<Record<string, unknown>> {
@@ -29,12 +32,12 @@ export function withFlatProxies(
 }
 
 /** Each setting overrides the environment variable of the same name, as in dockerd. */
-export function proxiesOf(
+export function readProxies(
   setting: (key: string) => string | null,
   environment: Environment,
 ): Proxies {
   const variable = (name: string) => environment[name] || environment[name.toLowerCase()] || "";
-  const proxy = (key: string, name: string) => checkedProxy(key, setting(key)) ?? variable(name);
+  const proxy = (key: string, name: string) => validateProxy(key, setting(key)) ?? variable(name);
   return {
     httpProxy: proxy("http-proxy", "HTTP_PROXY"),
     httpsProxy: proxy("https-proxy", "HTTPS_PROXY"),
@@ -42,7 +45,7 @@ export function proxiesOf(
   };
 }
 
-function checkedProxy(key: string, proxy: string | null): string | null {
+function validateProxy(key: string, proxy: string | null): string | null {
   if (proxy === null) return null;
   const url = proxy.includes("://") ? proxy : `http://${proxy}`;
   if (URL.canParse(url) && proxySchemes.includes(new URL(url).protocol)) return proxy;

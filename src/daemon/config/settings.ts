@@ -1,4 +1,7 @@
-/** The daemon's settings by name: from its command line and from its JSON file, with dockerd's flags and keys. */
+/**
+ * Defines the daemon's settings and reads them from the command line and the JSON file, using
+ * dockerd's flag and key names.
+ */
 import { parseArgs } from "node:util";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
@@ -8,13 +11,13 @@ import { withFlatProxies } from "./proxy-settings.ts";
 
 type Kind = "text" | "list" | "switch" | "count" | "map" | "tree" | "size" | "pools" | "ulimits";
 interface Setting {
-  /** In the file. */
+  /** The key in the configuration file. */
   readonly key: string;
-  /** On the command line; differs where the flag is given once for each item. */
+  /** The flag name. It differs from the key for lists, whose flag is repeated for each item. */
   readonly flag: string;
   readonly short?: string;
   readonly kind: Kind;
-  /** Absent: `shoald --help` does not list the flag. */
+  /** If absent, `shoald --help` does not list the flag. */
   readonly help?: string;
 }
 
@@ -28,12 +31,12 @@ const settings: readonly Setting[] = [
   ),
   text("dashboard", "Serve the dashboard at ADDRESS:PORT (default: off)"),
   text("data-root", 'Root directory of persistent state (default "/var/lib/shoal")'),
-  { ...text("debug", "Log more"), short: "D", kind: "switch" },
+  { ...text("debug", "Enable debug logging"), short: "D", kind: "switch" },
   {
     key: "default-address-pools",
     flag: "default-address-pool",
     kind: "pools",
-    help: "Address pool of this node's own networks: base=CIDR,size=BITS",
+    help: "Address pool for node-local networks: base=CIDR,size=BITS",
   },
   text(
     "default-cgroupns-mode",
@@ -54,7 +57,7 @@ const settings: readonly Setting[] = [
     key: "default-ulimits",
     flag: "default-ulimit",
     kind: "ulimits",
-    help: "Limit of containers that name none: nofile=SOFT:HARD",
+    help: "Default ulimit for containers: nofile=SOFT:HARD",
   },
   list("dns", "dns", "DNS server for containers (default: the host's)"),
   list("dns-opts", "dns-opt", "Resolver option for containers (default: the host's)"),
@@ -62,12 +65,12 @@ const settings: readonly Setting[] = [
   text("exec-root", 'Root directory for run-time files (default "/run/shoal")'),
   text("fixed-cidr", "IPv4 range for containers on the default bridge network"),
   text("fixed-cidr-v6", "IPv6 subnet of the default bridge network"),
-  { ...text("group", 'Group that owns the unix socket (default "docker")'), short: "G" },
+  { ...text("group", 'Group that owns the Unix socket (default "docker")'), short: "G" },
   {
     ...list(
       "hosts",
       "host",
-      "Where to listen: unix://PATH, tcp://ADDRESS:PORT or fd://, the sockets from systemd (default unix:///run/shoal/shoal.sock)",
+      "API listen address: unix://PATH, tcp://ADDRESS:PORT, or fd:// for systemd sockets (default unix:///run/shoal/shoal.sock)",
     ),
     short: "H",
   },
@@ -88,7 +91,7 @@ const settings: readonly Setting[] = [
   list(
     "insecure-registries",
     "insecure-registry",
-    "Registry without checked TLS: HOST, HOST:PORT or CIDR",
+    "Registry to use without TLS verification: HOST, HOST:PORT or CIDR",
   ),
   list("join", "join", "Join the swarm of the manager at HOST[:PORT]; needs --join-token-file"),
   text("join-token-file", "File with the join token; it is removed after the join"),
@@ -101,12 +104,18 @@ const settings: readonly Setting[] = [
     "Add rules for containers to the host's iptables and firewalld (default true)",
   ),
   { ...text("ipv6", "Enable IPv6 on the default bridge network"), kind: "switch" },
-  list("labels", "label", "Set key=value labels of this engine"),
-  text("log-driver", 'Log driver of containers that name none (default "json-file")'),
+  list("labels", "label", "Set key=value labels on this engine"),
+  text("log-driver", 'Default log driver for containers (default "json-file")'),
   { ...text("log-level", 'debug, info, warn or error (default "info")'), short: "l" },
-  { key: "log-opts", flag: "log-opt", kind: "map", help: "Options of that log driver" },
-  { ...text("max-concurrent-downloads", "Layers pulled at once (default 3)"), kind: "count" },
-  { ...text("max-concurrent-uploads", "Layers pushed at once (default 5)"), kind: "count" },
+  { key: "log-opts", flag: "log-opt", kind: "map", help: "Options for the default log driver" },
+  {
+    ...text("max-concurrent-downloads", "Maximum concurrent layer downloads (default 3)"),
+    kind: "count",
+  },
+  {
+    ...text("max-concurrent-uploads", "Maximum concurrent layer uploads (default 5)"),
+    kind: "count",
+  },
   text("metrics-addr", "Serve Prometheus metrics at ADDRESS:PORT (default: off)"),
   { ...text("mtu", "MTU of the default bridge network (default 1500)"), kind: "count" },
   {
@@ -117,30 +126,36 @@ const settings: readonly Setting[] = [
   list(
     "node-generic-resources",
     "node-generic-resource",
-    "Resource that tasks may reserve: gpu=4, or gpu=NAME for each",
+    "Resource that tasks may reserve: gpu=4, or gpu=NAME for each named instance",
   ),
-  text("node-name", "Name of this node (default: the host's name)"),
+  text("node-name", "Name of this node (default: the hostname)"),
   { ...text("pidfile", "Path of the daemon's PID file"), short: "p" },
-  text("registry", "Serve a registry of images at ADDRESS:PORT (default: off)"),
-  text("registry-htpasswd", "File of its users, from htpasswd -B (default: everybody may push)"),
+  text("registry", "Serve an image registry at ADDRESS:PORT (default: off)"),
+  text("registry-htpasswd", "Registry users, created with htpasswd -B (default: anyone may push)"),
   {
-    ...text("registry-pull-through", "Fetch from Docker Hub what nobody pushed to it"),
+    ...text("registry-pull-through", "Fetch images that are not in the registry from Docker Hub"),
     kind: "switch",
   },
-  text("registry-tlscert", "Path to its TLS certificate (default: the node's own in the swarm)"),
-  text("registry-tlskey", "Path to its TLS key"),
-  list("registry-mirrors", "registry-mirror", "Mirror that is asked before Docker Hub"),
-  { ...text("shutdown-timeout", "Seconds that a stop may take (default 15)"), kind: "count" },
+  text(
+    "registry-tlscert",
+    "Path to the registry's TLS certificate (default: the node's swarm certificate)",
+  ),
+  text("registry-tlskey", "Path to the registry's TLS key"),
+  list("registry-mirrors", "registry-mirror", "Registry mirror to try before Docker Hub"),
   {
-    ...text("slowdown", "Least factor on heartbeats and timeouts between nodes (default 1)"),
+    ...text("shutdown-timeout", "Seconds to wait for a graceful shutdown (default 15)"),
     kind: "count",
   },
-  { ...text("tls", "Use TLS on tcp hosts (default true)"), kind: "switch" },
+  {
+    ...text("slowdown", "Minimum multiplier for heartbeats and timeouts between nodes (default 1)"),
+    kind: "count",
+  },
+  { ...text("tls", "Use TLS on TCP hosts (default true)"), kind: "switch" },
   text("tlscacert", "Trust client certificates signed by this CA"),
   text("tlscert", "Path to the TLS certificate"),
   text("tlskey", "Path to the TLS key"),
   {
-    ...text("tlsverify", "Verify clients' certificates (always, where TLS is used)"),
+    ...text("tlsverify", "Verify client certificates (always enabled with TLS)"),
     kind: "switch",
   },
 ];
@@ -160,7 +175,7 @@ export const settingKeys: readonly string[] = settings.map(({ key }) => key);
 
 type Value = string | number | boolean | readonly string[];
 
-/** The settings given, by the file's keys. */
+/** The settings that were specified, keyed by their configuration file key. */
 export class Settings {
   readonly #values: ReadonlyMap<string, Value>;
   constructor(values: ReadonlyMap<string, Value>) {
@@ -186,7 +201,10 @@ export class Settings {
     const value = this.#values.get(key);
     return typeof value === "number" ? value : null;
   }
-  /** Items of a list; of a map as `key=value`, of address pools as `base=CIDR,size=BITS`. */
+  /**
+   * Returns the items of a list. Map entries have the form `key=value`, and address pools
+   * `base=CIDR,size=BITS`.
+   */
   list(key: string): readonly string[] {
     const value = this.#values.get(key);
     return typeof value === "object" ? value : [];
@@ -201,9 +219,9 @@ export interface Arguments {
   readonly version: boolean;
 }
 
-/** Reads the command line. Throws ShoalError("invalid") naming the flag. */
+/** Parses the command line. Throws ShoalError("invalid") with the name of an invalid flag. */
 export function readArguments(args: readonly string[]): Arguments {
-  const own = {
+  const commandOptions = {
     "config-file": { type: "string" },
     help: { type: "boolean" },
     "host-shutdown": { type: "boolean" },
@@ -215,7 +233,7 @@ export function readArguments(args: readonly string[]): Arguments {
     strict: false,
     tokens: true,
     options: {
-      ...own,
+      ...commandOptions,
       ...Object.fromEntries(
         settings.map(({ flag, kind, short }) => [
           flag,
@@ -229,23 +247,23 @@ export function readArguments(args: readonly string[]): Arguments {
   });
   const values = new Map<string, Value>();
   let configFile: string | null = null;
-  const asked = new Set<string>();
+  const enabledOptions = new Set<string>();
   for (const parsed of tokens) {
     if (parsed.kind === "option-terminator") continue;
     if (parsed.kind === "positional") {
       throw usageError(`shoald takes no arguments: "${parsed.value}"`);
     }
-    // In `-H=ADDRESS`, parseArgs takes the equals sign for a part of the value.
+    // In `-H=ADDRESS`, parseArgs treats the equals sign as part of the value.
     const isShortInline = parsed.inlineValue === true && !parsed.rawName.startsWith("--");
     const token = isShortInline ? { ...parsed, value: parsed.value.replace(/^=/, "") } : parsed;
     const setting = settings.find(({ flag }) => flag === token.name);
-    if (setting === undefined && !(token.name in own)) {
+    if (setting === undefined && !(token.name in commandOptions)) {
       throw usageError(`unknown flag: ${token.rawName}`);
     }
     if (setting?.kind === "switch") {
-      values.set(setting.key, booleanOf(token.rawName, token.value ?? "true"));
+      values.set(setting.key, parseBooleanFlag(token.rawName, token.value ?? "true"));
     } else if (setting === undefined && token.name !== "config-file") {
-      if (booleanOf(token.rawName, token.value ?? "true")) asked.add(token.name);
+      if (parseBooleanFlag(token.rawName, token.value ?? "true")) enabledOptions.add(token.name);
     } else if (token.value === undefined) {
       throw usageError(`flag needs an argument: ${token.rawName}`);
     } else if (setting === undefined) {
@@ -258,26 +276,29 @@ export function readArguments(args: readonly string[]): Arguments {
       }
       values.set(setting.key, Number(token.value));
     } else {
-      const before = values.get(setting.key);
-      values.set(setting.key, [...(typeof before === "object" ? before : []), token.value]);
+      const previous = values.get(setting.key);
+      values.set(setting.key, [...(typeof previous === "object" ? previous : []), token.value]);
     }
   }
   refuseUnsupported(values, "flags");
   return {
     values,
     configFile,
-    help: asked.has("help"),
-    hostShutdown: asked.has("host-shutdown"),
-    version: asked.has("version"),
+    help: enabledOptions.has("help"),
+    hostShutdown: enabledOptions.has("host-shutdown"),
+    version: enabledOptions.has("version"),
   };
 }
 
-/** Reads the file's bytes. Throws ShoalError("invalid") naming the line, the key or the type that is wrong. */
+/**
+ * Parses the configuration file. Throws ShoalError("invalid") with the line, key or type that is
+ * invalid.
+ */
 export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> {
   const values = new Map<string, Value>();
   const file = parseJsonText(bytes);
   if (file === undefined) return values;
-  if (!isObject(file)) throw failure("invalid", 'it must hold an object: {"KEY": VALUE}');
+  if (!isObject(file)) throw failure("invalid", 'it must contain an object: {"KEY": VALUE}');
   const content = withFlatProxies(file);
   const entries = Object.entries(content);
   const unknown = entries.filter(([key]) => !settings.some((setting) => setting.key === key));
@@ -289,11 +310,11 @@ export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> 
   }
   for (const { key, kind } of settings) {
     if (!Object.hasOwn(content, key) || content[key] === null) continue;
-    const value = flagValueOf(kind, content[key]);
+    const value = toFlagValue(kind, content[key]);
     if (value === null) {
       throw failure(
         "invalid",
-        `${key} must be ${forms[kind]}, not ${JSON.stringify(content[key])}`,
+        `${key} must be ${expectedFormats[kind]}, not ${JSON.stringify(content[key])}`,
       );
     }
     values.set(key, value);
@@ -302,17 +323,21 @@ export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> 
   return values;
 }
 
-/** Both together. A setting that is in both is refused in dockerd's words: which one counts would be a guess. */
+/**
+ * Merges flags and file settings. A setting that appears in both is ambiguous and is rejected with
+ * dockerd's message.
+ */
 export function mergeSettings(
   flags: ReadonlyMap<string, Value>,
   file: ReadonlyMap<string, Value>,
 ): Settings {
-  const shown = (value: Value | undefined) =>
+  const formatValue = (value: Value | undefined) =>
     typeof value === "object" ? `[${value.join(" ")}]` : maskCredentials(String(value));
   const conflicts = [...flags.keys()]
     .filter((key) => file.has(key))
     .map(
-      (key) => `${key}: (from flag: ${shown(flags.get(key))}, from file: ${shown(file.get(key))})`,
+      (key) =>
+        `${key}: (from flag: ${formatValue(flags.get(key))}, from file: ${formatValue(file.get(key))})`,
     );
   if (conflicts.length > 0) {
     throw failure(
@@ -323,20 +348,23 @@ export function mergeSettings(
   return new Settings(new Map([...file, ...flags]));
 }
 
-const forms: Readonly<Record<Kind, string>> = {
-  text: "a text",
-  list: 'a list of texts: ["…"]',
+const expectedFormats: Readonly<Record<Kind, string>> = {
+  text: "a string",
+  list: 'a list of strings: ["…"]',
   switch: "true or false",
-  count: "a whole number from 0",
-  map: 'an object of texts: {"NAME": "VALUE"}',
+  count: "a non-negative integer",
+  map: 'an object of strings: {"NAME": "VALUE"}',
   tree: "an object",
   size: 'a size such as "64M"',
   pools: 'a list of pools: [{"base": "CIDR", "size": BITS}]',
   ulimits: 'an object of limits: {"NAME": {"Name": "NAME", "Soft": NUMBER, "Hard": NUMBER}}',
 };
 
-/** The value as the flags would have given it; null for another type. */
-function flagValueOf(kind: Kind, value: unknown): Value | null {
+/**
+ * Converts a JSON value to the form that the equivalent flag produces. Returns null if it has the
+ * wrong type.
+ */
+function toFlagValue(kind: Kind, value: unknown): Value | null {
   switch (kind) {
     case "text":
       return typeof value === "string" ? value : null;
@@ -350,13 +378,13 @@ function flagValueOf(kind: Kind, value: unknown): Value | null {
       if (!isObject(value)) return null;
       const entries = Object.entries(value);
       // Sizes and counts are often written without quotes.
-      const plain = entries.every(([, item]) =>
+      const hasOnlyScalars = entries.every(([, item]) =>
         ["string", "number", "boolean"].includes(typeof item),
       );
-      return plain ? entries.map(([name, item]) => `${name}=${String(item)}`) : null;
+      return hasOnlyScalars ? entries.map(([name, item]) => `${name}=${String(item)}`) : null;
     }
     case "tree":
-      return isObject(value) ? entriesOf(value) : null;
+      return isObject(value) ? flattenEntries(value) : null;
     case "size":
       return typeof value === "string" || typeof value === "number" ? String(value) : null;
     case "pools":
@@ -380,16 +408,16 @@ function flagValueOf(kind: Kind, value: unknown): Value | null {
   }
 }
 
-/** Flattens nested objects to `NAME=NAME=VALUE` entries, the form that dockerd's flags have. */
-function entriesOf(tree: Readonly<Record<string, unknown>>): readonly string[] {
+/** Flattens nested objects to `NAME=NAME=VALUE` entries, as used by dockerd's flags. */
+function flattenEntries(tree: Readonly<Record<string, unknown>>): readonly string[] {
   return Object.entries(tree).flatMap(([name, item]) =>
     isObject(item)
-      ? entriesOf(item).map((entry) => `${name}=${entry}`)
+      ? flattenEntries(item).map((entry) => `${name}=${entry}`)
       : `${name}=${typeof item === "string" ? item : JSON.stringify(item)}`,
   );
 }
 
-function booleanOf(flag: string, value: string): boolean {
+function parseBooleanFlag(flag: string, value: string): boolean {
   if (["1", "t", "T", "true", "TRUE", "True"].includes(value)) return true;
   if (["0", "f", "F", "false", "FALSE", "False"].includes(value)) return false;
   throw usageError(`invalid argument "${value}" for ${flag}: true or false`);
@@ -403,7 +431,7 @@ function usageError(text: string): ShoalError {
   return failure("invalid", `${text}\nSee 'shoald --help'.`);
 }
 
-const words: Readonly<Record<Kind, string>> = {
+const typeNames: Readonly<Record<Kind, string>> = {
   text: "string",
   list: "list",
   switch: "",
@@ -415,30 +443,30 @@ const words: Readonly<Record<Kind, string>> = {
   ulimits: "ulimit",
 };
 
-/** Every flag with what it means, in the order of their names. */
+/** Returns the help text for all flags, sorted by name. */
 export function flagHelp(): string {
   const lines = [
     ...settings.flatMap(({ flag, short, kind, help }) =>
-      help === undefined ? [] : { flag, short, word: words[kind], help },
+      help === undefined ? [] : { flag, short, word: typeNames[kind], help },
     ),
     {
       flag: "config-file",
       short: undefined,
       word: "string",
-      help: 'File of settings, with the keys of dockerd\'s (default "/etc/shoal/daemon.json")',
+      help: 'Configuration file with the same keys as dockerd (default "/etc/shoal/daemon.json")',
     },
     { flag: "help", short: undefined, word: "", help: "Print usage" },
     {
       flag: "host-shutdown",
       short: undefined,
       word: "",
-      help: "Hand this node's tasks over, stop all containers and quit; run it before the host shuts down",
+      help: "Move this node's tasks to other nodes, stop all containers and quit; run it before the host shuts down",
     },
     { flag: "version", short: "v", word: "", help: "Print the version and quit" },
   ].sort((a, b) => (a.flag < b.flag ? -1 : 1));
   return lines
-    .map(({ flag, short, word, help }) => {
-      const name = `${short === undefined ? "    " : `-${short}, `}--${flag} ${word}`.trimEnd();
+    .map(({ flag, short, word: typeName, help }) => {
+      const name = `${short === undefined ? "    " : `-${short}, `}--${flag} ${typeName}`.trimEnd();
       return `  ${name.padEnd(38)} ${help}`;
     })
     .join("\n");
