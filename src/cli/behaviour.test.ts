@@ -9,7 +9,7 @@ import { afterEach, expect, it, onTestFinished } from "vitest";
 import { noProxy } from "./commands/machine-connect.ts";
 import { resolveEndpoint } from "./host.ts";
 import { shoalVersion } from "./shoal-version.ts";
-import { FixtureEngine, runWords } from "./testing/fixture-engine.ts";
+import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
 import { leaderNode, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
 
 let engine: FixtureEngine | null = null;
@@ -168,11 +168,11 @@ it("load sends the archive, prints the loaded images, and fails on an error in t
       return { raw: Buffer.from(answer), type: "application/json" };
     },
   });
-  const loaded = await runWords(["load"], { DOCKER_HOST: engine.host }, "tar bytes");
+  const loaded = await runCli(["load"], { DOCKER_HOST: engine.host }, "tar bytes");
   expect(loaded).toEqual({ code: 0, out: "Loaded image: a:1\n", err: "" });
   expect(sent).toBe("tar bytes");
   answer = '{"errorDetail":{"message":"archive/tar: invalid tar header"},"error":"x"}';
-  const broken = await runWords(["load"], { DOCKER_HOST: engine.host }, "x");
+  const broken = await runCli(["load"], { DOCKER_HOST: engine.host }, "x");
   expect(broken).toEqual({ code: 1, out: "", err: "archive/tar: invalid tar header\n" });
   const absent = await engine.run("load", "-i", "/no/such.tar");
   expect(absent.err).toBe("open /no/such.tar: no such file or directory\n");
@@ -180,7 +180,7 @@ it("load sends the archive, prints the loaded images, and fails on an error in t
 
 it("import sends its changes and prints the image ID", async () => {
   engine = await FixtureEngine.open({ "POST /images/create": { json: { status: "sha256:1" } } });
-  const ran = await runWords(
+  const ran = await runCli(
     ["import", "-c", "CMD a", "-c", "ENV b=c", "-", "web:1"],
     { DOCKER_HOST: engine.host },
     "tar",
@@ -192,7 +192,7 @@ it("import sends its changes and prints the image ID", async () => {
 });
 
 it("reports an unreachable daemon, a non-JSON error and an outdated daemon", async () => {
-  const absent = await runWords(["node", "ls"], { SHOAL_HOST: "unix:///no/such.sock" });
+  const absent = await runCli(["node", "ls"], { SHOAL_HOST: "unix:///no/such.sock" });
   expect(absent).toEqual({
     code: 1,
     out: "",
@@ -239,11 +239,11 @@ it("help and version are printed, and exit with 0", async () => {
     ["service", "create", "--help"],
     ["machine", "cluster", "create", "--help"],
   ]) {
-    const ran = await runWords(words, {});
+    const ran = await runCli(words, {});
     expect({ words, code: ran.code, err: ran.err }).toEqual({ words, code: 0, err: "" });
     expect(ran.out).toMatch(/^Usage: {2}shoal/);
   }
-  expect((await runWords(["--version"], {})).out).toBe(`Shoal version ${shoalVersion}\n`);
+  expect((await runCli(["--version"], {})).out).toBe(`Shoal version ${shoalVersion}\n`);
   const file = join(import.meta.dirname, "../../package.json");
   expect((JSON.parse(readFileSync(file, "utf8")) as { version: string }).version).toBe(
     shoalVersion,
@@ -254,22 +254,22 @@ it("machine commands report what is missing", async () => {
   const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
   const env = { MACHINE_STORAGE_PATH: storage };
-  expect((await runWords(["machine", "ip"], env)).err).toBe(
+  expect((await runCli(["machine", "ip"], env)).err).toBe(
     'Error: No machine name(s) specified and no "default" machine exists\n',
   );
-  expect(await runWords(["machine", "status", "m1"], env)).toEqual({
+  expect(await runCli(["machine", "status", "m1"], env)).toEqual({
     code: 1,
     out: "",
     err: 'Docker machine "m1" does not exist. Use "shoal machine ls" to list machines. Use "shoal machine create" to add a new one.\n',
   });
-  expect((await runWords(["machine", "create", "a b"], env)).err).toContain("invalid machine name");
-  expect((await runWords(["machine", "create", "-d", "vbox", "a"], env)).err).toContain(
+  expect((await runCli(["machine", "create", "a b"], env)).err).toContain("invalid machine name");
+  expect((await runCli(["machine", "create", "-d", "vbox", "a"], env)).err).toContain(
     "known are netns",
   );
-  expect((await runWords(["machine", "ls"], env)).out).toBe(
+  expect((await runCli(["machine", "ls"], env)).out).toBe(
     "NAME      ACTIVE    DRIVER    STATE     URL       SWARM     DOCKER    ERRORS\n",
   );
-  expect((await runWords(["machine", "cluster", "rm", "-y", "x"], env)).err).toBe(
+  expect((await runCli(["machine", "cluster", "rm", "-y", "x"], env)).err).toBe(
     'cluster "x" does not exist\n',
   );
 });
@@ -283,16 +283,16 @@ it("machine commands accept docker-machine's filters, and its global flags befor
     ["-s", storage, "ls", "-q"],
     ["--storage-path", storage, "-D", "--native-ssh", "cluster", "ls", "-q"],
   ]) {
-    expect(await runWords(["machine", ...words], env)).toEqual({ code: 0, out: "", err: "" });
+    expect(await runCli(["machine", ...words], env)).toEqual({ code: 0, out: "", err: "" });
   }
-  expect((await runWords(["machine", "-s", storage, "env", "-u"], {})).out).toContain(
+  expect((await runCli(["machine", "-s", storage, "env", "-u"], {})).out).toContain(
     `eval $(shoal machine env --storage-path ${storage} -u)`,
   );
   for (const [filter, err] of [
     ["foo=bar", "Unsupported filter key 'foo'\n"],
     ["name=[", /^filter name=\[: .*/],
   ] as const) {
-    const ran = await runWords(["machine", "-s", storage, "ls", "--filter", filter], {});
+    const ran = await runCli(["machine", "-s", storage, "ls", "--filter", filter], {});
     expect(ran).toMatchObject({ code: 1, err: expect.stringMatching(err) });
   }
 });
@@ -300,7 +300,7 @@ it("machine commands accept docker-machine's filters, and its global flags befor
 it("refuses a removal that is not confirmed", async () => {
   const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
-  expect((await runWords(["machine", "-s", storage, "rm", "a"], {})).code).toBe(1);
+  expect((await runCli(["machine", "-s", storage, "rm", "a"], {})).code).toBe(1);
 });
 
 it("adds the machine's address to NO_PROXY only once", () => {

@@ -11,7 +11,7 @@ vi.setConfig({ testTimeout: 20_000 });
 
 import { nodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { lockLog, makeLog } from "../membership/testing/raft-fixture.ts";
-import { runWords } from "./testing/fixture-engine.ts";
+import { runCli } from "./testing/fixture-engine.ts";
 
 /** The data root of a manager whose log holds five entries. */
 let root = "";
@@ -25,7 +25,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(root, { recursive: true, force: true }));
 
-const raft = (...words: string[]): ReturnType<typeof runWords> => runWords(["raft", ...words], {});
+const raft = (...words: string[]): ReturnType<typeof runCli> => runCli(["raft", ...words], {});
 
 test("check summarizes an intact log and exits 0, given a data root or a directory, and also as JSON", async () => {
   const ran = await raft("check", root);
@@ -82,7 +82,7 @@ test("with corruption before the tail, both commands report the file, offset and
   await writeFile(segment, bytes);
   const checked = await raft("check", root);
   expect(checked.code).toBe(1);
-  expect(checked.out).toContain("a manager would not start from this");
+  expect(checked.out).toContain("a manager cannot start from this log");
   const repaired = await raft("repair", "--yes", root);
   expect(repaired.code).toBe(1);
   expect(repaired.err).toMatch(

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Flags } from "./flag.ts";
 import { createSpec } from "./service-spec.ts";
 import { updateSpec } from "./service-update.ts";
-import { type Asked, FixtureEngine, type Routes } from "./testing/fixture-engine.ts";
+import { FixtureEngine, type RecordedRequest, type Routes } from "./testing/fixture-engine.ts";
 import { leaderNode, networkId, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
 
 const routes: Routes = {
@@ -284,7 +284,7 @@ it("rejects an unsupported option and names it before sending any request", asyn
   expect(engine.asked).toEqual([]);
 });
 
-function writes(asked: readonly Asked[]): Asked[] {
+function writes(asked: readonly RecordedRequest[]): RecordedRequest[] {
   return asked
     .filter(({ method }) => method !== "GET" && method !== "HEAD")
     .map(({ method, path, body: sent }) => ({

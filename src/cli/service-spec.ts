@@ -1,4 +1,7 @@
-/** From flags to the JSON of `POST /services/create`, field by field as docker's command sends it. */
+/**
+ * Converts flags to the body of `POST /services/create`, with the same fields that the Docker CLI
+ * sends.
+ */
 import { failure } from "../lib/errors.ts";
 import type {
   ContainerSpecJson,
@@ -22,17 +25,17 @@ import {
 import { labelMap, nanoCpus, shellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
 
-/** Facts that a spec needs beside its flags. */
+/** The inputs for a spec that do not come directly from flags. */
 export interface SpecContext {
-  /** Networks by what the user called them, as ids, in the order given. */
+  /** The --network values, resolved to network IDs. */
   readonly networks: NonNullable<TaskTemplateJson["Networks"]>;
-  /** Variables of --env-file, before those of --env. */
+  /** The variables from --env-file, which --env overrides. */
   readonly fileEnv: readonly string[];
-  /** Of the caller, for `--env NAME` without a value. */
+  /** The caller's environment, which supplies the value for `--env NAME`. */
   readonly env: Readonly<Record<string, string | undefined>>;
 }
 
-/** The spec of a new service. Throws `invalid` with docker's words. */
+/** Builds the spec of a new service. Throws `invalid` with Docker's error messages. */
 export function createSpec(
   image: string,
   args: readonly string[],
@@ -76,14 +79,16 @@ export function createSpec(
   return spec;
 }
 
-/** Restart policy with what the flags change; undefined when neither they nor `before` say anything. */
+/**
+ * Applies the --restart-* flags to the current policy. Returns `current` if none of them is set.
+ */
 export function restartPolicy(
   flags: Flags,
-  before: TaskTemplateJson["RestartPolicy"],
+  current: TaskTemplateJson["RestartPolicy"],
 ): TaskTemplateJson["RestartPolicy"] {
   const names = ["restart-condition", "restart-delay", "restart-max-attempts", "restart-window"];
-  if (!names.some((name) => flags.has(name))) return before;
-  const policy = { ...(before ?? { Condition: "any", Delay: 5e9, MaxAttempts: 0 }) };
+  if (!names.some((name) => flags.has(name))) return current;
+  const policy = { ...(current ?? { Condition: "any", Delay: 5e9, MaxAttempts: 0 }) };
   const condition = flags.text("restart-condition");
   if (condition !== null) policy.Condition = condition;
   const delay = flags.ns("restart-delay");
@@ -95,11 +100,14 @@ export function restartPolicy(
   return policy;
 }
 
-/** Update or rollback settings with what the flags change; undefined when neither they nor `before` say anything. */
+/**
+ * Applies the --update-* or --rollback-* flags to the current settings. Returns `current` if none
+ * of them is set.
+ */
 export function updateConfig(
   flags: Flags,
   kind: "update" | "rollback",
-  before: UpdateConfigJson | undefined,
+  current: UpdateConfigJson | undefined,
 ): UpdateConfigJson | undefined {
   const fields = [
     "parallelism",
@@ -109,9 +117,9 @@ export function updateConfig(
     "max-failure-ratio",
     "order",
   ];
-  if (!fields.some((name) => flags.has(`${kind}-${name}`))) return before;
+  if (!fields.some((name) => flags.has(`${kind}-${name}`))) return current;
   const config: UpdateConfigJson = {
-    ...(before ?? {
+    ...(current ?? {
       Parallelism: 1,
       FailureAction: "pause",
       Monitor: 5e9,
@@ -135,31 +143,35 @@ export function updateConfig(
   return config;
 }
 
-/** The health check that flags ask for; undefined when they say nothing. Throws `invalid` when they contradict each other. */
+/**
+ * Applies the health check flags to the current health check. Throws `invalid` if the flags
+ * conflict.
+ */
 export function healthcheck(
   flags: Flags,
-  before: ContainerSpecJson["Healthcheck"],
+  current: ContainerSpecJson["Healthcheck"],
 ): ContainerSpecJson["Healthcheck"] {
   const names = ["cmd", "interval", "retries", "start-interval", "start-period", "timeout"].map(
     (n) => `health-${n}`,
   );
-  const isAsked = names.some((name) => flags.has(name));
+  const hasHealthFlags = names.some((name) => flags.has(name));
   if (flags.on("no-healthcheck")) {
-    if (isAsked) throw failure("invalid", "--no-healthcheck conflicts with --health-* options");
+    if (hasHealthFlags)
+      throw failure("invalid", "--no-healthcheck conflicts with --health-* options");
     return { Test: ["NONE"] };
   }
-  if (!isAsked) return before;
-  const check: NonNullable<ContainerSpecJson["Healthcheck"]> = { ...before };
+  if (!hasHealthFlags) return current;
+  const check: NonNullable<ContainerSpecJson["Healthcheck"]> = { ...current };
   if (check.Test?.[0] === "NONE") delete check.Test;
   const command = flags.text("health-cmd");
   if (command !== null) check.Test = command === "" ? [] : ["CMD-SHELL", command];
-  const times = {
+  const durationFields = {
     "health-interval": "Interval",
     "health-timeout": "Timeout",
     "health-start-period": "StartPeriod",
     "health-start-interval": "StartInterval",
   } as const;
-  for (const [name, field] of Object.entries(times)) {
+  for (const [name, field] of Object.entries(durationFields)) {
     const ns = flags.ns(name);
     if (ns !== null) check[field] = ns;
   }
@@ -168,7 +180,7 @@ export function healthcheck(
   return check;
 }
 
-/** Log driver that flags ask for; undefined when they do not. */
+/** Returns the log driver settings, or undefined if --log-driver is not set. */
 export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
   const name = flags.text("log-driver");
   if (name === null || name === "") return undefined;
@@ -176,23 +188,26 @@ export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
   return { Name: name, ...(options.length > 0 ? { Options: labelMap(options) } : {}) };
 }
 
-/** The value of a processor flag in nano-CPUs; 0 when not given. */
+/** Returns the value of a CPU flag in nano-CPUs, or 0 if it is not set. */
 export function cpus(flags: Flags, name: string): number {
   const text = flags.text(name);
   return text === null ? 0 : nanoCpus(text);
 }
 
-/** Variables as docker reads them: `NAME` alone takes the caller's value, or is left away. Later ones win. */
+/**
+ * Resolves environment variables like Docker. A bare `NAME` takes the caller's value, or is omitted
+ * if the caller has none. Later entries override earlier ones.
+ */
 export function environment(
   entries: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
 ): string[] {
   const values = new Map<string, string>();
   for (const entry of entries) {
-    const at = entry.indexOf("=");
-    const name = at < 0 ? entry : entry.slice(0, at);
+    const separatorIndex = entry.indexOf("=");
+    const name = separatorIndex < 0 ? entry : entry.slice(0, separatorIndex);
     if (name === "") throw failure("invalid", `invalid environment variable: ${entry}`);
-    const value = at < 0 ? env[name] : entry.slice(at + 1);
+    const value = separatorIndex < 0 ? env[name] : entry.slice(separatorIndex + 1);
     if (value !== undefined) values.set(name, `${name}=${value}`);
   }
   return [...values.values()];

@@ -1,4 +1,4 @@
-/** `service update`: what the flags change in the spec that the daemon has. */
+/** Applies the flags of `service update` to a service's current spec. */
 import { failure } from "../lib/errors.ts";
 import type {
   ContainerSpecJson,
@@ -26,24 +26,28 @@ import {
   updateConfig,
 } from "./service-spec.ts";
 
-/** Objects that the flags name and only the daemon knows. */
+/** The inputs for an update that the caller must resolve first, such as network IDs. */
 export interface UpdateContext {
-  /** Networks of --network-add, as ids. */
+  /** The --network-add values, resolved to network IDs. */
   readonly networksAdded: NonNullable<TaskTemplateJson["Networks"]>;
-  /** Ids (and names) of --network-rm. */
+  /** The --network-rm values, resolved to network IDs. */
   readonly networksRemoved: ReadonlySet<string>;
   readonly env: Readonly<Record<string, string | undefined>>;
 }
 
-/** A copy of `before` with the changes. Throws `invalid` when they do not fit it. */
+/**
+ * Returns a copy of `current` with the flags applied. Throws `invalid` if a flag conflicts with the
+ * spec.
+ */
 export function updateSpec(
-  before: ServiceSpecJson,
+  current: ServiceSpecJson,
   flags: Flags,
   context: UpdateContext,
 ): ServiceSpecJson {
-  const spec = structuredClone(before);
+  const spec = structuredClone(current);
   const task = spec.TaskTemplate;
-  // Networks in the older place would come back when the last one is removed.
+  // Move networks out of the deprecated Spec.Networks field, or they would reappear when the last
+  // task network is removed.
   if (spec.Networks?.length) {
     task.Networks ??= spec.Networks;
     delete spec.Networks;
@@ -51,11 +55,11 @@ export function updateSpec(
   const container = task.ContainerSpec ?? {};
   task.ContainerSpec = container;
 
-  changeContainer(container, flags, context);
-  changeLists(container, flags);
-  changeTask(task, flags, context);
+  updateContainer(container, flags, context);
+  updateLists(container, flags);
+  updateTask(task, flags, context);
 
-  const labels = changedMap(spec.Labels ?? {}, flags, "label");
+  const labels = applyMapFlags(spec.Labels ?? {}, flags, "label");
   spec.Labels = labels;
   const update = updateConfig(flags, "update", spec.UpdateConfig);
   if (update !== undefined) spec.UpdateConfig = update;
@@ -72,13 +76,13 @@ export function updateSpec(
   }
   const endpointMode = flags.text("endpoint-mode");
   if (endpointMode !== null) spec.EndpointSpec = { ...spec.EndpointSpec, Mode: endpointMode };
-  changePorts(spec, flags);
+  updatePorts(spec, flags);
   if (flags.on("force")) task.ForceUpdate += 1;
   return spec;
 }
 
-function changeContainer(container: ContainerSpecJson, flags: Flags, context: UpdateContext): void {
-  const texts = {
+function updateContainer(container: ContainerSpecJson, flags: Flags, context: UpdateContext): void {
+  const stringFields = {
     image: "Image",
     hostname: "Hostname",
     workdir: "Dir",
@@ -86,7 +90,7 @@ function changeContainer(container: ContainerSpecJson, flags: Flags, context: Up
     "stop-signal": "StopSignal",
     isolation: "Isolation",
   } as const;
-  for (const [flag, field] of Object.entries(texts)) {
+  for (const [flag, field] of Object.entries(stringFields)) {
     const text = flags.text(flag);
     if (text !== null) container[field] = flag === "image" ? taggedImage(text) : text;
   }
@@ -115,22 +119,22 @@ function changeContainer(container: ContainerSpecJson, flags: Flags, context: Up
     ["sysctl", "Sysctls"],
   ] as const) {
     if (!flags.has(`${flag}-add`) && !flags.has(`${flag}-rm`)) continue;
-    container[field] = changedMap(container[field] ?? {}, flags, flag);
+    container[field] = applyMapFlags(container[field] ?? {}, flags, flag);
   }
 }
 
-function changeLists(container: ContainerSpecJson, flags: Flags): void {
+function updateLists(container: ContainerSpecJson, flags: Flags): void {
   const change = (
     field: "Groups" | "Hosts",
     flag: string,
-    read: (text: string) => string,
-    removes: (entry: string, text: string) => boolean,
+    parse: (text: string) => string,
+    matches: (entry: string, text: string) => boolean,
   ): void => {
-    const added = flags.list(`${flag}-add`).map(read);
+    const added = flags.list(`${flag}-add`).map(parse);
     const removed = flags.list(`${flag}-rm`);
     if (added.length === 0 && removed.length === 0) return;
     const kept = (container[field] ?? []).filter(
-      (entry) => !removed.some((text) => removes(entry, text)),
+      (entry) => !removed.some((text) => matches(entry, text)),
     );
     setOrDelete(container, field, [...new Set([...kept, ...added])]);
   };
@@ -142,9 +146,11 @@ function changeLists(container: ContainerSpecJson, flags: Flags): void {
   );
   change("Hosts", "host", hostLine, (entry, text) => {
     const [address = "", ...names] = entry.split(/\s+/);
-    const at = text.indexOf(":");
-    const name = at < 0 ? text : text.slice(0, at);
-    return names.includes(name) && (at < 0 || text.slice(at + 1) === address);
+    const separatorIndex = text.indexOf(":");
+    const name = separatorIndex < 0 ? text : text.slice(0, separatorIndex);
+    return (
+      names.includes(name) && (separatorIndex < 0 || text.slice(separatorIndex + 1) === address)
+    );
   });
 
   const dns = { ...container.DNSConfig };
@@ -183,7 +189,7 @@ function changeLists(container: ContainerSpecJson, flags: Flags): void {
   }
   const [add, drop] = [capabilities(flags.list("cap-add")), capabilities(flags.list("cap-drop"))];
   if (add.length > 0 || drop.length > 0) {
-    // Adding what was dropped takes it back, and the other way round.
+    // Adding a capability removes it from the drop list, and vice versa.
     const added = new Set([
       ...(container.CapabilityAdd ?? []).filter((name) => !drop.includes(name)),
       ...add,
@@ -197,7 +203,7 @@ function changeLists(container: ContainerSpecJson, flags: Flags): void {
   }
 }
 
-function changeTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext): void {
+function updateTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext): void {
   const limits = { ...task.Resources?.Limits };
   const reservations = { ...task.Resources?.Reservations };
   if (flags.has("limit-cpu")) limits.NanoCPUs = cpus(flags, "limit-cpu");
@@ -251,7 +257,7 @@ function changeTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext
   }
 }
 
-function changePorts(spec: ServiceSpecJson, flags: Flags): void {
+function updatePorts(spec: ServiceSpecJson, flags: Flags): void {
   const added = flags.list("publish-add").flatMap(parsePort).map(portJson);
   const removed = flags
     .list("publish-rm")
@@ -267,17 +273,17 @@ function changePorts(spec: ServiceSpecJson, flags: Flags): void {
   setOrDelete(spec.EndpointSpec, "Ports", [...kept, ...added]);
 }
 
-function changedMap(
-  before: Readonly<Record<string, string>>,
+function applyMapFlags(
+  current: Readonly<Record<string, string>>,
   flags: Flags,
   flag: string,
 ): Record<string, string> {
   const removed = new Set(flags.list(`${flag}-rm`));
-  const kept = Object.entries(before).filter(([key]) => !removed.has(key));
+  const kept = Object.entries(current).filter(([key]) => !removed.has(key));
   return { ...Object.fromEntries(kept), ...labelMap(flags.list(`${flag}-add`)) };
 }
 
-/** An empty list is left away, as Go's omitempty does. */
+/** Sets a field, or deletes it if the value is an empty list, like Go's omitempty. */
 function setOrDelete<T extends object, K extends keyof T>(target: T, key: K, value: T[K]): void {
   if (Array.isArray(value) && value.length === 0) delete target[key];
   else target[key] = value;

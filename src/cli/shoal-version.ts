@@ -1,2 +1,2 @@
-/** The version of this program; package.json has the same (a test compares them). */
+/** The Shoal version. A test checks that it matches package.json. */
 export const shoalVersion = "0.1.0";

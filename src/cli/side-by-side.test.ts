@@ -1,6 +1,6 @@
 /**
- * Goal: what docker's users see is what they know. Method: the real docker command (28.2.2 here) and ours ask the same
- * fixture engine the same things, and their outputs and exit codes are compared as they are.
+ * Checks that output matches the Docker CLI. The real Docker CLI (28.2.2) and Shoal's CLI run the
+ * same commands against the same fixture engine, and their output and exit codes are compared.
  */
 import { execFile, execFileSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
@@ -88,16 +88,16 @@ afterAll(async () => {
   await engine.close();
 });
 
-describe.skipIf(!hasDocker)("beside docker 28 (skipped where it is not on PATH)", () => {
+describe.skipIf(!hasDocker)("compared with Docker CLI 28 (skipped if it is not on PATH)", () => {
   it.for(cases)("%s", async (text) => {
-    // An underscore inside a template stands for its space.
+    // In these command lines, an underscore inside a template represents a space.
     const words = text
       .split(" ")
       .map((word) => (word.includes("{{") ? word.replaceAll("_", " ") : word));
     const theirs = await docker(words);
     const ours = await engine.run(...words);
-    // The names of one image come out of a map in docker: in any order.
-    // "Pending 30 seconds ago": a second may pass between the two.
+    // Normalize the output. Docker prints an image's names in random order, and relative times can
+    // differ by a second between the two runs.
     const inOrder = (out: string) =>
       (words[0] ?? "").startsWith("image")
         ? out.split("\n").sort()
@@ -109,7 +109,7 @@ describe.skipIf(!hasDocker)("beside docker 28 (skipped where it is not on PATH)"
   });
 });
 
-/** Our own name stands where docker's does. */
+/** Replaces Shoal's program name with Docker's, so that the outputs can be compared. */
 function asDocker(text: string): string {
   return text
     .replaceAll("'shoal ", "'docker ")

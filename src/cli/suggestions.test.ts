@@ -1,4 +1,7 @@
-/** Goal: a user who asks for help or mistypes is led to the right command. How: the command against a fixture engine with one stack. */
+/**
+ * Checks that help requests and typos point the user to the right command. The tests use a fixture
+ * engine with one stack.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { FixtureEngine } from "./testing/fixture-engine.ts";
 import { webService } from "./testing/swarm-fixture.ts";

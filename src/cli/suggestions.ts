@@ -4,7 +4,7 @@ import type { ServiceJson } from "../specs/engine-types.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
 
-/** Commands that the daemon supports and only the Docker CLI has, by the command that they would belong to. */
+/** Commands that the daemon supports but only the Docker CLI provides, keyed by parent command. */
 const dockerCommands: Readonly<Record<string, string>> = {
   shoal:
     "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search secret start stats stop system unpause update volume wait",
@@ -13,7 +13,10 @@ const dockerCommands: Readonly<Record<string, string>> = {
   "shoal stack": "config services",
 };
 
-/** A paragraph for the error about the unknown command `word` below `path`. Empty if there is no hint. */
+/**
+ * Returns a hint to append to the error for the unknown subcommand `word` of `path`, or an empty
+ * string.
+ */
 export function commandHint(path: string, word: string, known: readonly string[]): string {
   if (dockerCommands[path]?.split(" ").includes(word)) {
     const command = `${path.replace("shoal", "docker")} ${word}`;
@@ -22,20 +25,23 @@ export function commandHint(path: string, word: string, known: readonly string[]
   return didYouMean(closestNames(word, known).map((name) => `${path} ${name}`));
 }
 
-/** A paragraph for an error that says that a service does not exist. Empty if no service has a similar name. */
+/**
+ * Returns a hint to append to a "no such service" error, or an empty string if no service has a
+ * similar name.
+ */
 export async function serviceHint(cli: Cli, message: string): Promise<string> {
   const [, ...found] =
     /no such (?:task or )?service: (\S+)$|\bservice (\S+) not found$/.exec(message) ?? [];
-  const given = found.find((name) => name !== undefined);
-  if (given === undefined) return "";
-  // The error is reported whether or not the list can be read.
+  const missingName = found.find((name) => name !== undefined);
+  if (missingName === undefined) return "";
+  // Ignore a failure to list services, so that the original error is still reported.
   const services = await cli
     .engine()
     .json<ServiceJson[]>("GET", "/services")
     .catch(() => []);
-  const names = services.map(({ Spec }) => Spec.Name ?? "").filter((name) => name !== given);
-  const inStacks = names.filter((name) => name.endsWith(`_${given}`));
-  return didYouMean(inStacks.length > 0 ? inStacks : closestNames(given, names));
+  const names = services.map(({ Spec }) => Spec.Name ?? "").filter((name) => name !== missingName);
+  const inStacks = names.filter((name) => name.endsWith(`_${missingName}`));
+  return didYouMean(inStacks.length > 0 ? inStacks : closestNames(missingName, names));
 }
 
 function didYouMean(names: readonly string[]): string {

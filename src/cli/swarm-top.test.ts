@@ -1,9 +1,12 @@
-/** Goal: `shoal top` shows what matters first, in any terminal. How: one swarm as values, on screens of several sizes; then the command. */
+/**
+ * Checks that `shoal top` shows the most important rows first at any terminal size. The tests
+ * render a fixed swarm state at several sizes, and then run the command.
+ */
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
-import { FixtureEngine, runWords } from "./testing/fixture-engine.ts";
+import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
 import { swarmRoutes } from "./testing/swarm-fixture.ts";
 
 const now = Date.parse("2026-12-20T12:00:00Z");
@@ -53,9 +56,9 @@ const state: SwarmState = {
   loads: { "id-m1": { CPU: 0.04, Memory: 0.5 }, "id-w1": { CPU: 0.98, Memory: 0.25 } },
 };
 
-test("the fullest node, the short service and the waiting task come first", () => {
+test("lists the busiest node, the service with missing tasks and the pending task first", () => {
   expect(swarmTop(state, { rows: null, columns: null }, now)).toBe(`\
-2 of 3 nodes ready, 3 of 4 tasks run, m1 leads
+2 of 3 nodes ready, 3 of 4 tasks running, leader m1
 
 NODE      STATE     ROLE      TASKS     CPU               MEMORY
 w1        ready     worker    2         ██████████  98%   ███░░░░░░░  25%
@@ -73,14 +76,14 @@ api.1          m1        running   About a minute
 api.2          w1        running   2 hours`);
 });
 
-test("a small terminal gets the first lines of each part, and no line is broken", () => {
+test("shows the first rows of each table on a small terminal, without wrapping lines", () => {
   const lines = swarmTop(state, { rows: 14, columns: 40 }, now).split("\n");
   expect(lines.length).toBeLessThanOrEqual(14);
   expect(lines.filter((line) => /^… and \d more$/.test(line))).toHaveLength(3);
   expect(lines.every((line) => [...line].length <= 40)).toBe(true);
 });
 
-test("a long name leaves room for why a task waits", () => {
+test("truncates a long name to leave room for the pending reason", () => {
   const long = "monitoring_prometheus-blackbox-exporter-of-the-second-region";
   const named = {
     ...state,
@@ -93,13 +96,15 @@ test("a long name leaves room for why a task waits", () => {
   ]);
 });
 
-test("where nobody watches, it is printed once; an engine that knows no loads will do", async () => {
+test("prints once without a terminal, and works with an engine that does not report load", async () => {
   const engine = await FixtureEngine.open(swarmRoutes);
   try {
     const { code, out } = await engine.run("top");
     expect({ code, first: out.split("\n")[0] }).toEqual({
       code: 0,
-      first: expect.stringMatching(/^\d+ of \d+ nodes ready, \d+ of \d+ tasks run, \S+ leads$/),
+      first: expect.stringMatching(
+        /^\d+ of \d+ nodes ready, \d+ of \d+ tasks running, leader \S+$/,
+      ),
     });
     expect(out).not.toContain("\x1b");
   } finally {
@@ -107,7 +112,7 @@ test("where nobody watches, it is printed once; an engine that knows no loads wi
   }
 });
 
-/** The shell's answer to `shoal ser`, then to `shoal service ls --fi`. */
+/** Scripts that print each shell's completions for `shoal ser` and `shoal service ls --fi`. */
 const shells = {
   bash: `complete_it() { COMP_WORDS=(shoal "$@"); COMP_CWORD=$#; _shoal; echo "\${COMPREPLY[@]}"; }
 complete_it ser; complete_it service ls --fi`,
@@ -121,7 +126,7 @@ for (const [shell, script] of Object.entries(shells)) {
   test.skipIf(!isThere)(
     `${shell} completes commands and flags${isThere ? "" : ` (SKIPPED: no ${shell})`}`,
     async () => {
-      const { out } = await runWords(["completion", shell], {});
+      const { out } = await runCli(["completion", shell], {});
       const { stdout, stderr } = spawnSync(shell, ["-c", `${out}\n${script}\n`]);
       expect(stderr.toString()).toBe("");
       expect(stdout.toString()).toBe("service\n--filter\n");

@@ -1,4 +1,7 @@
-/** `shoal top` without a container: the swarm live in a terminal, once as plain text elsewhere. */
+/**
+ * `shoal top` without a container shows a live view of the swarm on a terminal, and prints a single
+ * snapshot otherwise.
+ */
 
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Cli, printLines } from "./cli.ts";
@@ -6,40 +9,46 @@ import { escapeLine, escapeText } from "./output/escape.ts";
 import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
 
 const refreshMs = 1_000;
-/** The terminal's second screen, without cursor, so that the first is as it was afterwards. */
-const enter = "\x1b[?1049h\x1b[?25l";
-const leave = "\x1b[?25h\x1b[?1049l";
-/** Each line is cleared behind its end, and what was below the last: nothing flickers. */
-const home = "\x1b[H";
+/**
+ * Switches to the alternate screen and hides the cursor, so that the original screen is restored on
+ * exit.
+ */
+const enterAlternateScreen = "\x1b[?1049h\x1b[?25l";
+const leaveAlternateScreen = "\x1b[?25h\x1b[?1049l";
+/**
+ * To avoid flicker, each redraw overwrites the screen and clears only the rest of each line and the
+ * area below.
+ */
+const cursorHome = "\x1b[H";
 const clearLine = "\x1b[K";
 const clearBelow = "\x1b[J";
-/** The last one is Ctrl-C. */
+/** The keys that quit. `\x03` is Ctrl-C. */
 const quitKeys = ["q", "Q", "\x03"];
 
 export async function showSwarm(cli: Cli): Promise<number> {
   const { out } = cli.raw;
   if (out.isTTY !== true) {
-    printLines(cli, swarmTop(await read(cli), { rows: null, columns: null }, cli.now()));
+    printLines(cli, swarmTop(await fetchState(cli), { rows: null, columns: null }, cli.now()));
     return 0;
   }
-  // The first look may fail, which is told on the usual screen.
-  let state = await read(cli);
+  // Fetch once before switching screens, so that an initial error appears on the normal screen.
+  let state = await fetchState(cli);
   const quit = new AbortController();
   const stopKeys = onQuitKey(cli, () => quit.abort());
   const signal = AbortSignal.any([cli.signal, quit.signal]);
-  out.write(enter);
+  out.write(enterAlternateScreen);
   try {
-    for (let trouble = ""; !signal.aborted; ) {
+    for (let errorBanner = ""; !signal.aborted; ) {
       const screen = {
-        rows: (out.rows ?? 24) - (trouble === "" ? 0 : 2),
+        rows: (out.rows ?? 24) - (errorBanner === "" ? 0 : 2),
         columns: out.columns ?? 80,
       };
-      const text = `${trouble}${swarmTop(state, screen, cli.now())}`;
+      const text = `${errorBanner}${swarmTop(state, screen, cli.now())}`;
       out.write(
-        `${home}${escapeText(text, new Set()).replaceAll("\n", `${clearLine}\n`)}${clearBelow}`,
+        `${cursorHome}${escapeText(text, new Set()).replaceAll("\n", `${clearLine}\n`)}${clearBelow}`,
       );
       await pause(refreshMs, signal);
-      trouble = await read(cli).then(
+      errorBanner = await fetchState(cli).then(
         (next) => {
           state = next;
           return "";
@@ -48,36 +57,39 @@ export async function showSwarm(cli: Cli): Promise<number> {
       );
     }
   } finally {
-    out.write(leave);
+    out.write(leaveAlternateScreen);
     stopKeys();
   }
   return 0;
 }
 
-async function read(cli: Cli): Promise<SwarmState> {
+async function fetchState(cli: Cli): Promise<SwarmState> {
   const engine = cli.engine();
   const filters = JSON.stringify({ "desired-state": { running: true, ready: true } });
   const [nodes, services, tasks, loads] = await Promise.all([
     engine.json<readonly NodeJson[]>("GET", "/nodes"),
     engine.json<readonly ServiceJson[]>("GET", "/services", { query: { status: "true" } }),
     engine.json<readonly TaskJson[]>("GET", "/tasks", { query: { filters } }),
-    // A daemon of an earlier release, or dockerd, does not know it.
+    // Older Shoal releases and dockerd do not have this endpoint.
     engine.plainJson<SwarmState["loads"]>("GET", "/shoal/v1/nodes/load").catch(() => ({})),
   ]);
   return { nodes, services, tasks, loads };
 }
 
-/** Calls back for q and Ctrl-C, which a terminal in raw mode hands on as a key. Returns what ends it. */
+/**
+ * Calls `quit` on q or Ctrl-C, which arrives as a key press in raw mode. Returns a function that
+ * stops listening.
+ */
 function onQuitKey(cli: Cli, quit: () => void): () => void {
   const input = cli.input();
   if (input.isTTY !== true || input.setRawMode === undefined) return () => {};
   input.setRawMode(true);
-  const pressed = (keys: Buffer) => {
+  const onKeys = (keys: Buffer) => {
     if (quitKeys.some((key) => keys.includes(key))) quit();
   };
-  input.on("data", pressed);
+  input.on("data", onKeys);
   return () => {
-    input.off("data", pressed);
+    input.off("data", onKeys);
     input.setRawMode?.(false);
     input.pause();
   };

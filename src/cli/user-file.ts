@@ -1,4 +1,4 @@
-/** Reads files that the user names. */
+/** Reads files whose paths the user supplies. */
 import { readFileSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
 import { errorMessage, failure } from "../lib/errors.ts";

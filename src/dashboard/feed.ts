@@ -1,11 +1,14 @@
-/** One look at the cluster for all browsers that watch it, and what has changed since the last. */
+/**
+ * Polls the cluster state once for all connected browsers, and sends them the changes since the
+ * previous poll.
+ */
 
 import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
-import { loadEveryMs, lookEveryMs } from "./limits.ts";
+import { loadEveryMs, pollIntervalMs } from "./limits.ts";
 import { Message } from "./message.ts";
 import {
   changeBetween,
@@ -19,7 +22,10 @@ import type { Overview, OverviewChange } from "./page/overview.ts";
 export type FeedMessage =
   | { readonly kind: "overview"; readonly overview: Overview }
   | { readonly kind: "change"; readonly change: OverviewChange }
-  /** The cluster cannot be read, and why; the next message of another kind says that it can again. */
+  /**
+   * Reports why the cluster state cannot be read. The next message of another kind clears the
+   * error.
+   */
   | { readonly kind: "trouble"; readonly message: string };
 type Viewer = (message: Message) => void;
 
@@ -27,75 +33,79 @@ export class Feed {
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #viewers = new Set<Viewer>();
-  /** Viewers that wait for the whole overview. They get no changes until then. */
+  /** Viewers that are waiting for the full overview. They receive no changes until then. */
   readonly #newViewers = new Set<Viewer>();
   readonly #writer = new OverviewWriter();
   #last: OverviewMaps | null = null;
-  /** The whole for those who come next; null: to be written. */
-  #whole: Message | null = null;
-  #trouble = "";
-  #looking = false;
+  /** The cached full overview for new viewers, or null if it must be serialized again. */
+  #snapshot: Message | null = null;
+  #lastError = "";
+  #isPolling = false;
   #loads: ReadonlyMap<string, NodeLoad> = new Map();
   #loadsReadAt = 0;
-  #forget: () => void = () => {};
+  #cancelPoll: () => void = () => {};
 
   constructor(backend: Backend, clock: Clock) {
     this.#backend = backend;
     this.#clock = clock;
   }
 
-  /** Tells the whole at once, or as soon as it is known, and each change after that. Returns what ends it. */
+  /**
+   * Sends the full overview as soon as it is available, followed by every change. Returns a
+   * function that unsubscribes the viewer.
+   */
   watch(viewer: Viewer): () => void {
     this.#viewers.add(viewer);
-    if (this.#last !== null && this.#whole !== null) viewer(this.#whole);
+    if (this.#last !== null && this.#snapshot !== null) viewer(this.#snapshot);
     else this.#newViewers.add(viewer);
-    if (!this.#looking) void this.#look();
+    if (!this.#isPolling) void this.#poll();
     return () => {
       this.#viewers.delete(viewer);
       this.#newViewers.delete(viewer);
       if (this.#viewers.size > 0) return;
-      this.#forget();
+      this.#cancelPoll();
       this.#last = null;
     };
   }
 
-  async #look(): Promise<void> {
-    this.#looking = true;
-    this.#forget();
+  async #poll(): Promise<void> {
+    this.#isPolling = true;
+    this.#cancelPoll();
     const started = this.#clock.now();
     try {
-      await this.#tell(await runInSlices(this.#writer.write(await this.#rows())));
+      await this.#publish(await runInSlices(this.#writer.write(await this.#readRows())));
     } catch (error) {
       const message = errorMessage(error);
-      if (message !== this.#trouble) this.#send(written({ kind: "trouble", message }));
-      this.#trouble = message;
+      if (message !== this.#lastError) this.#send(serialize({ kind: "trouble", message }));
+      this.#lastError = message;
       this.#last = null;
     }
-    this.#looking = false;
+    this.#isPolling = false;
     if (this.#viewers.size === 0) {
       this.#last = null;
       return;
     }
-    this.#forget = this.#clock.wakeAt(after(started, lookEveryMs), () => void this.#look());
+    this.#cancelPoll = this.#clock.wakeAt(after(started, pollIntervalMs), () => void this.#poll());
   }
 
-  async #tell(now: OverviewMaps): Promise<void> {
+  async #publish(current: OverviewMaps): Promise<void> {
     const last = this.#last;
-    const change = last === null ? null : await runInSlices(changeBetween(last, now));
+    const change = last === null ? null : await runInSlices(changeBetween(last, current));
     if (change === null || change.size > 0) {
-      this.#whole = null;
-      const message = change === null ? null : await writtenInSlices("change", change);
+      this.#snapshot = null;
+      const message = change === null ? null : await serializeInSlices("change", change);
       for (const viewer of this.#viewers) {
         if (message === null) this.#newViewers.add(viewer);
         else if (!this.#newViewers.has(viewer)) viewer(message);
       }
     }
-    this.#last = now;
-    this.#trouble = "";
+    this.#last = current;
+    this.#lastError = "";
     if (this.#newViewers.size === 0) return;
-    const whole = this.#whole ?? (await writtenInSlices("overview", new Map(Object.entries(now))));
-    this.#whole = whole;
-    for (const viewer of this.#newViewers) viewer(whole);
+    const snapshot =
+      this.#snapshot ?? (await serializeInSlices("overview", new Map(Object.entries(current))));
+    this.#snapshot = snapshot;
+    for (const viewer of this.#newViewers) viewer(snapshot);
     this.#newViewers.clear();
   }
 
@@ -103,8 +113,8 @@ export class Feed {
     for (const viewer of this.#viewers) viewer(message);
   }
 
-  /** Reads the nodes' load in the background, so that a slow leader does not hold up the rest. */
-  #lookAtLoads(): void {
+  /** Refreshes node load in the background, so that a slow leader does not delay the overview. */
+  #refreshLoads(): void {
     const now = this.#clock.now();
     if (Math.abs(now - this.#loadsReadAt) < loadEveryMs) return;
     this.#loadsReadAt = now;
@@ -118,8 +128,8 @@ export class Feed {
     );
   }
 
-  async #rows() {
-    this.#lookAtLoads();
+  async #readRows() {
+    this.#refreshLoads();
     const { nodes, services, tasks, networks, secrets, configs } = this.#backend;
     const [nodeRows, managers, serviceRows, taskRows, networkRows, secretRows, configRows] =
       await Promise.all([
@@ -144,11 +154,11 @@ export class Feed {
   }
 }
 
-function written(message: FeedMessage): Message {
+function serialize(message: FeedMessage): Message {
   return new Message(`data: ${JSON.stringify(message)}\n\n`);
 }
 
-async function writtenInSlices(
+async function serializeInSlices(
   kind: "overview" | "change",
   rows: OverviewEntries,
 ): Promise<Message> {

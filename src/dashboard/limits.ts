@@ -1,28 +1,39 @@
-/** The dashboard's limits; times in milliseconds. */
+/** The dashboard's limits. Times are in milliseconds. */
 
-/** Between two looks at the cluster, while anybody watches. */
-export const lookEveryMs: number = 500;
-/** Between two looks at the load of nodes, which say it as often. */
+/** The interval at which the cluster state is polled while a browser is connected. */
+export const pollIntervalMs: number = 500;
+/** The interval at which node load is polled. Nodes report it at the same interval. */
 export const loadEveryMs: number = 3_000;
-/** Keep-alive messages let the server notice a lost browser, and the page a lost manager. */
+/**
+ * Keep-alive messages let the server detect a lost browser, and let the page detect a lost manager.
+ */
 export const keepAliveEveryMs: number = 3_000;
-/** Links to the other managers are sent anew before they expire. */
+/**
+ * The interval at which sign-in links for the other managers are resent, so that they do not
+ * expire.
+ */
 export const linksEveryMs: number = 5 * 60_000;
-/** A browser that reads too slowly is let go; it connects again and gets the whole. */
+/**
+ * A browser with more unsent data than this is disconnected. It then reconnects and receives the
+ * full overview.
+ */
 export const unsentBytesMax: number = 32 * 1024 * 1024;
-/** Browsers at a time. */
+/** The maximum number of connected browsers. */
 export const viewersMax: number = 200;
-/** Longest sign-in request. */
+/** The maximum size of a sign-in request. */
 export const signInBytesMax: number = 4096;
-/** Longest request with a stack file and the files that it names, in base64. */
+/**
+ * The maximum size of a request that contains a stack file and the base64-encoded files that it
+ * references.
+ */
 export const stackBytesMax: number = 8 * 1024 * 1024;
-/** Longest stack file, in characters. */
+/** The maximum length of a stack file, in characters. */
 export const stackTextLengthMax: number = 1024 * 1024;
-/** Largest plan of a stack, as JSON, in characters. */
+/** The maximum length of a stack plan as JSON, in characters. */
 export const stackPlanLengthMax: number = 16 * 1024 * 1024;
-/** Longest time for planning one stack. */
+/** The timeout for planning one stack. */
 export const stackPlanMsMax = 20_000;
-/** Largest heap of the thread that plans a stack, in bytes. */
+/** The heap limit of the thread that plans a stack. */
 export const stackPlanHeapBytesMax: number = 384 * 1024 * 1024;
-/** Most stack files that are being planned or wait for it. */
+/** The maximum number of stack plans that are running or queued. */
 export const stackPlansMax = 8;

@@ -1,16 +1,16 @@
-/** A piece of the stream to browsers, which is compressed once for all of them. */
+/** A message in the event stream. It is compressed once and shared by all browsers. */
 
 import { promisify } from "node:util";
 import { constants, deflateRaw, deflateRawSync } from "node:zlib";
 
-/** Quick rather than small: the whole of a large cluster is a megabyte. */
+/** Favor speed over size, because the overview of a large cluster is about a megabyte. */
 const options = { level: 3, finishFlush: constants.Z_SYNC_FLUSH };
-/** An empty gzip header, as RFC 1952 has it: the start of a compressed stream, before its pieces. */
+/** A minimal gzip header (RFC 1952), which is sent before the first compressed message. */
 export const gzipHead: Buffer = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255]);
 
 export class Message {
   readonly text: string;
-  #packed: Buffer | null = null;
+  #deflated: Buffer | null = null;
 
   constructor(text: string) {
     this.text = text;
@@ -19,16 +19,16 @@ export class Message {
   /** Returns a message that was compressed off the event loop. */
   static async compressed(text: string): Promise<Message> {
     const message = new Message(text);
-    message.#packed = await promisify(deflateRaw)(text, options);
+    message.#deflated = await promisify(deflateRaw)(text, options);
     return message;
   }
 
   /**
-   * Whole deflate blocks that refer to nothing before them and end at a byte: behind `gzipHead` and any other such
-   * pieces they are one gzip stream.
+   * Returns self-contained, byte-aligned deflate blocks. `gzipHead` followed by any sequence of
+   * them forms a gzip stream.
    */
-  get packed(): Buffer {
-    this.#packed ??= deflateRawSync(this.text, options);
-    return this.#packed;
+  get deflated(): Buffer {
+    this.#deflated ??= deflateRawSync(this.text, options);
+    return this.#deflated;
   }
 }

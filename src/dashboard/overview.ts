@@ -1,4 +1,7 @@
-/** Makes the overview that browsers get from the managers' own rows, and finds what has changed since the last. */
+/**
+ * Builds the overview for browsers from the manager's rows, and computes the changes between two
+ * overviews.
+ */
 
 import type { ManagerStatus } from "../backend/nodes.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
@@ -31,14 +34,17 @@ export interface ClusterRows {
   readonly configs: readonly Secret[];
 }
 
-/** The rows of each kind by id, as the server keeps them. */
+/** The server's representation of an overview, with one map per kind, keyed by ID. */
 export type OverviewMaps = {
   readonly [Kind in keyof Overview]: ReadonlyMap<string, Overview[Kind][string]>;
 };
 
-/** Rows that did not change since the last look are the same objects, so that a change is found without comparing their fields. */
+/**
+ * Builds overviews. Unchanged rows keep their object identity, so changes can be found without
+ * comparing fields.
+ */
 export class OverviewWriter {
-  readonly #made = new WeakMap<object, unknown>();
+  readonly #cache = new WeakMap<object, unknown>();
   #loads: { readonly of: ClusterRows["loads"]; readonly rows: OverviewMaps["loads"] } | null = null;
 
   *write(rows: ClusterRows): Steps<OverviewMaps> {
@@ -59,23 +65,23 @@ export class OverviewWriter {
 
   *#rowsById<From extends { readonly id: string }, Row>(
     rows: readonly From[],
-    make: (from: From) => Row,
+    convert: (from: From) => Row,
   ): Steps<ReadonlyMap<string, Row>> {
-    const made = new Map<string, Row>();
-    yield* eachInSteps(rows, (row) => made.set(row.id, this.#once(row, make)));
-    return made;
+    const converted = new Map<string, Row>();
+    yield* eachInSteps(rows, (row) => converted.set(row.id, this.#convertCached(row, convert)));
+    return converted;
   }
 
-  #once<From extends object, Row>(from: From, make: (from: From) => Row): Row {
-    const made = this.#made.get(from);
-    if (made !== undefined) return made as Row;
-    const row = make(from);
-    this.#made.set(from, row);
+  #convertCached<From extends object, Row>(from: From, convert: (from: From) => Row): Row {
+    const converted = this.#cache.get(from);
+    if (converted !== undefined) return converted as Row;
+    const row = convert(from);
+    this.#cache.set(from, row);
     return row;
   }
 }
 
-/** Rows by kind and id. Null stands for a row that was removed. */
+/** Rows keyed by kind and ID. Null represents a removed row. */
 export type OverviewEntries = ReadonlyMap<string, Iterable<readonly [id: string, row: unknown]>>;
 
 /** Returns the JSON text of an `Overview` or an `OverviewChange`. */
@@ -91,24 +97,30 @@ export function* overviewText(entries: OverviewEntries): Steps<string> {
   return `{${parts.join(",")}}`;
 }
 
-/** Returns the rows that lead from `before` to `after`. The result is empty if nothing changed. */
+/**
+ * Returns the rows that differ between `before` and `after`. The result is empty if nothing
+ * changed.
+ */
 export function* changeBetween(before: OverviewMaps, after: OverviewMaps): Steps<OverviewEntries> {
   const change = new Map<string, [string, unknown][]>();
   for (const kind of kinds) {
-    const [old, now]: ReadonlyMap<string, unknown>[] = [before[kind], after[kind]];
-    if (old === undefined || now === undefined || old === now) continue;
+    const [old, current]: ReadonlyMap<string, unknown>[] = [before[kind], after[kind]];
+    if (old === undefined || current === undefined || old === current) continue;
     const rows: [string, unknown][] = [];
-    yield* eachInSteps(now, ([id, row]) => {
-      const last = old.get(id);
-      if (last !== row && !isSame(last, row)) rows.push([id, row]);
+    yield* eachInSteps(current, ([id, row]) => {
+      const previous = old.get(id);
+      if (previous !== row && !isSame(previous, row)) rows.push([id, row]);
     });
-    yield* eachInSteps(old.keys(), (id) => now.has(id) || rows.push([id, null]));
+    yield* eachInSteps(old.keys(), (id) => current.has(id) || rows.push([id, null]));
     if (rows.length > 0) change.set(kind, rows);
   }
   return change;
 }
 
-/** Tasks that run, are to run, or still stop; the past is on the page of their service. */
+/**
+ * The overview includes only service tasks that have not terminated. Task history is on the
+ * service's page.
+ */
 function isShown(task: Task): boolean {
   return task.serviceId !== "" && !isTerminal(task.status.state);
 }
@@ -134,9 +146,9 @@ function nodeRow(node: Node, manager: ManagerStatus | undefined): NodeRow {
 }
 
 function loadRow([id, { cpuShare, memoryShare }]: readonly [string, NodeLoad]): LoadRow {
-  // The page shows whole per cent: smaller changes are none.
-  const whole = (share: number) => Math.round(share * 100) / 100;
-  return { id, cpu: whole(cpuShare), memory: whole(memoryShare) };
+  // The page shows whole percentages, so round to avoid sending smaller changes.
+  const roundToPercent = (share: number) => Math.round(share * 100) / 100;
+  return { id, cpu: roundToPercent(cpuShare), memory: roundToPercent(memoryShare) };
 }
 
 function serviceRow(service: Service): ServiceRow {
@@ -202,7 +214,10 @@ function byId<Row extends { readonly id: string }>(rows: readonly Row[]): Readon
   return new Map(rows.map((row) => [row.id, row]));
 }
 
-/** For nodes, whose rows are made anew each time: they depend on who leads. */
+/**
+ * Compares rows by value. Node rows need this, because they depend on the current leader and are
+ * rebuilt on every poll.
+ */
 function isSame(a: unknown, b: unknown): boolean {
   return a !== undefined && JSON.stringify(a) === JSON.stringify(b);
 }

@@ -1,4 +1,7 @@
-/** Goal: the page's main paths work in a real browser. How: headless Chromium on clusters of plain arrays; skipped loudly where it is missing. */
+/**
+ * Tests the dashboard's main workflows in headless Chromium, against in-memory clusters. The tests
+ * are skipped with a notice if Chromium is missing.
+ */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -10,13 +13,13 @@ import { largeWorld, type ServedDashboard, serveDashboard } from "./testing/serv
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
 const isBuilt = existsSync("dist/src/dashboard/page/main.js");
 if (!hasBrowser) process.stdout.write("SKIPPED: the dashboard's page, as there is no chromium\n");
-/** Where pictures go that somebody wants to look at. */
+/** An optional directory in which to save screenshots. */
 const pictures = process.env["SHOAL_PICTURES"];
 
-/** A telephone's page does not have to be scrolled sideways. */
+/** Checks that the page fits a phone screen without horizontal scrolling. */
 const fits = "document.documentElement.scrollWidth <= 390";
 
-/** For each test: a browser is slow where other tests run beside it. */
+/** The timeout for each test. The browser is slow when other tests run in parallel. */
 const timeoutMs = 90_000;
 
 describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs }, () => {
@@ -34,7 +37,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     if (pictures !== undefined) await browser.screenshot(join(pictures, `${name}.png`));
   };
 
-  test("sign in, find out why a task waits, scale, roll back", async () => {
+  test("signs in, shows why a task is pending, scales and rolls back", async () => {
     await browser.resize(1280, 800);
     await browser.goto(await dashboard.link());
     await browser.untilShown("1 task without a node");
@@ -59,7 +62,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     await browser.untilShown("Roll web back");
   });
 
-  test("names with markup stay text", async () => {
+  test("renders markup in names as plain text", async () => {
     const [service, ...others] = dashboard.world.services;
     if (service === undefined) throw new Error("the world has services");
     const name = `<img src=x onerror="window.broken = true">`;
@@ -79,7 +82,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     expect(dashboard.signIns.current()?.signIns?.signedOut).toHaveLength(1);
   });
 
-  test("200 nodes and 5,000 tasks are shown, on a telephone too", async () => {
+  test("shows 200 nodes and 5,000 tasks, including on a phone", async () => {
     const large = await serveDashboard({ world: largeWorld(200, 5000) });
     try {
       await browser.goto(await large.link());
@@ -88,7 +91,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
         `performance.getEntriesByType("navigation")[0].startTime + performance.now()`,
       );
       await look("large");
-      // Rows on the screen are drawn, and the others when they come there.
+      // Visible rows are rendered immediately, and the others when they scroll into view.
       const drawn = (card: string) => `document.querySelector("${card} .tasks path") !== null`;
       expect(await browser.evaluate(drawn(".node:first-child"))).toBe(true);
       expect(await browser.evaluate(drawn(".node:last-child"))).toBe(false);
@@ -104,7 +107,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     }
   });
 
-  test("the page goes on with another manager when its own is gone", async () => {
+  test("fails over to another manager when the current one is lost", async () => {
     const world = largeWorld(5, 20);
     world.swarm = {
       ...world.swarm,

@@ -286,7 +286,7 @@ class Site {
     if (isPacked) response.write(gzipHead);
     const send = (message: Message) => {
       if (response.writableLength > unsentBytesMax) response.destroy();
-      else response.write(isPacked ? message.packed : message.text);
+      else response.write(isPacked ? message.deflated : message.text);
     };
     const every = (ms: number, work: () => void) => {
       let forget = () => {};

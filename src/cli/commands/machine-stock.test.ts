@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { runWords } from "../testing/fixture-engine.ts";
+import { runCli } from "../testing/fixture-engine.ts";
 
 test.each([
   ["--os debian-12", "--os requires the qemu driver, not netns"],
@@ -16,7 +16,7 @@ test.each([
   const storage = mkdtempSync(join(tmpdir(), "shoal-stock-"));
   onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
   const env = { MACHINE_STORAGE_PATH: storage };
-  const { code, err } = await runWords(["machine", "create", ...flags.split(" "), "a"], env);
+  const { code, err } = await runCli(["machine", "create", ...flags.split(" "), "a"], env);
   expect([code, err]).toEqual([1, expect.stringContaining(message)]);
-  expect((await runWords(["machine", "ls", "-q"], env)).out).toBe("");
+  expect((await runCli(["machine", "ls", "-q"], env)).out).toBe("");
 });

@@ -145,7 +145,7 @@ describe("streams", () => {
       "ended inside a frame",
     );
     await expect(drain(readFrames(pieces(Buffer.from("not a frame"), 99)))).rejects.toThrow(
-      "does not start a frame",
+      "invalid frame header",
     );
   });
   it("reassembles JSON lines that are split at any byte", async () => {

@@ -1,4 +1,7 @@
-/** Goal: a stack file means what it means to docker. How: docker's command and ours deploy it to the same engine, and what they send is compared. */
+/**
+ * Checks that Shoal interprets stack files like Docker. Both CLIs deploy the same file to the same
+ * engine, and their requests are compared.
+ */
 import { execFileSync, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +9,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { readStack } from "../../specs/stack/stack-file.ts";
 import { FixtureEngine, type Routes } from "../testing/fixture-engine.ts";
-import { writesOf } from "../testing/stack-writes.ts";
+import { recordedWrites } from "../testing/stack-writes.ts";
 import { swarmRoutes } from "../testing/swarm-fixture.ts";
 
 const secret = { ID: "s1", Version: { Index: 5 }, Spec: { Name: "st_key", Labels: {} } };
@@ -127,7 +130,7 @@ beforeEach(async () => {
 });
 afterEach(() => engine.close());
 
-describe.skipIf(!hasDocker)("beside docker 28 (skipped where it is not on PATH)", () => {
+describe.skipIf(!hasDocker)("compared with Docker CLI 28 (skipped if it is not on PATH)", () => {
   test.each([["base.yml"], ["base.yml", "override.yml"]])("%s %s", async (...names) => {
     const files = names.flatMap((name) => ["-c", join(directory, name)]);
     const env = { PATH: process.env["PATH"] ?? "", DOCKER_HOST: engine.host, HOME: "/nonexistent" };
@@ -136,11 +139,11 @@ describe.skipIf(!hasDocker)("beside docker 28 (skipped where it is not on PATH)"
       stdio: ["ignore", "ignore", "inherit"],
     });
     expect(await new Promise((resolve) => theirs.once("exit", resolve))).toBe(0);
-    const asked = writesOf(engine);
+    const asked = recordedWrites(engine);
     const before = engine.asked.length;
     const ours = await engine.run("stack", "deploy", ...files, "st");
     expect(ours).toMatchObject({ code: 0 });
-    expect(writesOf(engine, before)).toEqual(asked);
+    expect(recordedWrites(engine, before)).toEqual(asked);
   });
 });
 
@@ -168,7 +171,7 @@ test("depends_on becomes the label that the managers read", async () => {
   job: {image: a, depends_on: [db]}
 `;
   writeFileSync(path, services);
-  // The fake daemon resolves no image, which the command must report.
+  // The fake daemon does not resolve images, and the command must report that.
   expect(await engine.run("stack", "deploy", "-c", path, "st")).toMatchObject({
     code: 0,
     err: expect.stringMatching(/^image a:latest could not be accessed on a registry.*\n$/),

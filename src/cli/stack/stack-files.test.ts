@@ -1,6 +1,6 @@
 /**
- * `shoal stack deploy` reads a stack file as the Docker CLI does, or refuses it as the Docker CLI does.
- * Each row states the expected result. With Docker CLI 28 on the PATH, each row also runs through it.
+ * Checks that `shoal stack deploy` accepts and rejects the same stack files as the Docker CLI. Each
+ * case states the expected result. If Docker CLI 28 is on the PATH, each case also runs against it.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, afterEach, beforeEach, describe, expect, test } from "vitest";
 import { registryAuthHeader } from "../registry-auth.ts";
-import { FixtureEngine, type Routes, runWords } from "../testing/fixture-engine.ts";
-import { writesOf } from "../testing/stack-writes.ts";
+import { FixtureEngine, type Routes, runCli } from "../testing/fixture-engine.ts";
+import { recordedWrites } from "../testing/stack-writes.ts";
 import { swarmRoutes } from "../testing/swarm-fixture.ts";
 
 const digest = `sha256:${"a".repeat(64)}`;
@@ -166,7 +166,7 @@ const accepted: [string, Input, string][] = [
   ],
 ];
 
-/** The input, and the words that both commands print. */
+/** The input, and the error text that both CLIs print. */
 const refused: [Input, string][] = [
   [keys("deploy: {placement: {constraint: [a]}}"), "Additional property constraint is not allowed"],
   [keys("deploy: {resources: {limit: {}}}"), "Additional property limit is not allowed"],
@@ -248,7 +248,7 @@ function commandOf({ files, envFile: variables = "", flags = [] }: Input) {
 async function shoal(input: Input) {
   const { words, env } = commandOf(input);
   const from = engine.asked.length;
-  return { ...(await runWords(words, env)), writes: writesOf(engine, from) };
+  return { ...(await runCli(words, env)), writes: recordedWrites(engine, from) };
 }
 
 async function docker(input: Input) {
@@ -259,7 +259,7 @@ async function docker(input: Input) {
     text(child.stderr),
     new Promise((done) => child.once("exit", done)),
   ]);
-  return { code, err, writes: writesOf(engine, from) };
+  return { code, err, writes: recordedWrites(engine, from) };
 }
 
 test.each(accepted)("reads %s", async (_title, input, fragment) => {
@@ -337,7 +337,7 @@ describe("--with-registry-auth", () => {
     expect(sent).toEqual(expected === null ? {} : expect.objectContaining(expected));
   });
 
-  test("sends them with each service, and only on request", async () => {
+  test("sends credentials with each service, and only if the flag is set", async () => {
     writeFileSync(
       join(directory, "config.json"),
       JSON.stringify({ auths: { "reg.test": { auth } } }),

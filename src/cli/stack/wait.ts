@@ -1,4 +1,4 @@
-/** Waits until all services of a stack run, and says on the way what they wait for. */
+/** Waits until all services of a stack are running, and prints their progress. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
@@ -7,51 +7,56 @@ import { stackLabel } from "../../specs/stack/stack.ts";
 import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
-import { progressOf, type ServiceProgress } from "./progress.ts";
+import { computeProgress, type ServiceProgress } from "./progress.ts";
 
-/** Between two looks, in milliseconds. */
-const lookMs = 500;
-/** Time for which everything must stay up, as docker's command has it, in milliseconds. */
+/** The polling interval. */
+const pollIntervalMs = 500;
+/** How long all services must stay up to count as converged. The Docker CLI uses the same value. */
 const stableMs = 5_000;
 
-/** Throws `unavailable` when the time is over, and `failed-precondition` when a service has failed for good. */
+/**
+ * Throws `unavailable` on timeout, and `failed-precondition` if a service has failed permanently.
+ */
 export async function waitForStack(
   cli: Cli,
   stack: string,
   timeoutMs: number,
   quiet: boolean,
 ): Promise<void> {
-  const shown = new Map<string, string>();
-  const until = cli.now() + timeoutMs;
-  let doneAt: number | null = null;
+  const lastPrinted = new Map<string, string>();
+  const deadline = cli.now() + timeoutMs;
+  let convergedAt: number | null = null;
   for (;;) {
-    const all = await look(cli, stack);
-    for (const { name, text } of all) {
-      if (!quiet && shown.get(name) !== text) printLine(cli, `${name}: ${text}`);
-      shown.set(name, text);
+    const progress = await fetchProgress(cli, stack);
+    for (const { name, text } of progress) {
+      if (!quiet && lastPrinted.get(name) !== text) printLine(cli, `${name}: ${text}`);
+      lastPrinted.set(name, text);
     }
-    const failed = all.filter(({ state }) => state === "failed");
+    const failed = progress.filter(({ state }) => state === "failed");
     if (failed.length > 0) {
-      throw failure("failed-precondition", `stack ${stack} failed: ${listOf(failed)}`);
+      throw failure("failed-precondition", `stack ${stack} failed: ${formatProgress(failed)}`);
     }
-    const open = all.filter(({ state }) => state === "open");
-    doneAt = open.length > 0 ? null : (doneAt ?? cli.now());
-    if (doneAt !== null && cli.now() - doneAt >= stableMs) {
+    const pending = progress.filter(({ state }) => state === "open");
+    convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
+    if (convergedAt !== null && cli.now() - convergedAt >= stableMs) {
       if (!quiet) printLine(cli, `Stack ${stack} converged`);
       return;
     }
-    if (cli.now() >= until) {
-      const what = open.length > 0 ? listOf(open) : "its services have just come up";
+    if (cli.now() >= deadline) {
+      const details =
+        pending.length > 0
+          ? formatProgress(pending)
+          : "its services are running but have not been stable for long enough";
       throw failure(
         "unavailable",
-        `stack ${stack} did not converge within ${timeoutMs / 1000} s: ${what}`,
+        `stack ${stack} did not converge within ${timeoutMs / 1000} s: ${details}`,
       );
     }
-    await sleep(lookMs, undefined, { signal: cli.signal });
+    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
 }
 
-async function look(cli: Cli, stack: string): Promise<readonly ServiceProgress[]> {
+async function fetchProgress(cli: Cli, stack: string): Promise<readonly ServiceProgress[]> {
   const label = { [`${stackLabel}=${stack}`]: true as const };
   const [services, tasks] = await Promise.all([
     cli
@@ -61,12 +66,12 @@ async function look(cli: Cli, stack: string): Promise<readonly ServiceProgress[]
       query: { filters: filterQuery({ label, "_up-to-date": { true: true } }) },
     }),
   ]);
-  const tasksOf = ({ ID }: ServiceJson) => tasks.filter(({ ServiceID }) => ServiceID === ID);
+  const serviceTasks = ({ ID }: ServiceJson) => tasks.filter(({ ServiceID }) => ServiceID === ID);
   return services
-    .map((service) => progressOf(service, tasksOf(service)))
+    .map((service) => computeProgress(service, serviceTasks(service)))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function listOf(services: readonly ServiceProgress[]): string {
+function formatProgress(services: readonly ServiceProgress[]): string {
   return escapeLine(services.map(({ name, text }) => `${name}: ${text}`).join("; "));
 }

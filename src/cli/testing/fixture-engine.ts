@@ -1,4 +1,7 @@
-/** An engine for tests of the command: answers from a table on a unix socket, and keeps what it was asked. */
+/**
+ * A fake engine for CLI tests. It serves canned responses on a Unix socket and records the
+ * requests.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { tmpdir } from "node:os";
@@ -6,31 +9,33 @@ import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
 import { runShoal } from "../program.ts";
 
-export interface Asked {
+export interface RecordedRequest {
   readonly method: string;
-  /** Without the API version; with the query. */
+  /** The path and query string, without the API version prefix. */
   readonly path: string;
   readonly body: unknown;
 }
-export type Answer =
+export type FixtureResponse =
   | { readonly status?: number; readonly json: unknown }
   | { readonly status?: number; readonly raw: Buffer; readonly type: string };
-/** Answers by `METHOD /path` without query; a function sees the query. */
+/**
+ * Responses keyed by `METHOD /path`, without the query. A function receives the query and the body.
+ */
 export type Routes = Readonly<
-  Record<string, Answer | ((query: URLSearchParams, body: unknown) => Answer)>
+  Record<string, FixtureResponse | ((query: URLSearchParams, body: unknown) => FixtureResponse)>
 >;
 
 export class FixtureEngine {
   readonly host: string;
-  /** Everything that was asked but pings, in order. */
-  readonly asked: readonly Asked[];
+  /** All requests except pings, in order. */
+  readonly asked: readonly RecordedRequest[];
   /** The path and the decoded `X-Registry-Auth` header of each request that had one. */
   readonly registryAuth: [string, unknown][] = [];
   readonly #directory: string;
   readonly #server: Server;
 
-  private constructor(directory: string, server: Server, asked: readonly Asked[]) {
-    this.asked = asked;
+  private constructor(directory: string, server: Server, requests: readonly RecordedRequest[]) {
+    this.asked = requests;
     this.#directory = directory;
     this.#server = server;
     this.host = `unix://${join(directory, "engine.sock")}`;
@@ -38,14 +43,14 @@ export class FixtureEngine {
 
   static async open(routes: Routes): Promise<FixtureEngine> {
     const directory = mkdtempSync(join(tmpdir(), "shoal-cli-"));
-    const asked: Asked[] = [];
+    const requests: RecordedRequest[] = [];
     const server = createServer((request, response) => {
-      const pieces: Buffer[] = [];
-      request.on("data", (piece: Buffer) => pieces.push(piece));
+      const chunks: Buffer[] = [];
+      request.on("data", (chunk: Buffer) => chunks.push(chunk));
       request.on("end", () => {
         const path = (request.url ?? "").replace(/^\/v1\.\d+/, "");
         const url = new URL(path, "http://engine");
-        const text = Buffer.concat(pieces).toString("utf8");
+        const text = Buffer.concat(chunks).toString("utf8");
         const isJson = request.headers["content-type"] === "application/json";
         const body: unknown = isJson && text !== "" ? JSON.parse(text) : text;
         const method = request.method ?? "";
@@ -58,35 +63,35 @@ export class FixtureEngine {
           response.end(method === "HEAD" ? "" : "OK");
           return;
         }
-        asked.push({ method, path, body });
+        requests.push({ method, path, body });
         const auth = Buffer.from(String(request.headers["x-registry-auth"] ?? ""), "base64url");
         if (auth.length > 0) engine.registryAuth.push([path, JSON.parse(auth.toString())]);
         const route = routes[`${method} ${url.pathname}`];
-        const answer: Answer =
+        const reply: FixtureResponse =
           route === undefined
             ? { status: 404, json: { message: `page not found: ${method} ${url.pathname}` } }
             : typeof route === "function"
               ? route(url.searchParams, body)
               : route;
-        if ("raw" in answer) {
-          response.writeHead(answer.status ?? 200, { "content-type": answer.type });
-          response.end(answer.raw);
+        if ("raw" in reply) {
+          response.writeHead(reply.status ?? 200, { "content-type": reply.type });
+          response.end(reply.raw);
           return;
         }
-        response.writeHead(answer.status ?? 200, { "content-type": "application/json" });
-        response.end(answer.json === undefined ? "" : `${JSON.stringify(answer.json)}\n`);
+        response.writeHead(reply.status ?? 200, { "content-type": "application/json" });
+        response.end(reply.json === undefined ? "" : `${JSON.stringify(reply.json)}\n`);
       });
     });
-    const engine = new FixtureEngine(directory, server, asked);
+    const engine = new FixtureEngine(directory, server, requests);
     await new Promise<void>((resolve) =>
       server.listen(engine.host.slice("unix://".length), resolve),
     );
     return engine;
   }
 
-  /** Runs the command against this engine. */
-  async run(...words: string[]): Promise<Ran> {
-    return await runWords(words, { DOCKER_HOST: this.host });
+  /** Runs the CLI against this engine. */
+  async run(...args: string[]): Promise<CliResult> {
+    return await runCli(args, { DOCKER_HOST: this.host });
   }
 
   async close(): Promise<void> {
@@ -96,18 +101,18 @@ export class FixtureEngine {
   }
 }
 
-export interface Ran {
+export interface CliResult {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
-/** Runs the command with these words and environment; no terminal. */
-export async function runWords(
-  words: readonly string[],
+/** Runs the CLI with the given arguments and environment, without a terminal. */
+export async function runCli(
+  args: readonly string[],
   env: Readonly<Record<string, string>>,
   input: string = "",
-): Promise<Ran> {
+): Promise<CliResult> {
   const out = collector();
   const err = collector();
   const stdin = new PassThrough();
@@ -119,17 +124,17 @@ export async function runWords(
     env,
     now: () => Date.now(),
   };
-  const code = await runShoal(words, terminal, new AbortController().signal);
+  const code = await runShoal(args, terminal, new AbortController().signal);
   return { code, out: out.text(), err: err.text() };
 }
 
 function collector(): { stream: Writable; text: () => string } {
-  const pieces: Buffer[] = [];
+  const chunks: Buffer[] = [];
   const stream = new Writable({
-    write(piece: Buffer, _encoding, done) {
-      pieces.push(Buffer.from(piece));
+    write(chunk: Buffer, _encoding, done) {
+      chunks.push(Buffer.from(chunk));
       done();
     },
   });
-  return { stream, text: () => Buffer.concat(pieces).toString("utf8") };
+  return { stream, text: () => Buffer.concat(chunks).toString("utf8") };
 }

@@ -2,7 +2,7 @@
 import type { FixtureEngine } from "./fixture-engine.ts";
 
 /** Returns the body of each POST request since request number `from`, by path and name, without empty fields. */
-export function writesOf({ asked }: FixtureEngine, from = 0): Record<string, unknown> {
+export function recordedWrites({ asked }: FixtureEngine, from = 0): Record<string, unknown> {
   const writes = asked.slice(from).filter(({ method }) => method === "POST");
   return Object.fromEntries(
     writes.map(({ path, body }) => [
@@ -16,7 +16,7 @@ function withoutEmpty(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map(withoutEmpty);
   const kept = Object.entries(value)
-    .map(([key, one]): [string, unknown] => [key, withoutEmpty(one)])
-    .filter(([, one]) => (typeof one === "object" ? Object.keys(one ?? {}).length > 0 : one));
+    .map(([key, item]): [string, unknown] => [key, withoutEmpty(item)])
+    .filter(([, item]) => (typeof item === "object" ? Object.keys(item ?? {}).length > 0 : item));
   return Object.fromEntries(kept);
 }

@@ -1,9 +1,12 @@
-/** A small swarm as the Engine API shows it: two nodes, services of both modes, tasks with history, networks, images, containers. */
+/**
+ * Engine API responses for a small swarm: two nodes, a replicated and a global service, tasks with
+ * history, networks, images and containers.
+ */
 import type { NodeJson, ServiceJson } from "../../specs/engine-types.ts";
-import type { Answer, Routes } from "./fixture-engine.ts";
+import type { FixtureResponse, Routes } from "./fixture-engine.ts";
 
 const hour = 3_600_000;
-const at = (agoMs: number): string =>
+const timeAgo = (agoMs: number): string =>
   new Date(Date.now() - agoMs).toISOString().replace("Z", "123456Z");
 
 const leader = {
@@ -75,8 +78,8 @@ const host = {
 const service = {
   ID: "meldexbtmg79kwl34za8ye0i9",
   Version: { Index: 12 },
-  CreatedAt: at(2 * hour),
-  UpdatedAt: at(hour),
+  CreatedAt: timeAgo(2 * hour),
+  UpdatedAt: timeAgo(hour),
   Spec: {
     Name: "web",
     Labels: { a: "1" },
@@ -129,8 +132,8 @@ const service = {
   },
   UpdateStatus: {
     State: "completed",
-    StartedAt: at(hour),
-    CompletedAt: at(hour / 2),
+    StartedAt: timeAgo(hour),
+    CompletedAt: timeAgo(hour / 2),
     Message: "update completed",
   },
   ServiceStatus: { RunningTasks: 9, DesiredTasks: 10, CompletedTasks: 0 },
@@ -160,14 +163,14 @@ function task(
   return {
     ID: id,
     Version: { Index: 14 },
-    CreatedAt: at(agoMs),
-    UpdatedAt: at(agoMs),
+    CreatedAt: timeAgo(agoMs),
+    UpdatedAt: timeAgo(agoMs),
     Spec: service.Spec.TaskTemplate,
     ServiceID: service.ID,
     Slot: slot,
     NodeID: slot % 2 === 0 ? worker.ID : leader.ID,
     Status: {
-      Timestamp: at(agoMs),
+      Timestamp: timeAgo(agoMs),
       State: state,
       Message: "x",
       ...(error === undefined ? {} : { Err: error }),
@@ -283,21 +286,21 @@ const info = {
 
 const byFilter =
   (all: readonly { ID: string; Spec: { Name: string } }[]) =>
-  (query: URLSearchParams): Answer => {
+  (query: URLSearchParams): FixtureResponse => {
     const filters = JSON.parse(query.get("filters") ?? "{}") as Record<
       string,
       Record<string, true>
     >;
-    const fits = all.filter(
-      (one) =>
+    const matching = all.filter(
+      (item) =>
         (filters["id"] === undefined ||
-          Object.keys(filters["id"]).some((id) => one.ID.startsWith(id))) &&
+          Object.keys(filters["id"]).some((id) => item.ID.startsWith(id))) &&
         (filters["name"] === undefined ||
-          Object.keys(filters["name"]).some((name) => one.Spec.Name.startsWith(name))),
+          Object.keys(filters["name"]).some((name) => item.Spec.Name.startsWith(name))),
     );
-    return { json: fits };
+    return { json: matching };
   };
-const missing = (message: string): Answer => ({ status: 404, json: { message } });
+const notFound = (message: string): FixtureResponse => ({ status: 404, json: { message } });
 
 export const swarmRoutes: Routes = {
   "GET /nodes": { json: [leader, worker] },
@@ -306,19 +309,19 @@ export const swarmRoutes: Routes = {
   "GET /nodes/m10": { json: leader },
   [`GET /nodes/${worker.ID}`]: { json: worker },
   "GET /nodes/m9": { json: worker },
-  "GET /nodes/nope": missing("node nope not found"),
+  "GET /nodes/nope": notFound("node nope not found"),
   "GET /services": byFilter([service, globalService]),
   "GET /services/web": { json: service },
   [`GET /services/${service.ID}`]: { json: service },
   "GET /services/agent": { json: globalService },
-  "GET /services/nope": missing("service nope not found"),
+  "GET /services/nope": notFound("service nope not found"),
   "GET /tasks": { json: tasks },
   [`GET /tasks/ddd4rebyh5gbibfbsp214x23x`]: { json: tasks[3] },
-  "GET /tasks/nope": missing("task nope not found"),
+  "GET /tasks/nope": notFound("task nope not found"),
   "GET /networks": { json: [network, host] },
   [`GET /networks/${network.Id}`]: { json: network },
   "GET /networks/web-net": { json: network },
-  "GET /networks/nope": missing("network nope not found"),
+  "GET /networks/nope": notFound("network nope not found"),
   "GET /swarm": { json: swarm },
   "GET /images/json": { json: images },
   "GET /containers/json": { json: containers },
@@ -329,7 +332,7 @@ export const swarmRoutes: Routes = {
 
 /** The replicated service `web`. */
 export const webService: ServiceJson = service;
-/** The node that leads, m10. */
+/** The leader node, m10. */
 export const leaderNode: NodeJson = leader;
-/** The id of network web-net. */
+/** The ID of the network web-net. */
 export const networkId: string = network.Id;

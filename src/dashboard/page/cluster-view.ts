@@ -1,16 +1,16 @@
-/** The picture of the cluster: nodes with their tasks, each in the colour of its service. */
+/** The cluster view, which shows each node with its tasks, colored by service. */
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
 import { Squares } from "./squares.ts";
 import { type ClusterState, nowhere } from "./state.ts";
 import { byServiceText, counts, gibibytes, hueOf, inOrder, percent, plural } from "./words.ts";
 
-/** Services with waiting tasks that are shown. */
+/** The maximum number of services listed with pending tasks. */
 const waitingMax = 20;
-/** From here on a node's bar warns. */
+/** The utilization above which a node's usage bar shows a warning. */
 const nearlyFull = 0.9;
-/** Cards of the first picture; the others follow once it is on the screen. */
-const drawnFirst = 40;
+/** The number of node cards in the first render. The rest are added after the first paint. */
+const initialCardCount = 40;
 
 interface ClusterProps {
   readonly state: ClusterState;
@@ -24,7 +24,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
   }
   override render(
     { state, overview }: ClusterProps,
-    { isWhole }: { isWhole: boolean },
+    { isWhole: showsAllNodes }: { isWhole: boolean },
   ): ComponentChild {
     const { services } = overview;
     const waiting = state.byNode.get(nowhere) ?? [];
@@ -36,26 +36,26 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
       ),
       Object.keys(services).length === 0 &&
         h("p", { class: "empty", key: "empty" }, [
-          "No service runs here yet. ",
+          "There are no services yet. ",
           h("a", { href: "#/services/new" }, "Create one"),
           " or ",
           h("a", { href: "#/services/stack" }, "deploy a stack file"),
           ".",
         ]),
-      waiting.length > 0 && waitingPart(waiting, services),
+      waiting.length > 0 && pendingSection(waiting, services),
       h(
         "div",
         { class: "nodes", key: "nodes" },
-        inPlace(overview.nodes)
-          .slice(0, isWhole ? undefined : drawnFirst)
+        sortedNodes(overview.nodes)
+          .slice(0, showsAllNodes ? undefined : initialCardCount)
           .map((node) =>
             h(NodeCard, {
               key: node.id,
               node,
               services,
-              isFirst: !isWhole,
+              isFirst: !showsAllNodes,
               load: overview.loads[node.id],
-              tasks: state.byNode.get(node.id) ?? none,
+              tasks: state.byNode.get(node.id) ?? noTasks,
             }),
           ),
       ),
@@ -63,27 +63,29 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
   }
 }
 
-const places = new WeakMap<Overview["nodes"], readonly NodeRow[]>();
-/** Managers, then workers; sorted once for each change of a node. */
-function inPlace(nodes: Overview["nodes"]): readonly NodeRow[] {
-  let found = places.get(nodes);
-  if (found === undefined) {
-    found = Object.values(nodes).sort((a, b) => inOrder(a.role, b.role) || inOrder(a.name, b.name));
-    places.set(nodes, found);
+const sortedNodesCache = new WeakMap<Overview["nodes"], readonly NodeRow[]>();
+/** Sorts nodes by role (managers first) and name. The result is cached until a node changes. */
+function sortedNodes(nodes: Overview["nodes"]): readonly NodeRow[] {
+  let sorted = sortedNodesCache.get(nodes);
+  if (sorted === undefined) {
+    sorted = Object.values(nodes).sort(
+      (a, b) => inOrder(a.role, b.role) || inOrder(a.name, b.name),
+    );
+    sortedNodesCache.set(nodes, sorted);
   }
-  return found;
+  return sorted;
 }
 
-/** Tasks that no node has yet, by service, with the first reason of each. */
-function waitingPart(tasks: readonly TaskRow[], services: Overview["services"]): ComponentChild {
-  const first = new Map(tasks.map((task) => [task.serviceId, task]));
-  const counted = (id: string) => tasks.filter(({ serviceId }) => serviceId === id).length;
+/** Renders the unassigned tasks, grouped by service, with one reason per service. */
+function pendingSection(tasks: readonly TaskRow[], services: Overview["services"]): ComponentChild {
+  const taskByService = new Map(tasks.map((task) => [task.serviceId, task]));
+  const countTasks = (id: string) => tasks.filter(({ serviceId }) => serviceId === id).length;
   return h("section", { class: "node waits", key: "waiting" }, [
     h("h2", null, `${plural(tasks.length, "task")} without a node`),
     h(
       "ul",
       null,
-      [...first.values()]
+      [...taskByService.values()]
         .slice(0, waitingMax)
         .map(({ serviceId, error }) =>
           h("li", { key: serviceId }, [
@@ -94,14 +96,14 @@ function waitingPart(tasks: readonly TaskRow[], services: Overview["services"]):
             h(
               "span",
               { class: "why" },
-              `${plural(counted(serviceId), "task")}: ${error || "about to get a node"}`,
+              `${plural(countTasks(serviceId), "task")}: ${error || "waiting to be scheduled"}`,
             ),
           ]),
         ),
     ),
   ]);
 }
-const none: readonly TaskRow[] = [];
+const noTasks: readonly TaskRow[] = [];
 
 function legend(state: ClusterState, overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
@@ -120,11 +122,12 @@ function legend(state: ClusterState, overview: Overview): ComponentChild[] {
     });
 }
 
-const onSight = new WeakMap<Element, (isNear: boolean) => void>();
-/** Tells cards that come near the screen, and those that leave it. */
-const sight = new IntersectionObserver(
+const visibilityCallbacks = new WeakMap<Element, (isNearViewport: boolean) => void>();
+/** Notifies cards when they enter or leave the area near the viewport. */
+const visibilityObserver = new IntersectionObserver(
   (entries) => {
-    for (const { target, isIntersecting } of entries) onSight.get(target)?.(isIntersecting);
+    for (const { target, isIntersecting } of entries)
+      visibilityCallbacks.get(target)?.(isIntersecting);
   },
   { rootMargin: "50%" },
 );
@@ -134,10 +137,13 @@ interface CardProps {
   readonly services: Overview["services"];
   readonly isFirst: boolean;
   readonly tasks: readonly TaskRow[];
-  /** Undefined until it is known. */
+  /** The node's load, or undefined if it is not known yet. */
   readonly load: LoadRow | undefined;
 }
-/** Drawn again only when something in it has changed, and with its tasks only near the screen: a large cluster has thousands. */
+/**
+ * A node's card. Because a large cluster has thousands of tasks, a card re-renders only when its
+ * data changes, and draws its tasks only near the viewport.
+ */
 class NodeCard extends Component<CardProps, { isNear: boolean }> {
   override state: { isNear: boolean } = { isNear: this.props.isFirst };
   readonly #card = createRef<HTMLElement>();
@@ -145,16 +151,19 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
   override componentDidMount(): void {
     const card = this.#card.current;
     if (card === null) return;
-    onSight.set(card, (isNear) => this.setState({ isNear }));
-    sight.observe(card);
+    visibilityCallbacks.set(card, (isNearViewport) => this.setState({ isNear: isNearViewport }));
+    visibilityObserver.observe(card);
   }
   override componentWillUnmount(): void {
-    if (this.#card.current !== null) sight.unobserve(this.#card.current);
+    if (this.#card.current !== null) visibilityObserver.unobserve(this.#card.current);
   }
-  override shouldComponentUpdate(next: CardProps, { isNear }: { isNear: boolean }): boolean {
+  override shouldComponentUpdate(
+    next: CardProps,
+    { isNear: isNearViewport }: { isNear: boolean },
+  ): boolean {
     const { node, load, tasks, services } = this.props;
     return (
-      isNear !== this.state.isNear ||
+      isNearViewport !== this.state.isNear ||
       next.node !== node ||
       next.load !== load ||
       next.tasks !== tasks ||
@@ -163,17 +172,17 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
   }
   override render(
     { node, load, tasks, services }: CardProps,
-    { isNear }: { isNear: boolean },
+    { isNear: isNearViewport }: { isNear: boolean },
   ): ComponentChild {
-    const isWell = node.state === "ready" && node.isReachable;
-    const classes = `node ${isWell ? "" : "down"} ${node.availability}`;
+    const isHealthy = node.state === "ready" && node.isReachable;
+    const classes = `node ${isHealthy ? "" : "down"} ${node.availability}`;
     return h("section", { class: classes, ref: this.#card }, [
       h("h2", null, [
         h("a", { class: "node-name", href: `#/nodes/${node.id}` }, node.name),
         node.role === "manager" &&
           h("span", { class: "badge" }, node.isLeader ? "leader" : "manager"),
         node.availability !== "active" && h("span", { class: "badge warn" }, node.availability),
-        !isWell &&
+        !isHealthy &&
           h("span", { class: "badge bad" }, node.state === "ready" ? "unreachable" : node.state),
       ]),
       h(
@@ -183,12 +192,12 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
           ? "no tasks"
           : `${plural(tasks.length, "task")}: ${byServiceText(services, tasks)}`,
       ),
-      isNear && tasks.length > 0 && h(Squares, { tasks, services }),
-      isNear &&
+      isNearViewport && tasks.length > 0 && h(Squares, { tasks, services }),
+      isNearViewport &&
         node.state === "ready" &&
         h("footer", null, [
-          bar("CPU", load?.cpu, `${reservedCpus(tasks)} of ${node.nanoCpus / 1e9} reserved`),
-          bar(
+          usageBar("CPU", load?.cpu, `${reservedCpus(tasks)} of ${node.nanoCpus / 1e9} reserved`),
+          usageBar(
             "memory",
             load?.memory,
             `${gibibytes(sum(tasks, "memoryBytes"))} of ${gibibytes(node.memoryBytes)} reserved`,
@@ -206,16 +215,16 @@ export function reservedCpus(tasks: readonly TaskRow[]): string {
   return String(Math.round(sum(tasks, "nanoCpus") / 1e8) / 10);
 }
 
-/** A bar of how much of a node is in use, whoever uses it; `reserved` is told on demand. */
-function bar(what: string, share: number | undefined, reserved: string): ComponentChild {
-  const used = share === undefined ? "use not known yet" : `${percent(share)} in use`;
-  const title = `${what}: ${used}, ${reserved}`;
+/** Renders a bar for a node's total resource usage. `reserved` appears in the tooltip. */
+function usageBar(label: string, fraction: number | undefined, reserved: string): ComponentChild {
+  const used = fraction === undefined ? "usage not known yet" : `${percent(fraction)} in use`;
+  const title = `${label}: ${used}, ${reserved}`;
   return h("span", { class: "use", title, role: "img", "aria-label": title }, [
-    what,
+    label,
     h(
       "span",
-      { class: share !== undefined && share > nearlyFull ? "bar full" : "bar" },
-      h("i", { style: `width:${percent(share ?? 0)}` }),
+      { class: fraction !== undefined && fraction > nearlyFull ? "bar full" : "bar" },
+      h("i", { style: `width:${percent(fraction ?? 0)}` }),
     ),
   ]);
 }
