@@ -349,7 +349,7 @@ const proc: readonly SecurityMutant[] = [
         file: "runtime/src/filesystem/mod.rs",
         find: "let proc_root = sysctl::private_proc(self.calls)?;",
         replace:
-          'let proc_root = self.calls.openat2(self.root.as_fd(), "proc", libc::O_PATH, 0).doing("opening /proc")?;',
+          'let proc_root = self.calls.openat2(self.root.as_fd(), "proc", libc::O_PATH, 0).context("opening /proc")?;',
       },
     ],
     test: places("sysctls_are_written_through_a_private_procfs"),

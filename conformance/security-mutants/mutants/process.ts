@@ -16,7 +16,7 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: '    caps::drop_bounding(&program.caps).doing("dropping the bounding set")?;\n',
+        find: '    caps::drop_bounding(&program.caps).context("dropping the bounding set")?;\n',
         replace: "",
       },
     ],
@@ -69,7 +69,7 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/program.rs",
-        find: 'rustix::thread::set_no_new_privs(true).doing("setting no_new_privs")?;',
+        find: 'rustix::thread::set_no_new_privs(true).context("setting no_new_privs")?;',
         replace: "",
       },
     ],
@@ -216,7 +216,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/init.rs",
-        find: '    process::set_undumpable().doing("making init non-dumpable")?;\n    rustix::process::setsid()',
+        find: '    process::set_undumpable().context("making init non-dumpable")?;\n    rustix::process::setsid()',
         replace: "    rustix::process::setsid()",
       },
     ],
@@ -229,7 +229,7 @@ const binary: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/exec.rs",
-        find: '    process::set_undumpable().doing("making the process non-dumpable")?;\n    let pid = args.options.pid;',
+        find: '    process::set_undumpable().context("making the process non-dumpable")?;\n    let pid = args.options.pid;',
         replace: "    let pid = args.options.pid;",
       },
     ],
@@ -437,7 +437,7 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/labels.rs",
-        find: 'written.doing(format_args!("setting {}", attr.label))?;',
+        find: 'written.context(format_args!("setting {}", attr.label))?;',
         replace: "drop(written);",
       },
     ],

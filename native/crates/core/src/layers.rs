@@ -6,7 +6,7 @@
 
 use crate::event_bus::FrameWriter;
 use serde_json::{Value, json};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_runtime::sys::process;
 use std::cell::Cell;
 use std::io::{self, Read, Write};
@@ -69,10 +69,10 @@ pub fn unpack(
         ));
     }
     let _permit = StreamPermit::take()?;
-    let (stopped, stop) = io::pipe().doing("preparing a stream")?;
+    let (stopped, stop) = io::pipe().context("preparing a stream")?;
     let stop = Mutex::new(Some(stop));
     let mut source = StoppableReader {
-        stream: stream.try_clone().doing("preparing a stream")?,
+        stream: stream.try_clone().context("preparing a stream")?,
         stopped: stopped.into(),
     };
     let ready = Cell::new(false);
@@ -107,7 +107,7 @@ pub fn send(
     let _permit = StreamPermit::take()?;
     stream
         .set_write_timeout(Some(SEND_TIMEOUT))
-        .doing("preparing a stream")?;
+        .context("preparing a stream")?;
     let ready = Cell::new(false);
     let begin = || {
         writer.answer(id, &Ok(json!({})));

@@ -12,7 +12,7 @@ use shoal_net::{NetConfig, NetHandler};
 use shoal_protocol::calls::{
     self, CallName, ContainerRef, Delete, Exec, Hello, Kill, RequestHeader, parse,
 };
-use shoal_protocol::{Doing, Failure, FailureCode, VERSION, read_frame};
+use shoal_protocol::{Failure, FailureCode, VERSION, WithContext, read_frame};
 use shoal_runtime::cgroup::{self, detect};
 use shoal_runtime::sys::{affinity, file, process, socket};
 use shoal_runtime::{host_check, rlimits};
@@ -49,13 +49,13 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<(), Failure> {
     host_check::require_mount_setattr()?;
     let store = Store::open(&options.root)?;
-    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").doing("reading mountinfo")?;
+    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").context("reading mountinfo")?;
     let layout = detect::layout(&mountinfo);
-    let open_files = rlimits::open_files().doing("reading RLIMIT_NOFILE")?;
+    let open_files = rlimits::open_files().context("reading RLIMIT_NOFILE")?;
     affinity::save_initial_mask();
     // Start the zygote early, before any thread, so that the first container does not wait for it.
     let zygote = Zygote::start(open_files)?;
-    rlimits::set_open_files(u64::MAX).doing("raising RLIMIT_NOFILE")?;
+    rlimits::set_open_files(u64::MAX).context("raising RLIMIT_NOFILE")?;
     let containers = Containers::new(
         store,
         zygote,
@@ -86,7 +86,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         connections: AtomicUsize::new(0),
     });
     loop {
-        let (stream, _) = listener.accept().doing("accepting a connection")?;
+        let (stream, _) = listener.accept().context("accepting a connection")?;
         // A connection over the limit is closed. The client may retry.
         if let Some(connection) = Connection::begin(&server, stream) {
             server
@@ -139,7 +139,7 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
         process::set_umask(previous_umask);
         socket
     };
-    bind().map(UnixListener::from).doing(operation)
+    bind().map(UnixListener::from).context(operation)
 }
 
 fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
@@ -155,7 +155,7 @@ fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
             eprintln!("shoal-core: watching monitors: {outcome:?}; exiting");
             std::process::exit(1);
         });
-    spawned.map(drop).doing("starting the watcher")
+    spawned.map(drop).context("starting the watcher")
 }
 
 struct Server {

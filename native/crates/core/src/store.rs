@@ -4,7 +4,7 @@
 use crate::cleanup;
 use crate::records::{self, ExitRecord, PrewarmRecord};
 use shoal_protocol::calls::Create;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::Driver;
 use shoal_runtime::root;
 use shoal_runtime::sys::file;
@@ -36,9 +36,9 @@ impl Store {
         let operation = format!("locking the core's directory {}", root.display());
         let mut builder = fs::DirBuilder::new();
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(root).doing(&operation)?;
-        let lock = file::open_dir(root).doing(&operation)?;
-        if !file::try_lock(lock.as_fd(), ROOT_LOCK_TIMEOUT).doing(&operation)? {
+        builder.recursive(true).create(root).context(&operation)?;
+        let lock = file::open_dir(root).context(&operation)?;
+        if !file::try_lock(lock.as_fd(), ROOT_LOCK_TIMEOUT).context(&operation)? {
             return Err(Failure::conflict(
                 operation,
                 "another shoal-core is using it; stop that process or choose another --root",
@@ -74,15 +74,15 @@ impl Store {
         if path.exists() {
             self.roll_back(driver, &path)?;
         }
-        fs::create_dir(&path).doing(&operation)?;
-        let dir = file::open_dir(path).doing(&operation)?;
-        if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&operation)? {
+        fs::create_dir(&path).context(&operation)?;
+        let dir = file::open_dir(path).context(&operation)?;
+        if !file::try_lock(dir.as_fd(), Duration::ZERO).context(&operation)? {
             return Err(Failure::conflict(
                 &operation,
                 "another process holds its lock",
             ));
         }
-        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).doing(&operation)?;
+        file::write_at(dir.as_fd(), records::CREATE_FILE, journal).context(&operation)?;
         Ok(dir)
     }
 
@@ -93,9 +93,11 @@ impl Store {
         let dir = match file::open_dir(path) {
             // The creation has already been committed or rolled back.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            other => other.doing(&operation)?,
+            other => other.context(&operation)?,
         };
-        if !file::try_lock(dir.as_fd(), Duration::from_millis(LOCK_TIMEOUT_MS)).doing(&operation)? {
+        if !file::try_lock(dir.as_fd(), Duration::from_millis(LOCK_TIMEOUT_MS))
+            .context(&operation)?
+        {
             return Err(Failure::conflict(
                 &operation,
                 format!("a monitor has held its lock for {LOCK_TIMEOUT_MS} ms; kill the monitor"),
@@ -109,15 +111,15 @@ impl Store {
         if let Some(prewarmed) = read::<PrewarmRecord>(path, records::PARKED_FILE) {
             driver.remove(&prewarmed.cgroup)?;
             if let Some(root) = prewarmed.root {
-                cleanup::remove(Path::new(&root.directory)).doing(&operation)?;
+                cleanup::remove(Path::new(&root.directory)).context(&operation)?;
             }
         }
         // The journal is written first, so without a readable one there is nothing else to remove.
         if let Some(create) = read::<Create>(path, records::CREATE_FILE) {
             driver.remove(&create.spec.linux.cgroups_path)?;
-            cleanup::remove(&root::disposable_dir(&create.rootfs)).doing(&operation)?;
+            cleanup::remove(&root::disposable_dir(&create.rootfs)).context(&operation)?;
         }
-        cleanup::remove(path).doing(operation)
+        cleanup::remove(path).context(operation)
     }
 
     /// Releases a container's ID and its root `directory` immediately, by renaming them. Returns
@@ -131,13 +133,13 @@ impl Store {
         };
         let operation = format!("retiring container {id}");
         let journal = self.retired(number, id);
-        fs::rename(self.container(id), &journal).doing(&operation)?;
+        fs::rename(self.container(id), &journal).context(&operation)?;
         let trash = trash(directory, number);
         match fs::rename(directory, &trash) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 // The directory cannot be renamed (for example, it is a mount point), so remove it
                 // synchronously.
-                cleanup::remove(directory).doing(&operation)?;
+                cleanup::remove(directory).context(&operation)?;
             }
             _ => {}
         }
@@ -147,7 +149,7 @@ impl Store {
             journal.join(records::CREATE_FILE),
             journal.join(records::RETIRED_FILE),
         )
-        .doing(operation)?;
+        .context(operation)?;
         Ok(vec![trash, journal])
     }
 

@@ -5,7 +5,7 @@
 
 use crate::monitor;
 use crate::records::Handoff;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::sys::{affinity, cloned_binary, file, memory, process, socket};
 use shoal_runtime::{empty_mount_ns, proc, rlimits};
@@ -169,7 +169,7 @@ impl Zygote {
     /// for containers.
     pub fn start(open_files: u64) -> Result<Self, Failure> {
         let binary =
-            cloned_binary::sealed_copy().doing("sealing a copy of shoal-core in memory")?;
+            cloned_binary::sealed_copy().context("sealing a copy of shoal-core in memory")?;
         let zygote = Self {
             binary,
             open_files,
@@ -204,7 +204,7 @@ impl Zygote {
             drop(child.wait());
         }
         let running = guard.insert(self.spawn()?);
-        send_request(running).doing("asking the zygote for a monitor")
+        send_request(running).context("asking the zygote for a monitor")
     }
 
     fn spawn(&self) -> Result<Running, Failure> {
@@ -223,6 +223,6 @@ impl Zygote {
                 socket: core_end,
             })
         };
-        start().doing("starting the zygote")
+        start().context("starting the zygote")
     }
 }

@@ -40,7 +40,7 @@ fn assert_one_line(failure: &Failure) {
     let text = failure.to_string();
     assert_eq!(text.lines().count(), 1, "{text:?}");
     assert!(
-        !failure.doing.is_empty() && !failure.message.is_empty(),
+        !failure.operation.is_empty() && !failure.message.is_empty(),
         "{text:?}"
     );
     assert!(text.len() <= ERROR_BYTES_MAX, "{} bytes", text.len());

@@ -248,7 +248,7 @@ impl LayerError {
             Self::Read(error) => Failure::io(format!("{operation}: reading the archive"), &error),
             Self::Write(subject, error) => Failure::io(format!("{operation}: {subject}"), &error),
             Self::Failure(failure) => Failure {
-                doing: operation.to_owned(),
+                operation: operation.to_owned(),
                 ..failure
             },
         }

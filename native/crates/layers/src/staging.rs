@@ -1,7 +1,7 @@
 //! A staging directory that is renamed to its destination only when it is complete.
 
 use crate::{Escaped, LayerError, sys};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -79,9 +79,9 @@ impl Staging {
 
     /// Syncs the contents to disk and renames the directory to its destination.
     pub fn publish(mut self) -> Result<(), Failure> {
-        let parent = sys::open_directory(&self.parent).doing("")?;
-        let working = sys::open_directory(&self.working).doing("")?;
-        rustix::fs::syncfs(working).doing("")?;
+        let parent = sys::open_directory(&self.parent).context("")?;
+        let working = sys::open_directory(&self.working).context("")?;
+        rustix::fs::syncfs(working).context("")?;
         let from = self
             .working
             .file_name()

@@ -18,13 +18,13 @@ pub enum SandboxError {
 }
 
 impl SandboxError {
-    /// Converts the error to a `Failure`. `doing` describes the operation.
-    pub fn failure(self, doing: impl Into<String>) -> Failure {
+    /// Converts the error to a `Failure`. `operation` describes the operation.
+    pub fn failure(self, operation: impl Into<String>) -> Failure {
         match self {
-            Self::Io(error) => Failure::io(doing, &error),
-            Self::Invalid(message) => Failure::invalid(doing, message),
-            Self::Missing(message) => Failure::new(FailureCode::NotFound, doing, message),
-            Self::Conflict(message) => Failure::new(FailureCode::Conflict, doing, message),
+            Self::Io(error) => Failure::io(operation, &error),
+            Self::Invalid(message) => Failure::invalid(operation, message),
+            Self::Missing(message) => Failure::new(FailureCode::NotFound, operation, message),
+            Self::Conflict(message) => Failure::new(FailureCode::Conflict, operation, message),
             Self::Kernel(error) => {
                 let code = match error.errno {
                     libc::ENODEV | libc::ENOENT | libc::ESRCH => FailureCode::NotFound,
@@ -38,7 +38,7 @@ impl SandboxError {
                     code,
                     errno: Some(error.errno),
                     message: error.to_string(),
-                    doing: doing.into(),
+                    operation: operation.into(),
                 }
             }
         }

@@ -49,16 +49,16 @@ impl Networks {
     /// Adopts the sandboxes pinned in `directory` and the published ports. Tunnels terminate in the
     /// calling thread's namespace.
     pub fn new(directory: &Path) -> Result<Self, Failure> {
-        let doing = || format!("preparing the sandbox directory {}", directory.display());
+        let operation = || format!("preparing the sandbox directory {}", directory.display());
         let mut sandboxes =
-            Sandboxes::new(directory).map_err(|error| Failure::io(doing(), &error))?;
+            Sandboxes::new(directory).map_err(|error| Failure::io(operation(), &error))?;
         let mut host = Host::open(directory)
             .map_err(|error| Failure::io("opening the host's network namespace", &error))?;
         let ports = Ports::adopt(&mut host);
         let ipv6_ports = Ipv6Ports::adopt(&mut host);
         if let Err(error) = remove_overlay_routes(&mut host, &mut sandboxes) {
             let failure = error.failure("removing the host's routes to overlay networks");
-            eprintln!("shoal-core: {}: {}", failure.doing, failure.message);
+            eprintln!("shoal-core: {}: {}", failure.operation, failure.message);
         }
         Ok(Self {
             sandboxes,
@@ -95,7 +95,7 @@ impl Networks {
                 let outcome = match &rest[0] {
                     Ok(operation) => self
                         .apply_one(operation, container, &mut stale)
-                        .map_err(|error| error.failure(operation.doing())),
+                        .map_err(|error| error.failure(operation.describe())),
                     Err(failure) => Err(failure.clone()),
                 };
                 failures.push(outcome.err());

@@ -378,7 +378,7 @@ impl Operation {
     }
 
     /// Describes the operation for error messages.
-    pub fn doing(&self) -> String {
+    pub fn describe(&self) -> String {
         let sandbox = self.sandbox();
         match self {
             Self::SandboxAdd { sandbox } => format!("adding sandbox {sandbox:?}"),

@@ -36,7 +36,7 @@ pub fn apply(
     let mut failures = outcomes.unwrap_or_else(|error| vec![Some(error.failure("")); run.len()]);
     for (failure, operation) in failures.iter_mut().zip(run) {
         if let Some(failure) = failure {
-            failure.doing = operation.doing();
+            failure.operation = operation.describe();
         }
     }
     failures

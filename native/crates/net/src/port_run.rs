@@ -75,7 +75,11 @@ impl PortRun<'_> {
         };
         let failures = results.into_iter().zip(run);
         failures
-            .map(|(result, operation)| result.err().map(|error| error.failure(operation.doing())))
+            .map(|(result, operation)| {
+                result
+                    .err()
+                    .map(|error| error.failure(operation.describe()))
+            })
             .collect()
     }
 

@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::store::{ContainerDir, ProcessIdentity, Record};
 use serde::Serialize;
 use shoal_protocol::oci::Status;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::{self, Driver, Existing};
 use shoal_runtime::sys::{self, process};
 use shoal_runtime::systemd::Scope;
@@ -93,7 +93,7 @@ impl Container {
         let init = self.record.init.ok_or_else(not_running)?;
         let init_pidfd = match process::pidfd(init.pid) {
             Err(error) if sys::is(&error, libc::ESRCH) => return Err(not_running()),
-            other => other.doing(format!(
+            other => other.context(format!(
                 "opening a pidfd for init of container {:?}",
                 self.record.id
             ))?,

@@ -7,7 +7,7 @@ use crate::resctrl::{self, Assignment};
 use crate::store::Root;
 use rustix::process::geteuid;
 use shoal_protocol::oci::IntelRdt;
-use shoal_protocol::{Doing, Failure, describe};
+use shoal_protocol::{Failure, WithContext, describe};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::proc;
 use shoal_runtime::streams::FIRST_FD;
@@ -131,7 +131,7 @@ impl<'a> Context<'a> {
 }
 
 fn mounts() -> Result<String, Failure> {
-    proc::read("/proc/self/mountinfo").doing("reading /proc/self/mountinfo")
+    proc::read("/proc/self/mountinfo").context("reading /proc/self/mountinfo")
 }
 
 /// Returns the number of socket activation descriptors (sd_listen_fds(3)), provided that LISTEN_PID

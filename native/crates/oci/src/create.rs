@@ -9,7 +9,7 @@ use crate::foreground::write_pid_file;
 use crate::resctrl::Assignment;
 use crate::store::{ContainerDir, ProcessIdentity, Record, START_SOCKET, check_id};
 use shoal_logs::record::Timestamp;
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_protocol::oci::{Process, Seccomp, Status};
 use shoal_runtime::cgroup::detect::Layout;
 use shoal_runtime::cgroup::{self, Access, Driver, Existing};
@@ -105,7 +105,8 @@ pub fn create_container(
         context.log.warning(&warning);
     }
     // Hooks and relative paths in the configuration use the bundle as their working directory.
-    rustix::process::chdir(&bundle.path).doing(format_args!("entering bundle {}", bundle.path))?;
+    rustix::process::chdir(&bundle.path)
+        .context(format_args!("entering bundle {}", bundle.path))?;
 
     let state_dir = context.root.reserve(&request.id)?;
     let mut creation = Creation {
@@ -312,7 +313,7 @@ impl Outputs {
             return Ok((Stdio::Terminal { console_socket }, None));
         }
         let (receiver, console_socket) =
-            socket::pair().doing("creating a socket for the terminal")?;
+            socket::pair().context("creating a socket for the terminal")?;
         Ok((Stdio::Terminal { console_socket }, Some(receiver)))
     }
 
@@ -321,7 +322,7 @@ impl Outputs {
         if let Some(path) = &self.pidfd_socket {
             let socket = connect("--pidfd-socket", path)?;
             let sent = socket::send_with_fds(socket.as_fd(), b"pidfd", &[pidfd]);
-            sent.doing(format_args!("sending to --pidfd-socket {}", path.display()))?;
+            sent.context(format_args!("sending to --pidfd-socket {}", path.display()))?;
         }
         if let Some(path) = &self.pid_file {
             write_pid_file(path, pid)?;
@@ -332,5 +333,5 @@ impl Outputs {
 
 fn connect(flag: &str, path: &Path) -> Result<OwnedFd, CliError> {
     let connected = UnixStream::connect(path).map(OwnedFd::from);
-    Ok(connected.doing(format_args!("connecting to {flag} {}", path.display()))?)
+    Ok(connected.context(format_args!("connecting to {flag} {}", path.display()))?)
 }

@@ -2,7 +2,7 @@
 //! orphans.
 
 use crate::terminal::Terminal;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::signals;
 use shoal_runtime::sys::{file, process};
 use std::io;
@@ -28,7 +28,7 @@ impl ForegroundWait {
         process::block_only(&watched)
             .and_then(|()| process::signal_fd(&watched))
             .map(|signals| Self { signals })
-            .doing("watching signals")
+            .context("watching signals")
     }
 
     /// Waits for the child `pid` to exit. Returns its exit code, or 128 plus the signal number if a
@@ -41,7 +41,7 @@ impl ForegroundWait {
     ) -> Result<u8, Failure> {
         let operation = "waiting for the container's process";
         loop {
-            if let Some(code) = reap(pid).doing(operation)? {
+            if let Some(code) = reap(pid).context(operation)? {
                 if let Some(terminal) = terminal {
                     terminal.drain();
                 }
@@ -53,7 +53,7 @@ impl ForegroundWait {
                 .map_or([none; 2], Terminal::poll_entries);
             let signal_entry = process::watch(&self.signals, libc::POLLIN);
             let mut fds = [signal_entry, master, stdin];
-            process::poll(&mut fds, -1).doing(operation)?;
+            process::poll(&mut fds, -1).context(operation)?;
             if let Some(terminal) = terminal.as_deref_mut() {
                 terminal.relay(&fds[1..]);
             }
@@ -89,7 +89,7 @@ pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
         .and_then(|name| name.to_str())
         .ok_or_else(|| Failure::invalid(&operation, "the path has no file name"))?;
     let dir = path.parent().and_then(|dir| dir.to_str()).unwrap_or("/");
-    let dir = file::open_dir(dir).doing(&operation)?;
+    let dir = file::open_dir(dir).context(&operation)?;
     let temp_name = format!(".{name}");
     let fd = file::openat(
         dir.as_fd(),
@@ -97,8 +97,8 @@ pub fn write_pid_file(path: &std::path::Path, pid: i32) -> Result<(), Failure> {
         libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC | libc::O_NOFOLLOW,
         0o644,
     )
-    .doing(&operation)?;
+    .context(&operation)?;
     io::Write::write_all(&mut std::fs::File::from(fd), pid.to_string().as_bytes())
-        .doing(&operation)?;
-    file::rename(dir.as_fd(), &temp_name, name).doing(operation)
+        .context(&operation)?;
+    file::rename(dir.as_fd(), &temp_name, name).context(operation)
 }

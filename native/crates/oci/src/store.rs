@@ -9,7 +9,7 @@
 use crate::resctrl::Assignment;
 use serde::{Deserialize, Serialize};
 use shoal_protocol::oci::{self, Hook, Linux, Spec, State, Status};
-use shoal_protocol::{Doing, Failure, FailureCode, ignore_missing};
+use shoal_protocol::{Failure, FailureCode, WithContext, ignore_missing};
 use shoal_runtime::cgroup::detect::Layout;
 use shoal_runtime::sys::file;
 use shoal_runtime::{id, proc, sys};
@@ -49,7 +49,7 @@ pub struct ProcessIdentity {
 impl ProcessIdentity {
     /// Reads the identity of a running process.
     pub fn of(pid: i32) -> Result<Self, Failure> {
-        let start_time = proc::start_time(pid).doing(format_args!("inspecting process {pid}"))?;
+        let start_time = proc::start_time(pid).context(format_args!("inspecting process {pid}"))?;
         Ok(Self { pid, start_time })
     }
 
@@ -185,7 +185,7 @@ impl Root {
                         .recursive(true)
                         .mode(0o700)
                         .create(&self.path)
-                        .doing(&operation)?;
+                        .context(&operation)?;
                     continue;
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -193,13 +193,13 @@ impl Root {
                         return Err(already_exists());
                     }
                 }
-                other => other.doing(&operation)?,
+                other => other.context(&operation)?,
             }
             let dir = match file::open_dir(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                other => other.doing(&operation)?,
+                other => other.context(&operation)?,
             };
-            if !file::try_lock(dir.as_fd(), Duration::ZERO).doing(&operation)? {
+            if !file::try_lock(dir.as_fd(), Duration::ZERO).context(&operation)? {
                 return Err(already_exists());
             }
             let state_dir = ContainerDir {
@@ -255,7 +255,7 @@ impl Root {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !required => {
                 return Ok(Vec::new());
             }
-            other => other.doing(format_args!("reading --root {}", self.path.display()))?,
+            other => other.context(format_args!("reading --root {}", self.path.display()))?,
         };
         let mut ids: Vec<String> = entries
             .flatten()
@@ -277,22 +277,25 @@ impl ContainerDir {
     /// Returns the current boot ID, or `None` if the directory cannot survive a reboot.
     pub fn boot_id(&self) -> Result<Option<String>, Failure> {
         let magic = file::file_system(self.dir())
-            .doing(format_args!("inspecting {}", self.path.display()))?;
+            .context(format_args!("inspecting {}", self.path.display()))?;
         if matches!(magic, TMPFS_MAGIC | RAMFS_MAGIC) {
             return Ok(None);
         }
         proc::boot_id()
             .map(|id| Some(id.to_owned()))
-            .doing("reading the boot ID")
+            .context("reading the boot ID")
     }
 
     /// Acquires the lock. Fails if another command holds it for longer than `LOCK_TIMEOUT`.
     pub fn lock(&self) -> Result<(), Failure> {
-        let doing = format!("locking container {:?}", self.id);
-        if file::try_lock(self.dir(), LOCK_TIMEOUT).doing(&doing)? {
+        let operation = format!("locking container {:?}", self.id);
+        if file::try_lock(self.dir(), LOCK_TIMEOUT).context(&operation)? {
             return Ok(());
         }
-        Err(Failure::conflict(doing, "another command holds the lock"))
+        Err(Failure::conflict(
+            operation,
+            "another command holds the lock",
+        ))
     }
 
     /// Releases the lock, including for any process that inherited the descriptor.
@@ -303,12 +306,13 @@ impl ContainerDir {
 
     /// Reads the current record.
     pub fn record(&self) -> Result<Record, Failure> {
-        let doing = format!("reading {}", self.path.join(STATE_FILE).display());
+        let operation = format!("reading {}", self.path.join(STATE_FILE).display());
         let bytes = match file::read_at(self.dir(), STATE_FILE) {
             Err(error) if sys::is(&error, libc::ENOENT) => return Err(missing(&self.id)),
-            other => other.doing(&doing)?,
+            other => other.context(&operation)?,
         };
-        serde_json::from_slice(&bytes).map_err(|error| Failure::invalid(doing, error.to_string()))
+        serde_json::from_slice(&bytes)
+            .map_err(|error| Failure::invalid(operation, error.to_string()))
     }
 
     /// Writes the record atomically.
@@ -317,7 +321,7 @@ impl ContainerDir {
         let bytes = serde_json::to_vec(record).expect("a record is plain data");
         file::write_at(self.dir(), TEMP_NAME, &bytes)
             .and_then(|()| file::rename(self.dir(), TEMP_NAME, STATE_FILE))
-            .doing(format_args!(
+            .context(format_args!(
                 "writing {}",
                 self.path.join(STATE_FILE).display()
             ))
@@ -336,7 +340,7 @@ impl ContainerDir {
 
     fn write_file(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         file::write_at(self.dir(), name, bytes)
-            .doing(format_args!("writing {}", self.path.join(name).display()))
+            .context(format_args!("writing {}", self.path.join(name).display()))
     }
 
     /// Reads the files that `write_for_exec` saved. An unreadable filter is an error, so that no
@@ -344,7 +348,7 @@ impl ContainerDir {
     pub fn read_for_exec(&self, filtered: bool) -> Result<(Spec, Option<Program>), Failure> {
         let read = |name: &str| {
             file::read_at(self.dir(), name)
-                .doing(format_args!("reading {}", self.path.join(name).display()))
+                .context(format_args!("reading {}", self.path.join(name).display()))
         };
         let spec = Spec::parse(&read(EXEC_FILE)?)?;
         if !filtered {
@@ -373,8 +377,8 @@ impl ContainerDir {
     /// atomically.
     pub fn remove(&self) -> Result<(), Failure> {
         let operation = format!("removing state directory {}", self.path.display());
-        ignore_missing(std::fs::remove_file(self.path.join(STATE_FILE))).doing(&operation)?;
-        ignore_missing(std::fs::remove_dir_all(&self.path)).doing(operation)
+        ignore_missing(std::fs::remove_file(self.path.join(STATE_FILE))).context(&operation)?;
+        ignore_missing(std::fs::remove_dir_all(&self.path)).context(operation)
     }
 
     fn is_removed(&self) -> bool {

@@ -6,7 +6,7 @@ use rustix::stdio::{stderr, stdin, stdout};
 use rustix::termios::{
     OptionalActions, OutputModes, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr, tcsetwinsize,
 };
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::sys::{file, process, socket};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -33,13 +33,13 @@ impl Terminal {
     /// Receives the terminal master from init, sets it to the caller's window size, and puts the
     /// caller's terminal into raw mode.
     pub fn receive(from: BorrowedFd<'_>) -> Result<Self, Failure> {
-        let doing = "receiving the container's terminal";
+        let operation = "receiving the container's terminal";
         let mut name = [0u8; NAME_BYTES];
-        let (_, mut fds) = socket::receive_with_fds(from, &mut name).doing(doing)?;
+        let (_, mut fds) = socket::receive_with_fds(from, &mut name).context(operation)?;
         let master = fds
             .pop()
-            .ok_or_else(|| Failure::io(doing, &io::Error::from_raw_os_error(libc::EPROTO)))?;
-        file::set_nonblocking(master.as_fd()).doing(doing)?;
+            .ok_or_else(|| Failure::io(operation, &io::Error::from_raw_os_error(libc::EPROTO)))?;
+        file::set_nonblocking(master.as_fd()).context(operation)?;
         let mut terminal = Self {
             master,
             saved_settings: None,

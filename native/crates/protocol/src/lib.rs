@@ -25,63 +25,69 @@ pub enum FailureCode {
     System,
 }
 
-/// A failed call. `doing` describes the operation and its subject, and `message` the cause.
+/// A failed call. `operation` describes the operation and its subject, and `message` the cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub code: FailureCode,
     pub errno: Option<i32>,
     pub message: String,
-    pub doing: String,
+    /// The operation that failed. The daemon of every release reads it under the key `doing`.
+    #[serde(rename = "doing")]
+    pub operation: String,
 }
 
 /// Converts the error of a system call or file operation into a `Failure` that names the operation.
-pub trait Doing<T> {
+pub trait WithContext<T> {
     /// Attaches `operation` to an error. It is formatted only on failure.
     ///
     /// # Errors
     /// Returns the original error as a `Failure`.
-    fn doing(self, operation: impl std::fmt::Display) -> Result<T, Failure>;
+    fn context(self, operation: impl std::fmt::Display) -> Result<T, Failure>;
 }
 
-impl<T, E: Into<io::Error>> Doing<T> for Result<T, E> {
-    fn doing(self, operation: impl std::fmt::Display) -> Result<T, Failure> {
+impl<T, E: Into<io::Error>> WithContext<T> for Result<T, E> {
+    fn context(self, operation: impl std::fmt::Display) -> Result<T, Failure> {
         self.map_err(|error| Failure::io(operation.to_string(), &error.into()))
     }
 }
 
 impl Failure {
     /// Creates a failure for an invalid value from the caller.
-    pub fn invalid(doing: impl Into<String>, message: impl Into<String>) -> Self {
-        Self::new(FailureCode::Invalid, doing, message)
+    pub fn invalid(operation: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::Invalid, operation, message)
     }
 
     /// Creates a failure for something that does not exist.
-    pub fn not_found(doing: impl Into<String>, message: impl Into<String>) -> Self {
-        Self::new(FailureCode::NotFound, doing, message)
+    pub fn not_found(operation: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::NotFound, operation, message)
     }
 
     /// Creates a failure for a call that conflicts with the current state.
-    pub fn conflict(doing: impl Into<String>, message: impl Into<String>) -> Self {
-        Self::new(FailureCode::Conflict, doing, message)
+    pub fn conflict(operation: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::Conflict, operation, message)
     }
 
     /// Creates a failure for a problem on the host.
-    pub fn system(doing: impl Into<String>, message: impl Into<String>) -> Self {
-        Self::new(FailureCode::System, doing, message)
+    pub fn system(operation: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::new(FailureCode::System, operation, message)
     }
 
     /// Creates a failure with a code and no errno.
-    pub fn new(code: FailureCode, doing: impl Into<String>, message: impl Into<String>) -> Self {
+    pub fn new(
+        code: FailureCode,
+        operation: impl Into<String>,
+        message: impl Into<String>,
+    ) -> Self {
         Self {
             code,
             errno: None,
             message: message.into(),
-            doing: doing.into(),
+            operation: operation.into(),
         }
     }
 
     /// Creates a failure from an I/O error. ENOSPC and EDQUOT get the code `full`.
-    pub fn io(doing: impl Into<String>, error: &io::Error) -> Self {
+    pub fn io(operation: impl Into<String>, error: &io::Error) -> Self {
         const ENOSPC: i32 = 28;
         const EDQUOT: i32 = 122;
         let errno = error.raw_os_error();
@@ -93,14 +99,14 @@ impl Failure {
             code,
             errno,
             message: describe(error),
-            doing: doing.into(),
+            operation: operation.into(),
         }
     }
 }
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}: {}", self.doing, self.message)
+        write!(formatter, "{}: {}", self.operation, self.message)
     }
 }
 

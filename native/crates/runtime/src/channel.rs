@@ -6,7 +6,7 @@ use crate::lookup::StartError;
 use crate::sys::{process, socket};
 use serde::{Deserialize, Serialize};
 use shoal_protocol::oci::{Seccomp, State};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -117,7 +117,7 @@ pub(crate) fn send(channel: BorrowedFd<'_>, report: &InitMessage) {
         let truncate = |text: &str| text.chars().take(REPORT_BYTES_MAX / 32).collect::<String>();
         let failure = Failure {
             message: truncate(&failure.message),
-            doing: truncate(&failure.doing),
+            operation: truncate(&failure.operation),
             ..failure.clone()
         };
         let exit_code = *exit_code;
@@ -238,7 +238,7 @@ pub(crate) fn await_child_pid(
         drop(process::signal(intermediate, libc::SIGKILL));
     }
     drop(process::wait(intermediate, 0));
-    match report.doing(operation)? {
+    match report.context(operation)? {
         Some(InitMessage::Born { pid }) => Ok(Some(pid)),
         Some(InitMessage::Failed { failure, .. }) => Err(failure),
         _ => Ok(None),
@@ -254,7 +254,7 @@ pub fn await_exec(
 ) -> Result<(), StartError> {
     let operation = "starting the program";
     loop {
-        match next_report(channel, -1).doing(operation)? {
+        match next_report(channel, -1).context(operation)? {
             None => return Ok(()),
             Some(InitMessage::Failed { failure, exit_code }) => {
                 return Err(StartError { failure, exit_code });
@@ -296,5 +296,5 @@ pub fn forward_listener(
     forwarded?;
     ParentMessage::Notified
         .send(channel)
-        .doing("confirming the seccomp listener to the process")
+        .context("confirming the seccomp listener to the process")
 }

@@ -14,7 +14,7 @@ use crate::sys::{Kernel, affinity, file, process, socket};
 use crate::systemd::{Property, Scope};
 use crate::{empty_mount_ns, hooks, namespaces, other_mount_ns, rlimits, userns};
 use shoal_protocol::oci::{Hooks, Process, State, Status};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_seccomp::Program as Filter;
 use std::cell::Cell;
 use std::io;
@@ -128,7 +128,7 @@ pub fn start_by_socket(
 fn send_start(channel: OwnedFd, listener: Option<&Listener<'_>>) -> Result<(), StartError> {
     ParentMessage::Start
         .send(channel.as_fd())
-        .doing("starting the program")?;
+        .context("starting the program")?;
     channel::await_exec(channel.as_fd(), listener)
 }
 
@@ -207,14 +207,14 @@ fn try_create(
     // resolved through them.
     let duplicate = |fd: Option<&OwnedFd>| {
         let copy = fd.map(OwnedFd::try_clone).transpose();
-        copy.doing("duplicating a descriptor for init")
+        copy.context("duplicating a descriptor for init")
             .map(Cell::new)
     };
     let listener = match &options.start_gate {
         StartGate::Channel | StartGate::Immediately { .. } => None,
         StartGate::Socket { dir, name } => {
             let listening = socket::listen(*dir, name, libc::SOCK_SEQPACKET, 1);
-            let listener = listening.doing("creating the start socket")?;
+            let listener = listening.context("creating the start socket")?;
             rollback.has_socket = true;
             Some(listener)
         }
@@ -232,7 +232,7 @@ fn try_create(
         rollback.has_empty_cgroup = empty_cgroup.is_some();
         empty_cgroup
     };
-    let (channel, init_end) = socket::pair().doing("creating the channel to init")?;
+    let (channel, init_end) = socket::pair().context("creating the channel to init")?;
     let args = InitArgs {
         plan,
         context: &context,
@@ -259,7 +259,7 @@ fn try_create(
         labels: &labels,
     };
     let pid = clone_init(args, &channel, &mut rollback.children)?;
-    let pidfd = process::pidfd(pid).doing("opening a pidfd for init")?;
+    let pidfd = process::pidfd(pid).context("opening a pidfd for init")?;
     if let Err(failure) = configure_init(
         plan,
         options,
@@ -300,7 +300,7 @@ fn open_joins(plan: &Plan) -> Result<Vec<NamespaceFd>, Failure> {
         .map(|join| {
             let kind = namespaces::name(join.kind);
             let fd = file::open(&join.path, libc::O_RDONLY)
-                .doing(format_args!("opening {kind} namespace {:?}", join.path))?;
+                .context(format_args!("opening {kind} namespace {:?}", join.path))?;
             Ok(NamespaceFd {
                 kind: join.kind,
                 path: join.path.clone(),
@@ -365,7 +365,7 @@ fn configure_init(
         userns::write_maps(pid, &linux.uid_mappings, &linux.gid_mappings)?;
         ParentMessage::Mapped
             .send(channel.as_fd())
-            .doing("notifying init of its ID mappings")?;
+            .context("notifying init of its ID mappings")?;
     }
     let driver = options.driver;
     if !*has_group {
@@ -409,7 +409,7 @@ fn expect_empty(driver: &dyn Driver, path: &str) -> Result<(), Failure> {
 pub fn set_oom_score(pid: i32, score: i32) -> Result<(), Failure> {
     match std::fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string()) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        other => other.doing(format_args!("setting process.oomScoreAdj to {score}")),
+        other => other.context(format_args!("setting process.oomScoreAdj to {score}")),
     }
 }
 
@@ -456,13 +456,13 @@ fn await_ready(
                 run_host_hooks(plan, options, pid)?;
                 ParentMessage::HooksDone
                     .send(channel.as_fd())
-                    .doing(operation)?;
+                    .context(operation)?;
             }
             Ok(Some(InitMessage::Source { index })) => {
                 let tree = other_mount_ns::idmapped(&plan.files.mounts, index, pid)?;
                 ParentMessage::Source
                     .send_with(channel.as_fd(), &[tree.as_fd()])
-                    .doing(operation)?;
+                    .context(operation)?;
             }
             Ok(Some(InitMessage::Born { .. } | InitMessage::Listening { .. }) | None) => {
                 return Err(silent_exit_failure());

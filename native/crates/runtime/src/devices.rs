@@ -4,7 +4,7 @@
 use crate::rootfs_path::{self, Dir, Kind};
 use crate::sys::{Kernel, Syscall, is};
 use rustix::io::Errno;
-use shoal_protocol::{Doing, Failure, oci};
+use shoal_protocol::{Failure, WithContext, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -79,11 +79,11 @@ pub fn with_defaults(configured: &[Node]) -> Vec<Node> {
 }
 
 fn parse_device(device: &oci::Device) -> Result<Node, Failure> {
-    let doing = "reading linux.devices.path";
-    let path = rootfs_path::components(doing, &device.path)?;
+    let operation = "reading linux.devices.path";
+    let path = rootfs_path::components(operation, &device.path)?;
     if path.is_empty() {
         return Err(Failure::invalid(
-            doing,
+            operation,
             "the path is the root directory; specify a file path",
         ));
     }
@@ -139,7 +139,7 @@ pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<()
     };
     for node in nodes {
         create_node(root, dev, node, bind)
-            .doing(format_args!("creating /{}", node.path.join("/")))?;
+            .context(format_args!("creating /{}", node.path.join("/")))?;
     }
     let kcore = kcore.then_some(("core", "/proc/kcore"));
     LINKS
@@ -149,14 +149,14 @@ pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<()
 }
 
 /// Builds the error for an image that has a symlink or file where a real directory is required.
-pub fn directory_failure(doing: &str, error: &io::Error) -> Failure {
+pub fn directory_failure(operation: &str, error: &io::Error) -> Failure {
     if is(error, libc::ELOOP) || is(error, libc::ENOTDIR) {
         return Failure::invalid(
-            doing,
+            operation,
             "it must be mounted on ordinary directory, and is a symlink or a file in the image; use an image that has a real directory there",
         );
     }
-    Failure::io(doing, error)
+    Failure::io(operation, error)
 }
 
 fn link(Dir { calls, fd }: Dir<'_>, name: &str, target: &str) -> Result<(), Failure> {
@@ -169,7 +169,7 @@ fn link(Dir { calls, fd }: Dir<'_>, name: &str, target: &str) -> Result<(), Fail
         Err(error) if is(&error, libc::EEXIST) => Ok(()),
         other => other,
     };
-    result.doing(format_args!("linking /dev/{name} to {target}"))
+    result.context(format_args!("linking /dev/{name} to {target}"))
 }
 
 /// Opens /dev/null and verifies that it really is the null device.

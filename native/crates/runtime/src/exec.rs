@@ -14,7 +14,7 @@ use crate::streams::{self, Stdio};
 use crate::sys::{affinity, file, process, socket};
 use crate::{console, create, devices, rlimits, scheduling, userns};
 use shoal_protocol::oci;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_seccomp::Program as Filter;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
@@ -102,7 +102,7 @@ pub fn begin(options: &ExecOptions<'_>) -> Result<ExecProcess, Failure> {
 /// Opens the root directory of the given container process.
 pub fn open_root(pid: i32) -> Result<OwnedFd, Failure> {
     let path = format!("/proc/{pid}/root");
-    file::open(path, libc::O_PATH | libc::O_DIRECTORY).doing("opening the container's root")
+    file::open(path, libc::O_PATH | libc::O_DIRECTORY).context("opening the container's root")
 }
 
 /// The arguments for the new process, which inherits them in its copy of the parent's memory.
@@ -137,7 +137,7 @@ impl ExecArgs<'_> {
 fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProcess, Failure> {
     plan::check_process(options.process)?;
     scheduling::validate(options.process, None)?;
-    let (channel, child_end) = socket::pair().doing("creating the channel to the process")?;
+    let (channel, child_end) = socket::pair().context("creating the channel to the process")?;
     let namespace_flags = namespaces_to_enter(options)?;
     let root = (namespace_flags & libc::CLONE_NEWNS == 0).then(|| open_root(options.pid));
     let root = root.transpose()?;
@@ -163,7 +163,7 @@ fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProce
         cgroup: cgroup.as_ref().map(AsFd::as_fd),
         ..process::Clone::default()
     })
-    .doing("cloning a process for the container")?;
+    .context("cloning a process for the container")?;
     let first_child = match side {
         process::Side::Parent(pid) => pid,
         process::Side::Child => run(&args),
@@ -186,7 +186,7 @@ fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProce
     } else {
         first_child
     };
-    let pidfd = process::pidfd(pid).doing("opening a pidfd for the process")?;
+    let pidfd = process::pidfd(pid).context("opening a pidfd for the process")?;
     if parent_sets_rlimits {
         rlimits::apply_to(pid, &options.process.rlimits)?;
         // Ignore errors. If the process has failed, it has closed its end, and its report is read
@@ -208,7 +208,7 @@ fn namespaces_to_enter(options: &ExecOptions<'_>) -> Result<i32, Failure> {
         let read_user_namespace = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/user"));
         let same = read_user_namespace("self")
             .and_then(|current| Ok(current == read_user_namespace(&options.pid.to_string())?));
-        if same.doing("inspecting the container's user namespace")? {
+        if same.context("inspecting the container's user namespace")? {
             namespace_flags &= !libc::CLONE_NEWUSER;
         }
     }
@@ -280,18 +280,18 @@ fn enter_namespaces(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("initial", &affinity.initial)?;
     }
-    process::die_with_parent(libc::SIGKILL).doing("setting the parent-death signal")?;
+    process::die_with_parent(libc::SIGKILL).context("setting the parent-death signal")?;
     // The container can soon see this process, which still holds host memory and descriptors
     // (CVE-2016-9962).
-    process::set_undumpable().doing("making the process non-dumpable")?;
+    process::set_undumpable().context("making the process non-dumpable")?;
     let pid = args.options.pid;
     process::join_namespace(args.options.pidfd, args.namespace_flags)
-        .doing(format_args!("entering the namespaces of process {pid}"))?;
+        .context(format_args!("entering the namespaces of process {pid}"))?;
     if let Some(root) = &args.root {
         rustix::process::fchdir(root.as_fd())
             .map_err(std::io::Error::from)
             .and_then(|()| process::change_root_to_working_directory())
-            .doing("entering the container's root")?;
+            .context("entering the container's root")?;
     }
     channel::join_cgroups(args.channel.as_fd())?;
     if let Some(affinity) = affinity {
@@ -304,7 +304,7 @@ fn enter_namespaces(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
         sibling: true,
         ..process::Clone::default()
     })
-    .doing("cloning the process into the container")
+    .context("cloning the process into the container")
 }
 
 fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
@@ -332,16 +332,16 @@ fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
 /// needs /dev/null, returns the container's, provided that it is valid.
 fn set_up_process(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let options = args.options;
-    process::die_with_parent(libc::SIGKILL).doing("setting the parent-death signal")?;
+    process::die_with_parent(libc::SIGKILL).context("setting the parent-death signal")?;
     if args.parent_sets_rlimits() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         userns::become_root(&options.process.user)?;
-        process::set_undumpable().doing("making the process non-dumpable")?;
+        process::set_undumpable().context("making the process non-dumpable")?;
     }
-    rustix::process::setsid().doing("creating a session")?;
+    rustix::process::setsid().context("creating a session")?;
     if let Stdio::Terminal { console_socket } = options.stdio {
         let root = file::open("/", libc::O_PATH | libc::O_DIRECTORY)
-            .doing("opening the container's root")?;
+            .context("opening the container's root")?;
         let size = options.process.console_size.as_ref();
         console::open(root.as_fd(), size, console_socket.as_fd())?;
     }

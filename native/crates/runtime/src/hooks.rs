@@ -2,7 +2,7 @@
 //! stdin.
 
 use crate::sys::{check_no_nul, file, process as sys};
-use shoal_protocol::{Doing, Failure, describe, oci};
+use shoal_protocol::{Failure, WithContext, describe, oci};
 use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -82,7 +82,7 @@ impl<'a> Prepared<'a> {
         if !hooks.is_empty() {
             let json = serde_json::to_vec(state).expect("a state is plain data");
             for hook in hooks {
-                let files = Files::new(&json).doing(format_args!("preparing {name} hooks"))?;
+                let files = Files::new(&json).context(format_args!("preparing {name} hooks"))?;
                 prepared.push((hook, files));
             }
         }
@@ -95,13 +95,13 @@ impl<'a> Prepared<'a> {
     /// Runs the hooks in order and stops at the first failure.
     pub(crate) fn run(self) -> Result<(), Failure> {
         for (index, (hook, files)) in self.hooks.into_iter().enumerate() {
-            let doing = format!("error running {} hook #{index}", self.name);
+            let operation = format!("error running {} hook #{index}", self.name);
             run_one(hook, files)
                 .unwrap_or_else(|error| Err(describe(&error)))
                 .map_err(|reason| {
                     // The wording follows runc, because callers match it.
                     let message = format!("{}: {reason}", hook.path);
-                    Failure::system(&doing, message)
+                    Failure::system(&operation, message)
                 })?;
         }
         Ok(())

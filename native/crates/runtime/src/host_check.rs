@@ -3,19 +3,19 @@
 use crate::root::{self, RootSource};
 use crate::sys::{Kernel, MountAttr, Syscall, c_string, file, is};
 use rustix::fs::{Dir, FileType};
-use shoal_protocol::{Doing, Failure, calls::Rootfs};
+use shoal_protocol::{Failure, WithContext, calls::Rootfs};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::{fs, io};
 
 /// Fails on a kernel without mount_setattr(2), which every container needs. The call is probed, because distributions backport it.
 pub fn require_mount_setattr() -> Result<(), Failure> {
-    let doing = "checking the kernel";
-    let root = file::open(Path::new("/"), libc::O_PATH | libc::O_DIRECTORY).doing(doing)?;
+    let operation = "checking the kernel";
+    let root = file::open(Path::new("/"), libc::O_PATH | libc::O_DIRECTORY).context(operation)?;
     // Empty attributes change nothing.
     match Kernel.mount_setattr(root.as_fd(), &MountAttr::default(), false) {
         Err(error) if is(&error, libc::ENOSYS) => Err(Failure::system(
-            doing,
+            operation,
             "the system call mount_setattr is not available, so no container can start; upgrade to Linux 5.12 or later, or allow the call if Shoal runs under a seccomp filter",
         )),
         _ => Ok(()),
@@ -32,7 +32,7 @@ pub fn supports_d_type(directory: &Path) -> Result<bool, Failure> {
         }
         Ok(true)
     };
-    read().doing(format_args!("reading {}", directory.display()))
+    read().context(format_args!("reading {}", directory.display()))
 }
 
 /// Mounts and removes an overlay in a new subdirectory of `directory`, in the same way as a container's root file system.
@@ -41,11 +41,11 @@ pub fn try_overlay(directory: &Path) -> Result<(), Failure> {
     // SAFETY: the call takes no pointers and does not unshare the descriptor table.
     crate::sys::check(unsafe { libc::unshare(libc::CLONE_NEWNS) })
         .and_then(|_| Kernel.mount("", "/", "", libc::MS_PRIVATE | libc::MS_REC, ""))
-        .doing("creating a private mount namespace")?;
+        .context("creating a private mount namespace")?;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let scratch = directory.join(format!(".overlay-check-{}", now.as_nanos()));
     // This fails if the name exists, so only a directory that was created here is removed below.
-    fs::create_dir(&scratch).doing(format_args!("creating {}", scratch.display()))?;
+    fs::create_dir(&scratch).context(format_args!("creating {}", scratch.display()))?;
     let rootfs = Rootfs {
         layers: Vec::new(),
         directory: scratch.to_string_lossy().into_owned(),
@@ -57,6 +57,6 @@ pub fn try_overlay(directory: &Path) -> Result<(), Failure> {
     // A failed attempt can also leave a mount. Without one the call fails, which is harmless.
     drop(c_string(&rootfs.directory).and_then(|path| Kernel.unmount(&path, libc::MNT_DETACH)));
     let removed =
-        fs::remove_dir_all(&scratch).doing(format_args!("removing {}", scratch.display()));
+        fs::remove_dir_all(&scratch).context(format_args!("removing {}", scratch.display()));
     mounted.and(removed)
 }

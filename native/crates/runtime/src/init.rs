@@ -17,7 +17,7 @@ use crate::streams::{self, Stdio};
 use crate::sys::{Kernel, affinity, file, process, socket};
 use crate::{console, devices, empty_mount_ns, environment, hooks, userns};
 use shoal_protocol::oci::{State, Status};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_seccomp::Program as Filter;
 use std::cell::Cell;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -83,7 +83,7 @@ pub(crate) fn run_intermediate(args: &InitArgs<'_>) -> ! {
 }
 
 fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
-    process::set_undumpable().doing("making init non-dumpable")?;
+    process::set_undumpable().context("making init non-dumpable")?;
     let kinds = &args.plan.namespaces;
     join(args, |kind| {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
@@ -91,7 +91,7 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
     let mut new = args.cloned;
     if kinds.creates(NEWTIME) {
         new &= !NEWTIME;
-        process::unshare(NEWTIME).doing("creating a time namespace")?;
+        process::unshare(NEWTIME).context("creating a time namespace")?;
         userns::set_time_offsets(&args.plan.spec.linux.time_offsets)?;
     }
     process::clone(&process::Clone {
@@ -107,7 +107,7 @@ fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
 /// namespace.
 fn join(args: &InitArgs<'_>, should_join: impl Fn(i32) -> bool) -> Result<(), Failure> {
     let enter = |opened: &NamespaceFd| {
-        process::join_namespace(opened.fd.as_fd(), opened.kind).doing(format_args!(
+        process::join_namespace(opened.fd.as_fd(), opened.kind).context(format_args!(
             "joining {} namespace {:?}",
             namespaces::name(opened.kind),
             opened.path
@@ -203,9 +203,9 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         userns::become_root(&spec.process.user)?;
     }
-    process::die_with_parent(libc::SIGKILL).doing("setting init's parent-death signal")?;
-    process::set_undumpable().doing("making init non-dumpable")?;
-    rustix::process::setsid().doing("creating a session")?;
+    process::die_with_parent(libc::SIGKILL).context("setting init's parent-death signal")?;
+    process::set_undumpable().context("making init non-dumpable")?;
+    rustix::process::setsid().context("creating a session")?;
     process::set_umask(0);
     let has_intermediate = plan.namespaces.needs_intermediate_process();
     join(args, |kind| match kind {
@@ -228,7 +228,7 @@ fn set_up_rootfs(args: &InitArgs<'_>) -> Result<(), Failure> {
     let mut files = match (root, args.empty_mounts) {
         (Some(root), Some(empty_mounts)) => {
             let host_fds = plan.files.host_fds(&Kernel, sources)?;
-            empty_mount_ns::enter(empty_mounts).doing("leaving the host's mounts")?;
+            empty_mount_ns::enter(empty_mounts).context("leaving the host's mounts")?;
             Filesystem::begin_detached(&Kernel, &plan.files, args.context, host_fds, root)?
         }
         (root, _) => Filesystem::begin(&Kernel, &plan.files, args.context, sources, root)?,
@@ -253,11 +253,11 @@ fn set_names(plan: &Plan) -> Result<(), Failure> {
     let spec = &plan.spec;
     if !spec.hostname.is_empty() {
         rustix::system::sethostname(spec.hostname.as_bytes())
-            .doing(format_args!("setting hostname {:?}", spec.hostname))?;
+            .context(format_args!("setting hostname {:?}", spec.hostname))?;
     }
     if !spec.domainname.is_empty() {
         rustix::system::setdomainname(spec.domainname.as_bytes())
-            .doing(format_args!("setting domainname {:?}", spec.domainname))?;
+            .context(format_args!("setting domainname {:?}", spec.domainname))?;
     }
     Ok(())
 }
@@ -271,11 +271,11 @@ fn enter_network(args: &InitArgs<'_>) -> Result<(), Failure> {
     if let Some(provider) = args.network.take() {
         if let Some(network) = socket::receive_fd(provider.as_fd()) {
             return process::join_namespace(network.as_fd(), libc::CLONE_NEWNET)
-                .doing("entering the network namespace");
+                .context("entering the network namespace");
         }
-        process::unshare(libc::CLONE_NEWNET).doing("creating a network namespace")?;
+        process::unshare(libc::CLONE_NEWNET).context("creating a network namespace")?;
     }
-    process::loopback_up().doing("bringing lo up")
+    process::loopback_up().context("bringing lo up")
 }
 
 fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
@@ -283,7 +283,7 @@ fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     // The parent has finished configuring this process, so the CPU affinity can be reset.
     affinity::reset();
     if args.plan.creates(libc::CLONE_NEWCGROUP) {
-        process::unshare(libc::CLONE_NEWCGROUP).doing("creating a cgroup namespace")?;
+        process::unshare(libc::CLONE_NEWCGROUP).context("creating a cgroup namespace")?;
     }
     join(args, |kind| kind == libc::CLONE_NEWCGROUP)?;
     Ok(view)
@@ -319,7 +319,7 @@ fn run_creation_hooks(args: &InitArgs<'_>, root: BorrowedFd<'_>) -> Result<(), F
     };
     // Run the hooks from the container's root, as runc does, so that `./lib` refers to the
     // container's /lib.
-    rustix::process::fchdir(root).doing("entering the container's root")?;
+    rustix::process::fchdir(root).context("entering the container's root")?;
     let state = state_in_container(state, Status::Creating);
     hooks::run("createContainer", &hooks_config.create_container, &state)
 }
@@ -340,7 +340,7 @@ fn outlive_parent(plan: &Plan) -> Result<(), StartError> {
     if let Some(name) = plan.spec.process.args.first() {
         lookup::find(name, &plan.spec.process.env)?;
     }
-    process::die_with_parent(0).doing("clearing init's parent-death signal")?;
+    process::die_with_parent(0).context("clearing init's parent-death signal")?;
     // As with runc, SIGTERM terminates a created container.
     process::exit_on_signals();
     Ok(())

@@ -3,7 +3,7 @@
 
 use crate::sys::Syscall;
 use crate::sysctl::{self};
-use shoal_protocol::{Doing, Failure, oci};
+use shoal_protocol::{Failure, WithContext, oci};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
@@ -87,7 +87,7 @@ impl Labels {
                 }
                 other => other,
             };
-            written.doing(format_args!("setting {}", attr.label))?;
+            written.context(format_args!("setting {}", attr.label))?;
         }
         Ok(())
     }

@@ -81,7 +81,7 @@ pub(crate) fn refused(name: &str, error: &io::Error) -> StartError {
     let mut result = start_error(name, error);
     let quoted = format!("exec: {name:?}: ");
     result.failure.message = result.failure.message.replacen(&quoted, "", 1);
-    result.failure.doing = format!("{REFUSED}{}", name.escape_debug());
+    result.failure.operation = format!("{REFUSED}{}", name.escape_debug());
     result
 }
 
@@ -90,7 +90,7 @@ fn failure(name: &str, text: &str, errno: i32) -> Failure {
         code: FailureCode::Invalid,
         errno: Some(errno),
         message: format!("exec: {name:?}: {text}"),
-        doing: format!("starting process {name:?}"),
+        operation: format!("starting process {name:?}"),
     }
 }
 

@@ -4,7 +4,7 @@ use crate::devices;
 use crate::rootfs_path::Dir;
 use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, MountAttr, Syscall};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -91,7 +91,7 @@ fn for_each_existing(
         let result = root
             .find(parts)
             .and_then(|found| found.map_or(Ok(()), |target| action(target.as_fd())));
-        result.doing(format_args!("{verb} /{}", parts.join("/")))?;
+        result.context(format_args!("{verb} /{}", parts.join("/")))?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use shoal_net::netlink::constants as nl;
 use shoal_net::netlink::message::{Message, address_fixed};
 use shoal_net::netlink::socket::{NetlinkError, NetlinkSocket};
 use shoal_protocol::oci::NetDevice;
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -32,23 +32,23 @@ const ADDRESS_FLAGS_KEPT: u32 = 0x02 | 0x10 | 0x100 | 0x200 | 0x400;
 pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
     let mut taken = BTreeSet::new();
     for (name, device) in devices {
-        let doing = format!("reading linux.netDevices {name:?}");
+        let operation = format!("reading linux.netDevices {name:?}");
         let invalid_name = |value: &str| {
             format!(
                 "invalid network device name {value:?}: it must be 1 to {NAME_BYTES_MAX} bytes long, must not contain whitespace, '/' or ':', and may contain '%' only in a single {TEMPLATE:?}"
             )
         };
         if !is_name(name) || name.contains('%') {
-            return Err(Failure::invalid(doing, invalid_name(name)));
+            return Err(Failure::invalid(operation, invalid_name(name)));
         }
         let target_name = name_in_container(name, device);
         let plain_name = target_name.replacen(TEMPLATE, "", 1);
         if !is_name(target_name) || plain_name.contains('%') {
-            return Err(Failure::invalid(doing, invalid_name(target_name)));
+            return Err(Failure::invalid(operation, invalid_name(target_name)));
         }
         if !target_name.contains('%') && !taken.insert(target_name) {
             return Err(Failure::invalid(
-                doing,
+                operation,
                 format!("another device is also named {target_name:?} in the container"),
             ));
         }
@@ -177,7 +177,7 @@ impl MovedDevices {
         let (own_path, container_path) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
         let identity = |path: &str| fs::metadata(path).map(|meta| (meta.dev(), meta.ino()));
         let same = || io::Result::Ok(identity(own_path)? == identity(&container_path)?);
-        if same().doing(operation)? {
+        if same().context(operation)? {
             return Err(Failure::invalid(
                 "reading linux.netDevices",
                 "unable to move network devices without a NET namespace: the container joins the host's network namespace; specify a different one in linux.namespaces",
@@ -199,17 +199,17 @@ impl MovedDevices {
                 devices: Vec::new(),
             })
         };
-        open().doing(operation)
+        open().context(operation)
     }
 
     fn move_device(&mut self, name: &str, requested: &str) -> Result<(), Failure> {
-        let doing = || format!("moving linux.netDevices {name:?} into the container");
-        let to_failure = |error: NetlinkError| Failure::system(doing(), error.to_string());
+        let operation = || format!("moving linux.netDevices {name:?} into the container");
+        let to_failure = |error: NetlinkError| Failure::system(operation(), error.to_string());
         let host_link = find(&mut self.host, name)
             .map_err(to_failure)?
             .ok_or_else(|| {
                 Failure::not_found(
-                    doing(),
+                    operation(),
                     format!("link not found for interface {name} on the host"),
                 )
             })?;
@@ -221,7 +221,7 @@ impl MovedDevices {
         let free = free_name(requested, &existing_names).ok_or_else(|| {
             Failure::new(
                 FailureCode::AlreadyExists,
-                doing(),
+                operation(),
                 format!("the name {requested:?} is taken in the container's network namespace"),
             )
         })?;

@@ -9,7 +9,7 @@ use crate::lookup::{self, StartError};
 use crate::streams::{self, Stdio};
 use crate::sys::{self, Kernel, file, process};
 use crate::{environment, rlimits, scheduling};
-use shoal_protocol::{Doing, Failure, oci};
+use shoal_protocol::{Failure, WithContext, oci};
 use shoal_seccomp::Program as Filter;
 use std::ffi::CString;
 use std::io;
@@ -128,18 +128,18 @@ fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
     let entered = match rustix::process::chdir(cwd) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => false,
         other => {
-            other.doing(&operation)?;
+            other.context(&operation)?;
             true
         }
     };
-    caps::drop_bounding(&program.caps).doing("dropping the bounding set")?;
+    caps::drop_bounding(&program.caps).context("dropping the bounding set")?;
     let groups = (!program.keep_groups).then_some(&user.additional_gids[..]);
     process::set_identity(user.uid, user.gid, groups)
-        .doing(format_args!("becoming user {}:{}", user.uid, user.gid))?;
+        .context(format_args!("becoming user {}:{}", user.uid, user.gid))?;
     if !entered {
-        rustix::process::chdir(cwd).doing(&operation)?;
+        rustix::process::chdir(cwd).context(&operation)?;
     }
-    let dir = process::working_dir().doing("reading the working directory")?;
+    let dir = process::working_dir().context("reading the working directory")?;
     if !dir.starts_with(b"/") {
         return Err(Failure::invalid(
             operation,
@@ -153,8 +153,8 @@ fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
 /// Closes the descriptors and resets the signal settings that were needed only for setup.
 fn clean_up(program: &Program<'_>) -> Result<(), Failure> {
     streams::close_rest(program.preserve_fds)?;
-    process::die_with_parent(0).doing("clearing the parent-death signal")?;
-    process::reset_signals().doing("resetting signals")
+    process::die_with_parent(0).context("clearing the parent-death signal")?;
+    process::reset_signals().context("resetting signals")
 }
 
 /// Drops privileges and loads the seccomp filter as late as possible, so that the filter has to
@@ -165,19 +165,19 @@ fn confine(program: &Program<'_>) -> Result<(), Failure> {
         let Some(filter) = program.seccomp else {
             return Ok(());
         };
-        match shoal_seccomp::load(filter).doing("loading linux.seccomp")? {
+        match shoal_seccomp::load(filter).context("loading linux.seccomp")? {
             Some(listener) => send_listener(&listener, program.channel),
             None => Ok(()),
         }
     };
-    let set_caps = || caps::set(&program.caps).doing("setting capabilities");
+    let set_caps = || caps::set(&program.caps).context("setting capabilities");
     if program.process.no_new_privileges {
         set_caps()?;
-        rustix::thread::set_no_new_privs(true).doing("setting no_new_privs")?;
+        rustix::thread::set_no_new_privs(true).context("setting no_new_privs")?;
         return filter();
     }
     if program.seccomp.is_some() {
-        caps::raise().doing("setting capabilities")?;
+        caps::raise().context("setting capabilities")?;
         filter()?;
     }
     set_caps()
@@ -190,7 +190,7 @@ fn send_listener(listener: &OwnedFd, channel: BorrowedFd<'_>) -> Result<(), Fail
     let report = channel::encode(&InitMessage::Listening { number });
     let mut reply = [0u8; 8];
     let result = file::write(channel, &report).and_then(|()| file::read(channel, &mut reply));
-    match result.doing("sending the seccomp listener to the parent")? {
+    match result.context("sending the seccomp listener to the parent")? {
         0 => process::exit_now(1),
         _ => Ok(()),
     }

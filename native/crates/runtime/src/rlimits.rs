@@ -2,7 +2,7 @@
 //! current hard limit.
 
 use crate::sys::{check, is};
-use shoal_protocol::{Doing, Failure, oci::Rlimit};
+use shoal_protocol::{Failure, WithContext, oci::Rlimit};
 use std::io;
 
 const KINDS: [(&str, u32); 16] = [
@@ -46,7 +46,7 @@ pub fn validate(limits: &[Rlimit]) -> Result<(), Failure> {
 pub fn apply_to(pid: i32, limits: &[Rlimit]) -> Result<(), Failure> {
     limits.iter().try_for_each(|limit| {
         let kind = kind(limit)?;
-        set_clamped(pid, kind, limit.soft, limit.hard).doing(format_args!(
+        set_clamped(pid, kind, limit.soft, limit.hard).context(format_args!(
             "setting {} to {}:{}",
             limit.kind, limit.soft, limit.hard
         ))

@@ -2,7 +2,7 @@
 //! container's mount namespace.
 
 use crate::sys::{FsContext, MountAttr, Syscall, file, is};
-use shoal_protocol::{Doing, Failure, calls::Rootfs, ignore_missing};
+use shoal_protocol::{Failure, WithContext, calls::Rootfs, ignore_missing};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -91,14 +91,14 @@ pub fn prepare(rootfs: &Rootfs) -> Result<(), Failure> {
     let dir = Path::new(&rootfs.directory);
     let create_dir_in_root = |name: &str| match fs::create_dir(dir.join(name)) {
         Err(error) if rootfs.keep && error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        result => result.doing(format_args!("creating {}/{name}", dir.display())),
+        result => result.context(format_args!("creating {}/{name}", dir.display())),
     };
     let mut builder = fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder
         .recursive(true)
         .create(dir)
-        .doing(format_args!("creating rootfs.directory {}", dir.display()))?;
+        .context(format_args!("creating rootfs.directory {}", dir.display()))?;
     if rootfs.keep {
         // Files that an earlier mount left in `work` can make the next mount fail.
         remove_dirs(rootfs)?;
@@ -144,7 +144,7 @@ pub fn attach(
         let target = calls.open(&path, libc::O_PATH | libc::O_DIRECTORY)?;
         calls.move_mount(tree, target.as_fd())
     };
-    attempt().doing(format_args!("attaching the root filesystem at {path:?}"))
+    attempt().context(format_args!("attaching the root filesystem at {path:?}"))
 }
 
 /// Removes the directories that `prepare` created, if they exist. `upper` is preserved if the root
@@ -158,7 +158,7 @@ pub fn remove_dirs(rootfs: &Rootfs) -> Result<(), Failure> {
     for name in names {
         let path = Path::new(&rootfs.directory).join(name);
         let removed = ignore_missing(fs::remove_dir_all(&path));
-        removed.doing(format_args!("removing {}", path.display()))?;
+        removed.context(format_args!("removing {}", path.display()))?;
     }
     Ok(())
 }
@@ -187,20 +187,20 @@ fn mount_directory(
     attributes: u64,
     is_slave: bool,
 ) -> Result<OwnedFd, Failure> {
-    let doing = || format!("mounting root.path {path:?}");
+    let operation = || format!("mounting root.path {path:?}");
     let text = path
         .to_str()
-        .ok_or_else(|| Failure::invalid(doing(), "it is not UTF-8; rename it"))?;
+        .ok_or_else(|| Failure::invalid(operation(), "it is not UTF-8; rename it"))?;
     let directory =
         calls
             .open(text, libc::O_PATH | libc::O_DIRECTORY)
             .map_err(|error| match error.raw_os_error() {
                 Some(libc::ENOENT) => Failure::invalid(
-                    doing(),
+                    operation(),
                     "there is no such directory; create the root filesystem there",
                 ),
-                Some(libc::ENOTDIR) => Failure::invalid(doing(), "it is not a directory"),
-                _ => Failure::io(doing(), &error),
+                Some(libc::ENOTDIR) => Failure::invalid(operation(), "it is not a directory"),
+                _ => Failure::io(operation(), &error),
             })?;
     let attempt = || -> io::Result<OwnedFd> {
         let tree = calls.open_tree(directory.as_fd(), true)?;
@@ -219,7 +219,7 @@ fn mount_directory(
         calls.move_mount(tree.as_fd(), directory.as_fd())?;
         Ok(tree)
     };
-    attempt().map_err(|error| Failure::io(doing(), &error))
+    attempt().map_err(|error| Failure::io(operation(), &error))
 }
 
 /// Mounts the overlay on `Rootfs::directory`.
@@ -231,24 +231,24 @@ fn mount_overlay(
     let dir = &rootfs.directory;
     let empty = format!("{dir}/{EMPTY}");
     let layers = lower_dirs(rootfs, &empty);
-    let doing = || format!("mounting an overlay of {} layers on {dir:?}", layers.len());
+    let operation = || format!("mounting an overlay of {} layers on {dir:?}", layers.len());
     match overlay(calls, &layers, rootfs, attributes) {
         Ok(root) => {
             let target = calls
                 .open(dir, libc::O_PATH | libc::O_DIRECTORY)
-                .doing(format_args!("opening {dir:?}"))?;
+                .context(format_args!("opening {dir:?}"))?;
             calls
                 .move_mount(root.as_fd(), target.as_fd())
-                .map_err(|error| Failure::io(doing(), &error))?;
+                .map_err(|error| Failure::io(operation(), &error))?;
             Ok(root)
         }
         // Linux before 6.8 has no `lowerdir+`, and fsconfig(2) accepts no path of more than 255 bytes.
         Err((error, _)) if is(&error, libc::EINVAL) => {
-            let to_failure = |error| overlay_failure(calls, &layers, doing(), &error, None);
+            let to_failure = |error| overlay_failure(calls, &layers, operation(), &error, None);
             let options = MountOptions::new(calls, &layers, rootfs).map_err(to_failure)?;
             if options.text.len() > MOUNT_OPTIONS_BYTES_MAX {
                 return Err(Failure::invalid(
-                    doing(),
+                    operation(),
                     format!(
                         "the mount options need {} bytes, but mount(2) accepts {MOUNT_OPTIONS_BYTES_MAX}; use an image with fewer layers, or Linux 6.8 or later with layer paths of at most 255 bytes",
                         options.text.len()
@@ -260,7 +260,7 @@ fn mount_overlay(
         Err((error, kernel_message)) => Err(overlay_failure(
             calls,
             &layers,
-            doing(),
+            operation(),
             &error,
             kernel_message,
         )),
@@ -272,7 +272,7 @@ fn mount_overlay(
 fn overlay_failure(
     calls: &dyn Syscall,
     layers: &[&str],
-    doing: String,
+    operation: String,
     error: &io::Error,
     kernel_message: Option<String>,
 ) -> Failure {
@@ -284,7 +284,7 @@ fn overlay_failure(
             );
         }
     }
-    let mut failure = Failure::io(doing, error);
+    let mut failure = Failure::io(operation, error);
     if let Some(kernel_message) = kernel_message {
         failure.message = format!("{}: {kernel_message}", failure.message);
     }

@@ -2,7 +2,7 @@
 //! NUMA memory policy.
 
 use crate::sys::{affinity, process};
-use shoal_protocol::{Doing, Failure, oci};
+use shoal_protocol::{Failure, WithContext, oci};
 
 /// The sched(7) policies, by their OCI names.
 const POLICIES: [(&str, u32); 7] = [
@@ -187,7 +187,7 @@ pub fn validate_memory_policy(config: &oci::MemoryPolicy) -> Result<(), Failure>
 /// Sets the NUMA policy of this process (runtime-spec 1.3, "Memory Policy").
 pub(crate) fn apply_memory_policy(config: &oci::MemoryPolicy) -> Result<(), Failure> {
     let (mode, nodes) = memory_policy(config)?;
-    process::set_memory_policy(mode, &nodes).doing(format_args!(
+    process::set_memory_policy(mode, &nodes).context(format_args!(
         "setting linux.memoryPolicy {} on nodes {:?}",
         config.mode, config.nodes
     ))
@@ -241,7 +241,7 @@ pub(crate) fn apply_affinity(field: &str, list: &str) -> Result<(), Failure> {
     if cpus.is_empty() {
         return Ok(());
     }
-    affinity::set(&cpus).doing(format_args!(
+    affinity::set(&cpus).context(format_args!(
         "setting process.execCPUAffinity.{field} to {list:?}"
     ))
 }
@@ -266,8 +266,8 @@ pub(crate) fn apply(
 ) -> Result<(), Failure> {
     if let Some(config) = &process.scheduler {
         process::set_scheduler(scheduler(config)?).map_err(|error| {
-            let doing = format!("setting process.scheduler {:?}", config.policy);
-            let mut failure = Failure::io(doing, &error);
+            let operation = format!("setting process.scheduler {:?}", config.policy);
+            let mut failure = Failure::io(operation, &error);
             if config.policy == "SCHED_DEADLINE" && error.raw_os_error() == Some(libc::EPERM) {
                 // SCHED_DEADLINE requires a thread that is allowed to run on all CPUs (sched(7)).
                 failure.message.push_str(
@@ -278,13 +278,13 @@ pub(crate) fn apply(
         })?;
     }
     if let Some(config) = &process.io_priority {
-        process::set_io_priority(io_priority(config)?).doing(format_args!(
+        process::set_io_priority(io_priority(config)?).context(format_args!(
             "setting process.ioPriority {:?}",
             config.class
         ))?;
     }
     if let Some(config) = domain {
-        process::set_personality(personality(config)?).doing(format_args!(
+        process::set_personality(personality(config)?).context(format_args!(
             "setting linux.personality {:?}",
             config.domain
         ))?;

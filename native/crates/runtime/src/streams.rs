@@ -5,7 +5,7 @@ use crate::devices;
 use crate::sys::{file, process};
 use rustix::fs::{Gid, Uid, fchown};
 use rustix::io::Errno;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
@@ -39,7 +39,7 @@ impl Stdio {
     pub(crate) fn null(&self) -> Result<Option<OwnedFd>, Failure> {
         let needs_null = matches!(self, Self::Fds(Streams { stdin: None, .. }));
         let null = needs_null.then(|| devices::null(libc::O_RDONLY));
-        null.transpose().doing("opening /dev/null for stdin")
+        null.transpose().context("opening /dev/null for stdin")
     }
 
     /// Returns the descriptors that the new process must keep open.
@@ -66,7 +66,7 @@ pub(crate) fn install(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failu
     let sources = [stdin, Some(&streams.stdout), Some(&streams.stderr)];
     for ((number, source), name) in (0..).zip(sources).zip(["stdin", "stdout", "stderr"]) {
         let Some(source) = source else { continue };
-        process::duplicate_to(source.as_fd(), number).doing(format_args!("setting {name}"))?;
+        process::duplicate_to(source.as_fd(), number).context(format_args!("setting {name}"))?;
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ pub(crate) fn set_owner(uid: u32, gid: u32, own_terminal: bool) -> Result<(), Fa
         // closes them here.
         let stream = unsafe { BorrowedFd::borrow_raw(number) };
         let result = set_stream_owner(stream, uid, gid, own_terminal);
-        result.doing(format_args!(
+        result.context(format_args!(
             "changing the owner of standard stream {number} to user {uid}"
         ))?;
     }
@@ -126,7 +126,7 @@ pub(crate) fn close_rest(preserved_count: u32) -> Result<(), Failure> {
         process::close_on_exec_from(first)?;
         preserved(preserved_count).try_for_each(process::keep_across_exec)
     };
-    close().doing("closing descriptors")
+    close().context("closing descriptors")
 }
 
 /// Closes all descriptors except the standard streams and those in `kept`. The process must not use

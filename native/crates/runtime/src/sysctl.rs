@@ -3,7 +3,7 @@
 
 use crate::sys::mount::NOSUID_NODEV_NOEXEC;
 use crate::sys::{FsContext, Syscall, file};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -93,7 +93,7 @@ fn path(key: &str) -> String {
 pub fn private_proc(calls: &dyn Syscall) -> Result<OwnedFd, Failure> {
     FsContext::new(calls, "proc")
         .and_then(|context| context.mount(NOSUID_NODEV_NOEXEC))
-        .doing("mounting a private procfs")
+        .context("mounting a private procfs")
 }
 
 /// Writes the sysctls in the current namespaces.
@@ -104,7 +104,7 @@ pub fn apply(
 ) -> Result<(), Failure> {
     settings.iter().try_for_each(|(key, value)| {
         write(calls, proc_root, &format!("sys/{}", path(key)), value)
-            .doing(format_args!("setting sysctl {key} to {value:?}"))
+            .context(format_args!("setting sysctl {key} to {value:?}"))
     })
 }
 

@@ -5,7 +5,7 @@
 //! falls back to root (CVE-2026-30892).
 
 use crate::sys::file::{self, IN_ROOT};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -64,8 +64,9 @@ fn id(text: &str) -> Option<u32> {
 /// Resolves `USER[:GROUP]` against /etc/passwd and /etc/group under `root`. Each part is a name or
 /// a number, and an empty user means UID 0. A missing file is treated as empty.
 pub fn look_up(root: BorrowedFd<'_>, text: &str) -> Result<User, Failure> {
-    let read =
-        |path: &str| read_file(root, path).doing(format_args!("reading /{path} of the container"));
+    let read = |path: &str| {
+        read_file(root, path).context(format_args!("reading /{path} of the container"))
+    };
     find(&read("etc/passwd")?, &read("etc/group")?, text)
 }
 

@@ -5,7 +5,7 @@ use crate::namespaces::Namespaces;
 use crate::streams;
 use crate::sys::{file, process, socket};
 use shoal_protocol::oci::{IdMapping, TimeOffset, User};
-use shoal_protocol::{Doing, Failure, FailureCode, describe};
+use shoal_protocol::{Failure, FailureCode, WithContext, describe};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -72,11 +72,11 @@ pub fn write_maps(pid: i32, uids: &[IdMapping], gids: &[IdMapping]) -> Result<()
 }
 
 fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
-    let doing = format!("writing linux.{kind}Mappings");
+    let operation = format!("writing linux.{kind}Mappings");
     let write = |name: &str, text: &str| fs::write(format!("/proc/{pid}/{name}"), text);
     let write_error = match write(&format!("{kind}_map"), &lines(mappings)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => describe(&error),
-        other => return other.doing(&doing),
+        other => return other.context(&operation),
     };
     let helper_result = Command::new(helper)
         .arg(pid.to_string())
@@ -97,10 +97,10 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
         // (user_namespaces(7)).
         return write("setgroups", "deny")
             .and_then(|()| write("gid_map", &lines(mappings)))
-            .doing(&doing);
+            .context(&operation);
     }
     Err(Failure::system(
-        doing,
+        operation,
         format!("{write_error}; {helper}: {helper_error}"),
     ))
 }
@@ -112,7 +112,7 @@ pub(crate) fn cloning_failed(kinds: &Namespaces, error: &io::Error) -> Failure {
     let error = describe(error);
     match (kinds.has(libc::CLONE_NEWUSER), failure.errno) {
         (false, Some(libc::EPERM)) if !rustix::process::geteuid().is_root() => {
-            "reading linux.namespaces".clone_into(&mut failure.doing);
+            "reading linux.namespaces".clone_into(&mut failure.operation);
             failure.message = format!(
                 "rootless container requires user namespaces: add {{\"type\":\"user\"}}, linux.uidMappings and linux.gidMappings ({error})"
             );
@@ -144,20 +144,20 @@ pub(crate) fn become_root(user: &User) -> Result<(), Failure> {
                     ),
                 )
             }),
-        other => other.doing("becoming root of the user namespace"),
+        other => other.context("becoming root of the user namespace"),
     }
 }
 
 /// Creates an empty user namespace with these mappings, for use in an ID-mapped mount. The caller
 /// must be single-threaded.
 pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Failure> {
-    let doing = "creating a user namespace for an ID mapping";
-    let (parent_end, child_end) = socket::pair().doing(doing)?;
+    let operation = "creating a user namespace for an ID mapping";
+    let (parent_end, child_end) = socket::pair().context(operation)?;
     let pid = match process::clone(&process::Clone {
         namespaces: libc::CLONE_NEWUSER,
         ..process::Clone::default()
     })
-    .doing(doing)?
+    .context(operation)?
     {
         process::Side::Parent(pid) => pid,
         process::Side::Child => {
@@ -169,8 +169,9 @@ pub fn namespace(uids: &[IdMapping], gids: &[IdMapping]) -> Result<OwnedFd, Fail
         }
     };
     drop(child_end);
-    let opened = write_maps(pid, uids, gids)
-        .and_then(|()| file::open(format!("/proc/{pid}/ns/user"), libc::O_RDONLY).doing(doing));
+    let opened = write_maps(pid, uids, gids).and_then(|()| {
+        file::open(format!("/proc/{pid}/ns/user"), libc::O_RDONLY).context(operation)
+    });
     drop(parent_end);
     drop(process::wait(pid, 0));
     opened
@@ -186,7 +187,7 @@ pub(crate) fn set_time_offsets(offsets: &BTreeMap<String, TimeOffset>) -> Result
         .iter()
         .map(|(clock, offset)| format!("{clock} {} {}\n", offset.secs, offset.nanosecs))
         .collect();
-    fs::write("/proc/self/timens_offsets", &text).doing(format_args!(
+    fs::write("/proc/self/timens_offsets", &text).context(format_args!(
         "setting linux.timeOffsets {}",
         text.trim().replace('\n', ", ")
     ))

@@ -8,7 +8,7 @@ use crate::arch::Arch;
 use rustix::thread::CapabilitySet;
 use serde::Deserialize;
 use shoal_protocol::oci::{Seccomp, Syscall};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 
 const DEFAULT: &str = include_str!("default.json");
 
@@ -89,7 +89,7 @@ impl Environment {
     /// Returns the environment of a container with this bounding set on the current host.
     pub fn of(bounding: u64) -> Result<Self, Failure> {
         let operation = "reading the kernel version";
-        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").doing(operation)?;
+        let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").context(operation)?;
         Ok(Self {
             bounding,
             arch: Arch::NATIVE,

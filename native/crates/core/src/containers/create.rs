@@ -7,7 +7,7 @@ use crate::records::{Handoff, Message, State};
 use crate::validate::{self, ValidatedCreate, health_command};
 use crate::watcher::Token;
 use shoal_protocol::calls::{Create, Health, HealthStatus, Rootfs, Status};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_runtime::root;
 use shoal_runtime::sys::{Kernel, affinity, file, process, socket};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -123,7 +123,7 @@ impl Containers {
     ) -> Result<(), Failure> {
         self.watcher
             .add(token, control)
-            .doing(format_args!("watching container {id}"))
+            .context(format_args!("watching container {id}"))
     }
 
     /// Creates a container and adds it to the table. If `start` is set, the monitor also starts its
@@ -203,7 +203,7 @@ impl Containers {
     ) -> Result<Created, CreateError> {
         let id = &validated.create.container_id;
         clear_stale_root(&validated.create.rootfs)
-            .doing(format_args!("creating container {id}"))?;
+            .context(format_args!("creating container {id}"))?;
         let roll_back = || {
             let creating = self.store.creating(id);
             self.store.roll_back(self.driver.as_ref(), &creating)
@@ -246,7 +246,7 @@ impl Containers {
         // A user namespace must own the network namespace and the root file system, so in that case
         // init creates both.
         let no_user_namespace = !namespaces.has(libc::CLONE_NEWUSER);
-        let (control, monitor_end) = socket::pair().doing(&operation)?;
+        let (control, monitor_end) = socket::pair().context(&operation)?;
         self.zygote.monitor(
             monitor_end.as_fd(),
             no_user_namespace && namespaces.creates(libc::CLONE_NEWNET),
@@ -255,7 +255,11 @@ impl Containers {
         let dir = self
             .store
             .begin(self.driver.as_ref(), create, &validated.journal)?;
-        let (exec, exec_writer) = start.then(file::pipe).transpose().doing(operation)?.unzip();
+        let (exec, exec_writer) = start
+            .then(file::pipe)
+            .transpose()
+            .context(operation)?
+            .unzip();
         // After the handoff, only the monitor holds the lock.
         let handoff = CreateHandoff {
             dir,

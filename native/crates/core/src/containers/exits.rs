@@ -6,7 +6,7 @@ use crate::monitor::HEALTH_RESULTS_MAX;
 use crate::records::{ExitRecord, Message};
 use crate::store;
 use crate::watcher::{MonitorEvent, Token};
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_protocol::calls::{Event, Exit, Health, HealthResult, HealthStatus, Status};
 use shoal_runtime::sys::process;
 use shoal_runtime::{cgroup, proc};
@@ -145,7 +145,7 @@ impl Containers {
         // Report the exit even if the record cannot be written. After a restart, the core finds the
         // container without a monitor and repeats this step.
         let written = store::write_exit(&self.store.container(id), &record);
-        log_failure(written.doing(format_args!("writing the exit record of container {id}")));
+        log_failure(written.context(format_args!("writing the exit record of container {id}")));
         self.exited(id, token, record);
     }
 

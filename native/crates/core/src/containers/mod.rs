@@ -15,7 +15,7 @@ use crate::watcher::{Token, Watcher};
 use crate::zygote::Zygote;
 use shoal_net::NetHandler;
 use shoal_protocol::calls::{Container, Event, Exit, Health, Rootfs, Status};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_runtime::cgroup::Driver;
 use shoal_runtime::sys::{file, socket};
 use shoal_runtime::{root, signals};
@@ -103,8 +103,8 @@ impl Containers {
         driver: Box<dyn Driver>,
         cgroup_parent: String,
     ) -> Result<Arc<Self>, Failure> {
-        let cleanup = Cleanup::spawn().doing("starting the cleanup thread")?;
-        let watcher = Watcher::new().doing("starting the watcher")?;
+        let cleanup = Cleanup::spawn().context("starting the cleanup thread")?;
+        let watcher = Watcher::new().context("starting the watcher")?;
         Ok(Arc::new(Self {
             store,
             events: EventBus::default(),

@@ -6,7 +6,7 @@ use crate::records::{self, Attached, Command, Message, RequestedStreams};
 use crate::store;
 use shoal_protocol::calls::{Attach, Create, Exec, ExecState, Resize, Status, Update};
 use shoal_protocol::stats::Stats;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup;
 use shoal_runtime::sys::file;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -53,7 +53,7 @@ impl Containers {
                 ),
             ));
         }
-        let body = file::memory_file(c"exec", &body).doing(&operation)?;
+        let body = file::memory_file(c"exec", &body).context(&operation)?;
         let wanted = RequestedStreams {
             stdin: exec.stdin,
             stdout: exec.stdout,

@@ -4,7 +4,7 @@ use super::execs::Waiter;
 use super::{Monitor, Starter};
 use crate::records::{self, Attached, Command, Message};
 use shoal_protocol::calls::{self, ConsoleSize, Exec, Status};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::sys::{process, socket};
 use shoal_runtime::{cgroup, signals};
@@ -69,7 +69,7 @@ impl Monitor {
                 let exec = read_exec(fds.next())?;
                 let connection = self.connections[index].socket.try_clone();
                 let waiter = Waiter {
-                    connection: connection.doing("answering an exec")?,
+                    connection: connection.context("answering an exec")?,
                     client: attached.zip(fds.next()),
                 };
                 self.begin_exec(exec, waiter).map(|()| None)
@@ -121,11 +121,11 @@ impl Monitor {
         };
         ParentMessage::Start
             .send(channel.as_fd())
-            .doing(&operation)?;
+            .context(&operation)?;
         let socket = self.connections[index]
             .socket
             .try_clone()
-            .doing(&operation)?;
+            .context(&operation)?;
         self.starter = Some(Starter {
             socket,
             has_exec_pipe: false,
@@ -143,7 +143,7 @@ impl Monitor {
         if all && signal != libc::SIGKILL {
             cgroup::signal_all(self.driver.as_ref(), &self.container.cgroup, signal);
         } else {
-            process::signal_pidfd(self.pidfd.as_fd(), signal).doing(&operation)?;
+            process::signal_pidfd(self.pidfd.as_fd(), signal).context(&operation)?;
         }
         // Frozen processes cannot handle signals.
         if self.status == Status::Paused {
@@ -217,7 +217,7 @@ impl Monitor {
                 self.streams.resize(size),
             ),
         };
-        if resized.doing(&operation)? {
+        if resized.context(&operation)? {
             return Ok(());
         }
         Err(Failure::conflict(operation, "it has no terminal"))
@@ -242,6 +242,6 @@ fn read_exec(body: Option<OwnedFd>) -> Result<Exec, Failure> {
     let mut file = File::from(body);
     file.rewind()
         .and_then(|()| file.read_to_end(&mut text))
-        .doing(operation)?;
+        .context(operation)?;
     serde_json::from_slice(&text).map_err(|error| Failure::invalid(operation, error.to_string()))
 }

@@ -11,7 +11,7 @@ use crate::records::{self, Handoff, Message, State};
 use crate::seccomp;
 use crate::validate;
 use shoal_protocol::calls::{Create, Status, Stdin};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::{self, Access, detect::Layout};
 use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::create::{self, Options, StartGate};
@@ -60,7 +60,7 @@ fn open_sink(create: &Create) -> Result<Sink, Failure> {
     };
     LogSink::open(log)
         .map(Box::new)
-        .doing(format_args!("opening log {:?}", log.path))
+        .context(format_args!("opening log {:?}", log.path))
         .map(Sink::Log)
 }
 
@@ -73,8 +73,8 @@ pub(super) fn create(
     control: &OwnedFd,
     network: Option<OwnedFd>,
 ) -> Result<Box<Monitor>, Failure> {
-    let children = become_monitor().doing("starting a monitor")?;
-    let subscriber = || control.try_clone().doing("starting a monitor");
+    let children = become_monitor().context("starting a monitor")?;
+    let subscriber = || control.try_clone().context("starting a monitor");
     let driver = cgroup::driver(layout);
     let Some(CreateHandoff { dir, exec }) = CreateHandoff::receive(control) else {
         process::exit_now(0);
@@ -89,7 +89,7 @@ pub(super) fn create(
     };
     let seccomp = seccomp::filter(&create, &plan)?;
     let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
-    let (stdio, host_stdio) = stdio_result.doing("creating the standard streams")?;
+    let (stdio, host_stdio) = stdio_result.context("creating the standard streams")?;
 
     let committing = format!("committing container {}", plan.container_id);
     let prepared = Cell::new(None);
@@ -113,7 +113,7 @@ pub(super) fn create(
         while_mounting: &|pid| {
             let sink = open_sink(&create)?;
             let written = write_records(dir.as_fd(), &plan.container_id, pid);
-            prepared.set(Some((sink, written.doing(&committing)?)));
+            prepared.set(Some((sink, written.context(&committing)?)));
             Ok(())
         },
         root: receive_root(control, &create)?,
@@ -129,8 +129,8 @@ pub(super) fn create(
     let mut streams = Streams::new(create.stdin == Stdin::Once, sink);
     streams
         .open(host_stdio)
-        .doing("opening the standard streams")
-        .and_then(|()| commit(dir.as_fd(), &plan.container_id).doing(&committing))
+        .context("opening the standard streams")
+        .and_then(|()| commit(dir.as_fd(), &plan.container_id).context(&committing))
         .inspect_err(|_| process::kill_and_reap(init.pid))?;
     if let (Some(_), Some(channel)) = (&starter, &init.channel) {
         // Ignore errors: if init has exited, its closed channel is detected later and reported as a
@@ -190,7 +190,7 @@ fn become_monitor() -> io::Result<OwnedFd> {
 
 fn read_record(dir: &OwnedFd) -> Result<Create, Failure> {
     let read = file::read_at(dir.as_fd(), records::CREATE_FILE);
-    serde_json::from_slice(&read.doing("reading create.json")?)
+    serde_json::from_slice(&read.context("reading create.json")?)
         .map_err(|error| Failure::invalid("parsing create.json", error.to_string()))
 }
 

@@ -8,7 +8,7 @@ use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
 use shoal_protocol::calls::{Exec, ExecExit, ExecState, Status};
 use shoal_protocol::oci::{self, Process};
-use shoal_protocol::{Doing, Failure, FailureCode};
+use shoal_protocol::{Failure, FailureCode, WithContext};
 use shoal_runtime::channel::{self, InitMessage};
 use shoal_runtime::exec::{self, ExecOptions};
 use shoal_runtime::signals;
@@ -240,7 +240,7 @@ impl Monitor {
         sink: Sink,
     ) -> Result<(), Failure> {
         let operation = "starting a process in a container";
-        let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).doing(operation)?;
+        let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).context(operation)?;
         let joined = exec::begin(&ExecOptions {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),

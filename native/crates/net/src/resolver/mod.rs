@@ -14,7 +14,7 @@ use crate::namespace;
 use serde::Deserialize;
 use serde_json::Value;
 use server::{Command, Server};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use state_file::StateFile;
 use std::collections::HashMap;
 use std::fs::File;
@@ -49,18 +49,18 @@ impl Resolver {
     /// is running.
     pub fn new(state_dir: &Path, container_netns: Arc<ContainerNetns>) -> Result<Self, Failure> {
         let path_text = state_dir.display();
-        let state_file = StateFile::new(state_dir).doing(format_args!(
+        let state_file = StateFile::new(state_dir).context(format_args!(
             "preparing the resolver's directory {path_text}"
         ))?;
         let tables = state_file
             .load()
-            .doing(format_args!("reading the resolver's tables in {path_text}"))?;
+            .context(format_args!("reading the resolver's tables in {path_text}"))?;
         let ids: Vec<String> = tables
             .clients()
             .map(|client| client.container_id.clone())
             .collect();
         let tables = Arc::new(Mutex::new(tables));
-        let server = Server::start(Arc::clone(&tables)).doing("starting the resolver")?;
+        let server = Server::start(Arc::clone(&tables)).context("starting the resolver")?;
         let resolver = Self {
             tables,
             state_file,
@@ -162,14 +162,14 @@ impl Resolver {
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
                 return Ok(());
             }
-            other => File::from(other.doing(&operation)?),
+            other => File::from(other.context(&operation)?),
         };
-        let inode = namespace.metadata().doing(&operation)?.ino();
+        let inode = namespace.metadata().context(&operation)?.ino();
         if listening.get(id) == Some(&inode) {
             return Ok(());
         }
         let namespace = namespace.into();
-        let (udp, tcp) = sockets::listen(&namespace).doing(&operation)?;
+        let (udp, tcp) = sockets::listen(&namespace).context(&operation)?;
         self.server
             .send(Command::Open(id.to_owned(), namespace, udp, tcp));
         listening.insert(id.to_owned(), inode);
@@ -188,7 +188,7 @@ impl Resolver {
         let bytes = StateFile::encode(&lock(&self.tables));
         self.state_file
             .write(&bytes)
-            .doing("saving the resolver's tables")
+            .context("saving the resolver's tables")
     }
 }
 
@@ -201,13 +201,13 @@ pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH)) => {
             return Ok(());
         }
-        other => File::from(other.doing(&operation)?),
+        other => File::from(other.context(&operation)?),
     };
-    let own_namespace = std::fs::metadata("/proc/self/ns/net").doing(&operation)?;
-    if namespace.metadata().doing(&operation)?.ino() == own_namespace.ino() {
+    let own_namespace = std::fs::metadata("/proc/self/ns/net").context(&operation)?;
+    if namespace.metadata().context(&operation)?.ino() == own_namespace.ino() {
         return Ok(());
     }
-    sockets::hold(&namespace.into()).doing(&operation)
+    sockets::hold(&namespace.into()).context(&operation)
 }
 
 /// Logs the entries that an upsert skipped, or returns the failure if it was rejected entirely.

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::error::CliError;
 use crate::store::missing;
 use shoal_protocol::oci::Status;
-use shoal_protocol::{Doing, FailureCode};
+use shoal_protocol::{FailureCode, WithContext};
 use shoal_runtime::sys::process;
 use shoal_runtime::{hooks, sys};
 use std::os::fd::AsFd;
@@ -77,16 +77,16 @@ fn kill_init(container: &Container) -> Result<(), CliError> {
     let operation = format!("killing container {:?}", container.record.id);
     match process::signal_pidfd(pidfd.as_fd(), libc::SIGKILL) {
         Err(error) if sys::is(&error, libc::ESRCH) => return Ok(()),
-        other => other.doing(&operation)?,
+        other => other.context(&operation)?,
     }
     container.thaw()?;
-    if !process::readable(&pidfd, FROZEN_AFTER_MS).doing(&operation)? {
+    if !process::readable(&pidfd, FROZEN_AFTER_MS).context(&operation)? {
         // Init may be frozen in another cgroup. Moving it back to the container's cgroup lets it
         // exit. Ignore errors, because it may have exited already.
         if let (Some((driver, path)), Some(init)) = (container.group(), &container.record.init) {
             drop(driver.attach(path, init.pid));
         }
-        if !process::readable(&pidfd, KILL_TIMEOUT_MS).doing(&operation)? {
+        if !process::readable(&pidfd, KILL_TIMEOUT_MS).context(&operation)? {
             return Err("container init still running".into());
         }
     }

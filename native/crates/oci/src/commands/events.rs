@@ -6,7 +6,7 @@ use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
 use serde::Serialize;
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_runtime::cgroup::{Driver, OomWatch};
 use shoal_runtime::sys::process;
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         return print_stats(driver, path, &container);
     }
     let pidfd_of_init =
-        process::pidfd(init.pid).doing(format_args!("watching container {id:?}"))?;
+        process::pidfd(init.pid).context(format_args!("watching container {id:?}"))?;
     let mut oom_watcher = driver.oom_watch(path);
     let mut last_oom_kills = driver.oom_kills(path);
     let mut next_stats_time = Instant::now() + interval;
@@ -55,7 +55,7 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
             oom_watcher.as_ref().map_or(exit, OomWatch::poll_entry),
         ];
         let timeout = next_stats_time.saturating_duration_since(Instant::now());
-        process::poll_for(&mut fds, timeout).doing(format_args!("watching container {id:?}"))?;
+        process::poll_for(&mut fds, timeout).context(format_args!("watching container {id:?}"))?;
         if oom_watcher.is_some() && fds[1].revents != 0 {
             oom_watcher = oom_watcher.filter(OomWatch::consume);
             let kills = driver.oom_kills(path);

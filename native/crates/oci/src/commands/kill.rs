@@ -5,7 +5,7 @@ use crate::args::ParsedArgs;
 use crate::container::Container;
 use crate::context::Context;
 use crate::error::CliError;
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_runtime::signals;
 use shoal_runtime::sys::{self, process};
 use std::os::fd::AsFd;
@@ -53,7 +53,7 @@ fn signal_container(container: &Container, signal: i32, all: bool) -> Result<(),
             }
             return Err("container not running".into());
         }
-        other => other.doing(format_args!(
+        other => other.context(format_args!(
             "signalling container {:?}",
             container.record.id
         ))?,

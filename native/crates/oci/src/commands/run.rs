@@ -10,7 +10,7 @@ use crate::create::{self, Request};
 use crate::error::CliError;
 use crate::foreground::ForegroundWait;
 use crate::terminal::Terminal;
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_protocol::oci::Status;
 use shoal_runtime::channel::Agent;
 use shoal_runtime::lookup::REFUSED;
@@ -38,7 +38,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
         None
     } else {
         if !parsed.is_enabled("no-subreaper") {
-            process::become_subreaper().doing("becoming a subreaper")?;
+            process::become_subreaper().context("becoming a subreaper")?;
         }
         Some(ForegroundWait::begin()?)
     };
@@ -50,7 +50,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
         let pidfd = init
             .pidfd
             .try_clone()
-            .doing("duplicating the pidfd of init")?;
+            .context("duplicating the pidfd of init")?;
         let mut terminal = console
             .map(|console| Terminal::receive(console.as_fd()))
             .transpose()?;
@@ -62,7 +62,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
         init.start_with(agent).map_err(|start_error| {
             // runc's init writes this error directly to the container's standard error, and scripts
             // match the exact line, so print it without a prefix.
-            if start_error.failure.doing.starts_with(REFUSED) {
+            if start_error.failure.operation.starts_with(REFUSED) {
                 return CliError::bare(start_error.failure.to_string());
             }
             to_start_error(start_error)

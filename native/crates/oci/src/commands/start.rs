@@ -5,7 +5,7 @@ use crate::container::{Container, status_name};
 use crate::context::Context;
 use crate::error::CliError;
 use crate::store::START_SOCKET;
-use shoal_protocol::Doing;
+use shoal_protocol::WithContext;
 use shoal_protocol::oci::Status;
 use shoal_runtime::channel::{Agent, Listener};
 use shoal_runtime::lookup::StartError;
@@ -48,7 +48,7 @@ fn release(container: &Container) -> Result<(), CliError> {
     let init = container
         .running_init()
         .map_err(|_| CliError::new("cannot start a container that has stopped"))?;
-    let pidfd = process::pidfd(init.pid).doing("opening a pidfd for the container's init")?;
+    let pidfd = process::pidfd(init.pid).context("opening a pidfd for the container's init")?;
     let listener = seccomp.map(|seccomp| Listener {
         pid: init.pid,
         pidfd: pidfd.as_fd(),

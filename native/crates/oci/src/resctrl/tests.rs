@@ -105,7 +105,7 @@ fn a_shared_class_must_exist_with_matching_schemata_and_is_kept() {
     let fake = Fake::new();
     let refused = fake.plan(&wanted("gold", &[])).expect_err("not there");
     assert!(
-        refused.doing.contains("closID") && refused.message.contains("\"gold\""),
+        refused.operation.contains("closID") && refused.message.contains("\"gold\""),
         "{refused}"
     );
     fake.class("gold", "    MB:0=100;1= 50\n    L3:0=000ff;1=fffff\n");
@@ -169,17 +169,17 @@ fn the_default_class_supports_a_monitoring_group() {
 fn unsupported_features_are_rejected_with_the_field_name() {
     let none = Assignment::plan(None, "box", &IntelRdt::default()).expect_err("no resctrl");
     assert!(
-        none.doing.contains("linux.intelRdt") && none.message.contains("not enabled"),
+        none.operation.contains("linux.intelRdt") && none.message.contains("not enabled"),
         "{none}"
     );
     let fake = Fake::new();
     for bad in [".", "..", "a/b", "//", "info", "mon_groups", "a\nb"] {
         let refused = fake.plan(&wanted(bad, &["L3:0=1"])).expect_err(bad);
-        assert!(refused.doing.contains("closID"), "{refused}");
+        assert!(refused.operation.contains("closID"), "{refused}");
     }
     for bad in ["L3", "L3:0=1\nMB:0=1", "L3:\0"] {
         let refused = fake.plan(&wanted("", &[bad])).expect_err(bad);
-        assert!(refused.doing.contains("schemata"), "{refused}");
+        assert!(refused.operation.contains("schemata"), "{refused}");
     }
     fs::remove_dir_all(fake.0.join("info")).expect("a poor machine");
     let of = |change: fn(&mut IntelRdt)| {
@@ -201,7 +201,7 @@ fn unsupported_features_are_rejected_with_the_field_name() {
         ("enableMBM", of(|rdt| rdt.enable_mbm = true)),
     ] {
         let refused = fake.plan(&wanted).expect_err(field);
-        assert!(refused.doing.contains(field), "{refused}");
+        assert!(refused.operation.contains(field), "{refused}");
         assert!(refused.message.contains("is not enabled"), "{refused}");
     }
 }
@@ -218,7 +218,7 @@ fn kernel_errors_include_last_cmd_status() {
         failure
             .message
             .contains("last_cmd_status: Mask out of range")
-            && failure.doing.contains("L3:0=1"),
+            && failure.operation.contains("L3:0=1"),
         "{failure}"
     );
 }

@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use crate::sys::process;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io::{Read, Seek};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -29,11 +29,11 @@ pub fn freeze_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     while Instant::now() < deadline {
         polls += 1;
         if polls % POLLS_BEFORE_THAW == 0 {
-            files.write(&state, "THAWED").doing(&operation)?;
+            files.write(&state, "THAWED").context(&operation)?;
             std::thread::sleep(Duration::from_millis(THAW_MS));
         }
-        files.write(&state, "FROZEN").doing(&operation)?;
-        let read = files.read(&state).doing(&operation)?;
+        files.write(&state, "FROZEN").context(&operation)?;
+        let read = files.read(&state).context(&operation)?;
         match read.trim() {
             "FROZEN" => return Ok(()),
             "FREEZING" => {}
@@ -47,7 +47,7 @@ pub fn freeze_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
         std::thread::sleep(Duration::from_micros(pause_us));
         pause_us = (pause_us * 2).min(POLL_MAX_US);
     }
-    files.write(&state, "THAWED").doing(&operation)?;
+    files.write(&state, "THAWED").context(&operation)?;
     Err(freeze_timeout(operation))
 }
 
@@ -55,7 +55,7 @@ pub fn freeze_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
 pub fn thaw_v1(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     files
         .write(&dir.join("freezer.state"), "THAWED")
-        .doing(format_args!("thawing cgroup {}", dir.display()))
+        .context(format_args!("thawing cgroup {}", dir.display()))
 }
 
 /// Returns whether the cgroup itself, and not just an ancestor, is frozen or freezing.
@@ -72,15 +72,15 @@ pub fn is_frozen_v1(files: &dyn Files, dir: &Path) -> bool {
 /// Freezes a v2 cgroup through `cgroup.freeze` and waits until `cgroup.events` confirms it.
 pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     let operation = format!("freezing cgroup {}", dir.display());
-    let mut events = std::fs::File::open(dir.join("cgroup.events")).doing(&operation)?;
+    let mut events = std::fs::File::open(dir.join("cgroup.events")).context(&operation)?;
     files
         .write(&dir.join("cgroup.freeze"), "1")
-        .doing(&operation)?;
+        .context(&operation)?;
     let deadline = Instant::now() + Duration::from_millis(FREEZE_TIMEOUT_MS);
     loop {
         let mut text = String::new();
-        events.rewind().doing(&operation)?;
-        events.read_to_string(&mut text).doing(&operation)?;
+        events.rewind().context(&operation)?;
+        events.read_to_string(&mut text).context(&operation)?;
         if super::flat_keyed_value(&text, "frozen") == 1 {
             return Ok(());
         }
@@ -90,7 +90,7 @@ pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
             return Err(freeze_timeout(operation));
         }
         let mut fds = [process::watch(&events, libc::POLLPRI)];
-        process::poll_for(&mut fds, remaining).doing(&operation)?;
+        process::poll_for(&mut fds, remaining).context(&operation)?;
     }
 }
 
@@ -98,7 +98,7 @@ pub fn freeze_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
 pub fn thaw_v2(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     files
         .write(&dir.join("cgroup.freeze"), "0")
-        .doing(format_args!("thawing cgroup {}", dir.display()))
+        .context(format_args!("thawing cgroup {}", dir.display()))
 }
 
 /// Returns whether the cgroup itself is frozen or freezing.
@@ -106,9 +106,9 @@ pub fn is_frozen_v2(files: &dyn Files, dir: &Path) -> bool {
     files.text(dir, "cgroup.freeze").trim() == "1"
 }
 
-fn freeze_timeout(doing: String) -> Failure {
+fn freeze_timeout(operation: String) -> Failure {
     Failure::system(
-        doing,
+        operation,
         format!("a process did not stop within {FREEZE_TIMEOUT_MS} ms; the cgroup has been thawed"),
     )
 }

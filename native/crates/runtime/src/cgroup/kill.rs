@@ -3,7 +3,7 @@
 use super::files::CgroupFs;
 use super::group::{pids, remove_tree};
 use crate::sys::{is, process};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -63,7 +63,7 @@ pub fn destroy(dirs: &[PathBuf], kill: &dyn Fn()) -> Result<(), Failure> {
             return Ok(());
         };
         if !is(&error, libc::EBUSY) || Instant::now() > deadline {
-            return Err(error).doing(format_args!("removing cgroup {}", dir.display()));
+            return Err(error).context(format_args!("removing cgroup {}", dir.display()));
         }
         let remaining = pids(dirs);
         if !remaining.is_empty() {

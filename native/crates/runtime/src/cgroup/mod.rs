@@ -30,7 +30,7 @@ pub use stats::Stats;
 use crate::sys::{file, is};
 use detect::{Layout, Mode};
 use files::{CgroupFs, Files};
-use shoal_protocol::{Doing, Failure, oci::Resources};
+use shoal_protocol::{Failure, WithContext, oci::Resources};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
@@ -298,9 +298,9 @@ fn denied(
         Some(controller) => Err(Failure {
             message: format!(
                 "container could not join or create cgroup ({}: {}); rootless needs no limits + no cgrouppath when no permission is granted for cgroups",
-                failure.doing, failure.message
+                failure.operation, failure.message
             ),
-            doing: format!("cannot set {controller} limit"),
+            operation: format!("cannot set {controller} limit"),
             ..failure
         }),
     }
@@ -335,8 +335,8 @@ fn enter(files: &dyn Files, dir: &std::path::Path, pid: i32) -> Result<(), Failu
 }
 
 /// Builds the error for a cgroup that rejects a process.
-fn attach_failure(doing: &str, error: &std::io::Error) -> Failure {
-    let mut failure = Failure::io(doing, error);
+fn attach_failure(operation: &str, error: &std::io::Error) -> Failure {
+    let mut failure = Failure::io(operation, error);
     if is(error, libc::EINVAL) {
         failure.message +=
             " (possibly a real-time process in a cgroup that has no real-time runtime)";
@@ -346,7 +346,7 @@ fn attach_failure(doing: &str, error: &std::io::Error) -> Failure {
 
 fn open_dir(dir: &std::path::Path) -> Result<OwnedFd, Failure> {
     file::open(dir, libc::O_PATH | libc::O_DIRECTORY)
-        .doing(format_args!("opening cgroup {}", dir.display()))
+        .context(format_args!("opening cgroup {}", dir.display()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::detect;
 use crate::proc;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 
 const FIELD: &str = "reading linux.cgroupsPath";
 /// The maximum length of a cgroup name (NAME_MAX).
@@ -25,7 +25,7 @@ const PATH_BYTES_MAX: usize = 3072;
 /// the field.
 pub fn resolve(cgroups_path: &str, systemd: bool, id: &str) -> Result<String, Failure> {
     let is_root = rustix::process::geteuid().is_root();
-    let self_cgroup = proc::read("/proc/self/cgroup").doing("reading /proc/self/cgroup")?;
+    let self_cgroup = proc::read("/proc/self/cgroup").context("reading /proc/self/cgroup")?;
     resolve_as(cgroups_path, systemd, id, is_root, &self_cgroup)
 }
 

@@ -84,13 +84,13 @@ fn write_setting(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()>
 }
 
 fn write_failure(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error) -> Failure {
-    let doing = format!(
+    let operation = format!(
         "setting linux.resources.{}: writing {:?} to {}",
         write.field,
         write.value,
         dir.join(&write.file).display()
     );
-    let mut failure = Failure::io(doing, error);
+    let mut failure = Failure::io(operation, error);
     if error.kind() == io::ErrorKind::NotFound {
         failure.message = "this kernel has no such file, so the limit cannot be enforced".into();
     }

@@ -10,7 +10,7 @@ use super::{
     flat_keyed_value, freeze, is_privileged, open_dir, stats_v2,
 };
 use crate::sys::{file, is};
-use shoal_protocol::{Doing, Failure, describe, oci::Resources};
+use shoal_protocol::{Failure, WithContext, describe, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -104,7 +104,7 @@ impl V2 {
             // Device nodes cannot be created in a user namespace, so ignoring this error grants no
             // access.
             Err(error) if is(&error, libc::EPERM) && !is_privileged() => Ok(()),
-            other => other.doing(format_args!(
+            other => other.context(format_args!(
                 "setting linux.resources.devices: attaching the device program to {}",
                 dir.display()
             )),
@@ -148,11 +148,11 @@ impl V2 {
         else {
             return Ok(());
         };
-        let doing = format!("setting linux.resources.{field}");
+        let operation = format!("setting linux.resources.{field}");
         let dir = dir.display();
         let absent = format!("controller {controller:?} not available in {dir}");
         let Some((parent, error)) = delegation_error else {
-            return Err(Failure::system(doing, absent));
+            return Err(Failure::system(operation, absent));
         };
         let (parent, reason) = (parent.display(), describe(&error));
         let mut message = format!("{absent}: enabling it in {parent}: {reason}");
@@ -161,7 +161,7 @@ impl V2 {
         }
         Err(Failure {
             message,
-            ..Failure::io(doing, &error)
+            ..Failure::io(operation, &error)
         })
     }
 
@@ -231,7 +231,7 @@ impl V2 {
         }
         self.files
             .write(&dir.join("cgroup.type"), "threaded")
-            .doing(format_args!("making cgroup {} threaded", dir.display()))
+            .context(format_args!("making cgroup {} threaded", dir.display()))
     }
 
     fn apply_limits(
@@ -322,7 +322,7 @@ impl Driver for V2 {
             return self.clone_target(path);
         }
         let text = std::fs::read_to_string(format!("/proc/{init}/cgroup"))
-            .doing(format_args!("reading /proc/{init}/cgroup"))?;
+            .context(format_args!("reading /proc/{init}/cgroup"))?;
         match detect::parse_unified_path(&text) {
             // Use init's cgroup only if it is the container's cgroup or one of its descendants.
             Some(init_cgroup) if Path::new(init_cgroup).starts_with(path) => {
@@ -409,7 +409,7 @@ impl Driver for V2 {
             {
                 Ok(false)
             }
-            Err(error) => Err(error).doing(format_args!("killing cgroup {}", dir.display())),
+            Err(error) => Err(error).context(format_args!("killing cgroup {}", dir.display())),
         }
     }
 

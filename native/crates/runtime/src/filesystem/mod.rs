@@ -13,7 +13,7 @@ use crate::mounts::{MountContext, Mounter};
 use crate::rootfs_path::{Dir, Kind};
 use crate::sys::{MountAttr, Syscall};
 use crate::{devices, masks, root, sysctl};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -76,7 +76,7 @@ impl<'a> Filesystem<'a> {
         if plan.owns(libc::CLONE_NEWNS) {
             calls
                 .mount("", "/", "", plan.host_propagation(), "")
-                .doing("separating the mounts from the host's")?;
+                .context("separating the mounts from the host's")?;
         }
         let nodev = if context.nodev {
             libc::MOUNT_ATTR_NODEV
@@ -117,7 +117,7 @@ impl<'a> Filesystem<'a> {
             let empty = calls.open("/", libc::O_PATH | libc::O_DIRECTORY)?;
             calls.move_mount(prepared_root.as_fd(), empty.as_fd())
         };
-        attach().doing("attaching the root filesystem")?;
+        attach().context("attaching the root filesystem")?;
         Ok(Self {
             calls,
             plan,
@@ -239,7 +239,7 @@ impl<'a> Filesystem<'a> {
             };
             devices::bind_to_file(dev, "console", terminal, 0o600)
         };
-        bind().doing("binding the terminal to /dev/console")
+        bind().context("binding the terminal to /dev/console")
     }
 
     /// Creates the working directory, applies sysctls, sets up read-only and masked paths, and
@@ -269,13 +269,13 @@ impl<'a> Filesystem<'a> {
         let readonly = MountAttr::READ_ONLY;
         for tree in std::mem::take(&mut self.late_readonly) {
             let result = self.calls.mount_setattr(tree.as_fd(), &readonly, false);
-            result.doing("making a tmpfs read-only")?;
+            result.context("making a tmpfs read-only")?;
         }
         if self.plan.readonly {
             let result = self
                 .calls
                 .mount_setattr(self.root.as_fd(), &readonly, false);
-            result.doing("making the root read-only")?;
+            result.context("making the root read-only")?;
         }
         Ok(())
     }
@@ -288,7 +288,7 @@ impl<'a> Filesystem<'a> {
         }
         match self.dir().make(parts, Kind::Directory) {
             // Ignore EROFS. If the directory is missing, chdir reports that later.
-            Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(error).doing(format_args!(
+            Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(error).context(format_args!(
                 "creating working directory \"/{}\"",
                 parts.join("/")
             )),
@@ -302,7 +302,7 @@ impl<'a> Filesystem<'a> {
     pub fn enter(self, no_pivot: bool) -> Result<(), Failure> {
         self.calls
             .change_dir(self.root.as_fd())
-            .doing("entering the root")?;
+            .context("entering the root")?;
         if no_pivot {
             self.move_root_over_host()?;
         } else if self.host_fds.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
@@ -310,9 +310,9 @@ impl<'a> Filesystem<'a> {
                 .calls
                 .chroot()
                 .and_then(|()| self.calls.change_dir_to_root());
-            return changed.doing("changing the root");
+            return changed.context("changing the root");
         } else {
-            self.pivot().doing("pivoting into the root")?;
+            self.pivot().context("pivoting into the root")?;
         }
         let Some((kind, recursive)) = self.plan.propagation else {
             return Ok(());
@@ -320,7 +320,7 @@ impl<'a> Filesystem<'a> {
         let flags = kind | if recursive { libc::MS_REC } else { 0 };
         self.calls
             .mount("", "/", "", flags, "")
-            .doing("setting linux.rootfsPropagation")
+            .context("setting linux.rootfsPropagation")
     }
 
     fn pivot(&self) -> io::Result<()> {
@@ -338,7 +338,7 @@ impl<'a> Filesystem<'a> {
             self.calls.chroot()?;
             self.calls.change_dir_to_root()
         };
-        move_root().doing("moving the root over the host's")
+        move_root().context("moving the root over the host's")
     }
 }
 

@@ -6,7 +6,7 @@ use crate::root::{self, RootSource};
 use crate::sys::Syscall;
 use crate::{devices, masks, mount_options, other_mount_ns, rootfs_path, sysctl};
 use shoal_protocol::oci::Spec;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -216,7 +216,7 @@ impl FilesystemPlan {
         let null = (!self.masked.is_empty()).then(|| masks::null_tree(calls));
         Ok(HostMountFds {
             sources: MountSources(sources),
-            null: null.transpose().doing("opening the host's /dev/null")?,
+            null: null.transpose().context("opening the host's /dev/null")?,
             kcore: devices::has_kcore(calls),
         })
     }
@@ -267,12 +267,12 @@ impl FilesystemPlan {
 }
 
 /// Parses a list of masked or read-only paths and removes duplicates.
-fn parse_paths(doing: &str, paths: &[String]) -> Result<Vec<Vec<String>>, Failure> {
+fn parse_paths(operation: &str, paths: &[String]) -> Result<Vec<Vec<String>>, Failure> {
     let (mut parsed_paths, mut seen) = (Vec::new(), BTreeSet::new());
     for path in paths {
-        let parts = rootfs_path::components(doing, path)?;
+        let parts = rootfs_path::components(operation, path)?;
         if parts.is_empty() {
-            return Err(Failure::invalid(doing, format!("{path:?} is the root")));
+            return Err(Failure::invalid(operation, format!("{path:?} is the root")));
         }
         if seen.insert(parts.clone()) {
             parsed_paths.push(parts);

@@ -200,7 +200,7 @@ fn a_symlink_in_the_image_cannot_redirect_a_mount_into_proc() {
         ]}),
     );
     assert!(
-        failure.message.contains("/proc") && failure.doing.contains("/away"),
+        failure.message.contains("/proc") && failure.operation.contains("/away"),
         "{failure}"
     );
     assert!(
@@ -262,7 +262,7 @@ fn a_fake_dev_null_is_not_used_for_masking() {
         ("host:/dev/null", Entry::Char(1, 8)),
     ]);
     let (lines, failure) = refused(&fake, json!({"linux": {"maskedPaths": ["/secret"]}}));
-    assert!(failure.doing.contains("/secret"), "{failure}");
+    assert!(failure.operation.contains("/secret"), "{failure}");
     assert!(!lines.iter().any(|line| line.contains("host:/dev/null")));
 }
 
@@ -315,7 +315,7 @@ fn devices_are_bind_mounted_if_mknod_is_not_permitted() {
     let spec = json!({"linux": {"devices": [{"path": "/dev/fuse", "type": "c", "major": 10, "minor": 229}]}});
     let (_, failure) = refused(&fake, spec);
     assert!(
-        failure.doing.contains("/dev/fuse"),
+        failure.operation.contains("/dev/fuse"),
         "the host's is another device: {failure}"
     );
     fake.refuse = vec![("mknod", libc::EPERM)];
@@ -356,7 +356,7 @@ fn configured_devices_get_their_owners_and_parent_directories() {
     let image = |device| Recording::new(&[("/dev", DIR), ("/dev/null", device)]);
     built(&image(Entry::Char(1, 3)), json!({}));
     let (_, failure) = refused(&image(Entry::Char(1, 1)), json!({}));
-    assert!(failure.doing.contains("/dev/null"), "{failure}");
+    assert!(failure.operation.contains("/dev/null"), "{failure}");
 }
 
 #[test]

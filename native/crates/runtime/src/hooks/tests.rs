@@ -92,7 +92,10 @@ fn validate_names_the_hook() {
     validate(&hooks).expect("good hooks");
     hooks.poststart[1].path = "sh".into();
     let failure = validate(&hooks).expect_err("relative");
-    assert!(failure.doing.contains("hooks.poststart[1]"), "{failure}");
+    assert!(
+        failure.operation.contains("hooks.poststart[1]"),
+        "{failure}"
+    );
     hooks.poststart[1].path = "/bin/sh".into();
     hooks.poststart[1].timeout = Some(0);
     assert!(validate(&hooks).is_err());

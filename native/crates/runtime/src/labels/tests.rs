@@ -112,7 +112,7 @@ fn apply_fails_if_the_kernel_rejects_the_label() {
             process::Side::Child => {
                 let told = labels.apply(&Kernel);
                 let named = told.is_err_and(|failure| {
-                    failure.doing.contains("no") && failure.doing.contains("process.")
+                    failure.operation.contains("no") && failure.operation.contains("process.")
                 });
                 process::exit_now(i32::from(!named));
             }

@@ -17,7 +17,7 @@ use crate::sys::{self, MountAttr, Syscall, file};
 use crate::sysctl::PROC_SUPER_MAGIC;
 use crate::{devices, mount_options::Options};
 use rustix::io::Errno;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
@@ -206,7 +206,7 @@ impl<'a> Mounter<'a> {
     /// Rejects any mount point that resolves into procfs, except for those in `PROC_ALLOWED`
     /// (CVE-2019-19921, CVE-2025-52881).
     fn guard_proc(&self, planned: &PlannedMount, target: BorrowedFd<'_>) -> Result<(), Failure> {
-        let on_proc = self.calls.file_system(target).doing(format_args!(
+        let on_proc = self.calls.file_system(target).context(format_args!(
             "inspecting the mount point {:?}",
             planned.mount.destination
         ))? == PROC_SUPER_MAGIC;

@@ -5,7 +5,7 @@ use crate::mount_options::{self, Options};
 use crate::sys::{check_no_nul, file};
 use crate::{rootfs_path, userns};
 use shoal_protocol::oci::{IdMapping, Mount, Spec};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -37,7 +37,7 @@ impl MountIdMapping {
         match self {
             Self::Maps(uids, gids) => userns::namespace(uids, gids),
             Self::UserNamespace(path) => file::open(path, libc::O_RDONLY)
-                .doing(format_args!("opening user namespace {path:?}")),
+                .context(format_args!("opening user namespace {path:?}")),
         }
     }
 }
@@ -155,11 +155,11 @@ pub fn warnings(mounts: &[PlannedMount]) -> Vec<String> {
 /// root (deprecated but required by runtime-spec, "Mounts"). As in runc, the root's host path is
 /// stripped if it is a prefix.
 fn parse_destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Failure> {
-    let doing = "reading mounts.destination";
+    let operation = "reading mounts.destination";
     let mut parts = if path.starts_with('/') || path.is_empty() {
-        rootfs_path::components(doing, path)?
+        rootfs_path::components(operation, path)?
     } else {
-        rootfs_path::components(doing, &format!("/{path}"))?
+        rootfs_path::components(operation, &format!("/{path}"))?
     };
     let prefix_length = root
         .map(Path::components)
@@ -172,7 +172,7 @@ fn parse_destination(path: &str, root: Option<&Path>) -> Result<Vec<String>, Fai
     parts.drain(..prefix_length);
     if parts.is_empty() {
         return Err(Failure::invalid(
-            doing,
+            operation,
             "a mount on / would hide the root; choose another destination",
         ));
     }

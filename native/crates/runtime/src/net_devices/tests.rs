@@ -34,7 +34,7 @@ fn validate_rejects_invalid_interface_names() {
         ("eth0", "a\0"),
     ] {
         let failure = validate(&devices(&[(host, inside)])).expect_err(inside);
-        assert!(failure.doing.contains("linux.netDevices"), "{failure}");
+        assert!(failure.operation.contains("linux.netDevices"), "{failure}");
         let told = if inside.is_empty() { host } else { inside };
         assert!(failure.message.contains(&format!("{told:?}")), "{failure}");
         assert_eq!(failure.to_string().lines().count(), 1, "{failure}");

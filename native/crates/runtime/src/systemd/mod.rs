@@ -10,7 +10,7 @@ pub use dbus::{Property, Value};
 pub use properties::{initial, limits};
 
 use dbus::{Arguments, CallError, Connection, Target};
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Scope {
     /// Has systemd create the scope with the process in it, and delegate the cgroup to the runtime.
     /// `properties` override the defaults that systemd would apply.
     pub fn start(&self, pid: i32, properties: &[Property]) -> Result<(), Failure> {
-        let doing = format!("starting systemd scope {}", self.unit);
+        let operation = format!("starting systemd scope {}", self.unit);
         let mut unit_properties = vec![
             ("Description", Value::Text("shoal-core container".into())),
             ("Slice", Value::Text(self.slice.clone())),
@@ -105,10 +105,11 @@ impl Scope {
         }
         let failed = match started {
             Ok(result) if result == "done" => return Ok(()),
-            Ok(result) => {
-                Failure::system(doing, format!("the job finished with result {result:?}"))
-            }
-            Err(error) => failure(&doing, error),
+            Ok(result) => Failure::system(
+                operation,
+                format!("the job finished with result {result:?}"),
+            ),
+            Err(error) => failure(&operation, error),
         };
         // Ignore cleanup errors, so that the original failure is reported.
         drop(self.reset());
@@ -148,7 +149,7 @@ impl Scope {
         let arguments = Arguments::default().text(&self.unit);
         match self.connect()?.call(&MANAGER, "ResetFailedUnit", arguments) {
             Err(CallError::Io(error)) => {
-                Err(error).doing(format_args!("resetting scope {}", self.unit))
+                Err(error).context(format_args!("resetting scope {}", self.unit))
             }
             // systemd returns an error if the unit no longer exists.
             _ => Ok(()),
@@ -192,14 +193,14 @@ fn job(bus: &mut Connection, member: &str, arguments: Arguments) -> Result<Strin
     }
 }
 
-fn failure(doing: &str, error: CallError) -> Failure {
+fn failure(operation: &str, error: CallError) -> Failure {
     match error {
         CallError::Io(error) if error.kind() == io::ErrorKind::TimedOut => {
-            Failure::system(doing, "systemd did not respond in time")
+            Failure::system(operation, "systemd did not respond in time")
         }
-        CallError::Io(error) => Failure::io(doing, &error),
+        CallError::Io(error) => Failure::io(operation, &error),
         CallError::Refused { name, message } => {
-            Failure::system(doing, format!("{message} ({name})"))
+            Failure::system(operation, format!("{message} ({name})"))
         }
     }
 }

@@ -105,7 +105,7 @@ fn joined_kinds() {
     spec["linux"]["namespaces"] =
         json!([{"type": "mount"}, {"type": "network", "path": format!("/proc/{pid}/ns/uts")}]);
     let failure = place.create("wrong", &spec).err().expect("another kind");
-    assert!(failure.doing.contains("network"), "{failure}");
+    assert!(failure.operation.contains("network"), "{failure}");
 }
 
 fn joined_pid() {

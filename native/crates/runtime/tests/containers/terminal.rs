@@ -54,7 +54,7 @@ fn without_devpts() {
     let (_ours, console_socket) = socket::pair().expect("pair");
     let options = place.options(Stdio::Terminal { console_socket }, StartGate::Channel);
     let failure = create::create(&plan, &options).err().expect("no devpts");
-    assert!(failure.doing.contains("/dev/pts"), "{failure}");
+    assert!(failure.operation.contains("/dev/pts"), "{failure}");
 }
 
 /// CVE-2025-52565: an image whose /dev/console is a symlink that would redirect the bind mount.
@@ -71,7 +71,7 @@ fn linked_console() {
     let (_ours, console_socket) = socket::pair().expect("pair");
     let options = place.options(Stdio::Terminal { console_socket }, StartGate::Channel);
     let failure = create::create(&plan, &options).err().expect("a link");
-    assert!(failure.doing.contains("/dev/console"), "{failure}");
+    assert!(failure.operation.contains("/dev/console"), "{failure}");
 }
 
 fn exec() {

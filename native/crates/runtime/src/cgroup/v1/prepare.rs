@@ -4,7 +4,7 @@ use super::super::devices::{self, List};
 use super::super::{is_denied, is_privileged};
 use super::V1;
 use crate::sys::is;
-use shoal_protocol::{Doing, Failure};
+use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::path::Path;
 
@@ -32,7 +32,7 @@ impl V1 {
             }
             Ok(())
         };
-        copy_from_parent().doing(format_args!("preparing cpuset {}", dir.display()))
+        copy_from_parent().context(format_args!("preparing cpuset {}", dir.display()))
     }
 
     /// Updates a cgroup's device list. `current` is `None` for a new cgroup.
@@ -75,7 +75,7 @@ impl V1 {
             };
             let line = &rest[index];
             if !(skip_denied_defaults && is(&error, libc::EPERM) && devices::is_default(line)) {
-                return Err(error).doing(format_args!(
+                return Err(error).context(format_args!(
                     "setting linux.resources.devices: writing {line:?} to {}",
                     dir.join(name).display()
                 ));
