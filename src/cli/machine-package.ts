@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { ownPrograms } from "../daemon/program-paths.ts";
+import { findProgramPaths } from "../daemon/program-paths.ts";
 import { failure } from "../lib/errors.ts";
 
 /**
@@ -20,7 +20,7 @@ export function packageFile(
     if (!existsSync(file)) throw failure("invalid", `open ${file}: no such file or directory`);
     return file;
   }
-  const { core, daemon } = ownPrograms();
+  const { core, daemon } = findProgramPaths();
   const checkout = dirname(dirname(daemon));
   const script = join(checkout, "script/package");
   if (!existsSync(script)) {

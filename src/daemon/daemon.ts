@@ -288,7 +288,7 @@ function openLocalNetworks(
 
 /** Returns the parts of the engine that the builder uses. */
 function builderDependencies(
-  { patient, images, engine, records }: NodeEngine,
+  { retryingNative: patient, images, engine, records }: NodeEngine,
   architecture: string,
 ) {
   return {

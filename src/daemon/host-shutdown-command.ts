@@ -1,4 +1,7 @@
-/** `shoald --host-shutdown`: asks the daemon to stop the containers, or stops them itself if the daemon does not. */
+/**
+ * Implements `shoald --host-shutdown`. It asks the daemon to stop all containers, and stops them
+ * directly if the daemon does not.
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { isNativeError } from "../engine/native-core.ts";
@@ -16,8 +19,8 @@ import { pollUntil } from "../worker/poll.ts";
 import type { Config } from "./config/config.ts";
 import { shutdownGraceMs } from "./host-shutdown.ts";
 
-/** How long the native core may take to answer, and a container to exit after SIGKILL. */
-const replyMsMax = 20_000;
+/** The timeout for a response from the native core, and for a container to exit after SIGKILL. */
+const replyTimeoutMs = 20_000;
 const defaultStop = { stopSignal: "SIGTERM", stopTimeoutSeconds: 10 };
 
 export type DaemonPaths = Pick<Config, "execRoot" | "dataRoot" | "coreBinary" | "cgroupParent">;
@@ -33,49 +36,49 @@ export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<v
   const { execRoot } = configured;
   const reason = await requestShutdown(execRoot);
   const socketPath = join(execRoot, "core.sock");
-  // Without this socket, no native core has run since the boot.
+  // If this socket does not exist, the native core has not run since boot.
   if (reason === null || !existsSync(socketPath)) return;
   log.info({ reason }, "stopping any running containers without the daemon");
   const saved = await readChecked(join(execRoot, "paths.json")).catch(() => null);
   const { dataRoot, coreBinary, cgroupParent } = { ...configured, ...(saved as DaemonPaths) };
   const core = spawnCore({ binary: coreBinary, execRoot, socketPath, cgroupParent, log });
-  await orTimeOut(core, replyMsMax);
+  await withTimeout(core, replyTimeoutMs);
   const native = connectNative({ socketPath, log });
-  await orTimeOut(native.ready(), replyMsMax);
+  await withTimeout(native.ready(), replyTimeoutMs);
 
   const exited = new Set<string>();
   native.onEvent(({ event, containerId }) => {
     if (event === "exit") exited.add(containerId);
   });
-  const { containers } = await orTimeOut(native.call("list", {}), replyMsMax);
+  const { containers } = await withTimeout(native.call("list", {}), replyTimeoutMs);
   const running = containers.filter(({ status }) => status === "running" || status === "paused");
   const results = await Promise.allSettled(
     running.map(async (container) => {
       const { containerId } = container;
-      const own = await stopSettingsOf(dataRoot, containerId);
+      const stopSettings = await readStopSettings(dataRoot, containerId);
       const exitsWithin = (timeoutMs: number) =>
         pollUntil(monotonic(systemClock), () => exited.has(containerId), timeoutMs);
-      await sendSignal(native, container, own.stopSignal);
-      if (await exitsWithin(shutdownGraceMs(own))) return;
+      await sendSignal(native, container, stopSettings.stopSignal);
+      if (await exitsWithin(shutdownGraceMs(stopSettings))) return;
       await sendSignal(native, container, "SIGKILL");
-      if (!(await exitsWithin(replyMsMax))) throw new Error("it did not exit after SIGKILL");
+      if (!(await exitsWithin(replyTimeoutMs))) throw new Error("it did not exit after SIGKILL");
     }),
   );
-  const problems = results.flatMap((result, at) =>
+  const problems = results.flatMap((result, index) =>
     result.status === "rejected"
-      ? `container ${running[at]?.containerId} did not stop: ${errorMessage(result.reason)}`
+      ? `container ${running[index]?.containerId} did not stop: ${errorMessage(result.reason)}`
       : [],
   );
   if (problems.length > 0) throw failure("internal", problems.join("\n"));
   log.info({ stopped: running.length }, "no container is running; the host can shut down");
 }
 
-async function stopSettingsOf(
+async function readStopSettings(
   dataRoot: string,
   containerId: string,
 ): Promise<Pick<Container, keyof typeof defaultStop>> {
   const read = readChecked(join(dataRoot, "containers", containerId, "config.json"));
-  const record = await orTimeOut(read, replyMsMax).catch(() => null);
+  const record = await withTimeout(read, replyTimeoutMs).catch(() => null);
   return (record as Container | null) ?? defaultStop;
 }
 
@@ -86,16 +89,17 @@ async function sendSignal(
 ): Promise<void> {
   try {
     const all = signal === "SIGKILL";
-    await orTimeOut(native.call("kill", { containerId, signal, all }), replyMsMax);
+    await withTimeout(native.call("kill", { containerId, signal, all }), replyTimeoutMs);
     // A paused process handles the signal only once it is resumed.
-    if (status === "paused") await orTimeOut(native.call("resume", { containerId }), replyMsMax);
+    if (status === "paused")
+      await withTimeout(native.call("resume", { containerId }), replyTimeoutMs);
   } catch (error) {
-    // The container has exited in the meantime, which its own event reports.
+    // The container has already exited, which its exit event reports.
     if (!isNativeError(error, "not-found") && !isNativeError(error, "conflict")) throw error;
   }
 }
 
-function orTimeOut<T>(work: Promise<T>, timeoutMs: number): Promise<T> {
+function withTimeout<T>(work: Promise<T>, timeoutMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     const message = `the native core did not respond for ${timeoutMs / 1_000} seconds`;
     const timer = setTimeout(() => reject(failure("unavailable", message)), timeoutMs);

@@ -10,18 +10,20 @@ import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Container } from "../model/container.ts";
 import { pollUntil } from "../worker/poll.ts";
 
-/** The longest grace period that a container gets. The units' TimeoutStopSec must exceed it. */
+/** The maximum grace period of a container. TimeoutStopSec in the systemd units must exceed it. */
 const graceMsMax = 600_000;
 /** How long stopping may take in addition to the longest grace period. */
 const stopMarginMs = 20_000;
-/** How long the Raft leadership may take to move, and how long starts in progress are awaited. */
-const stepMs = 5_000;
+/**
+ * The timeout for transferring Raft leadership, and for waiting on container starts in progress.
+ */
+const stepTimeoutMs = 5_000;
 
 export function shutdownGraceMs(container: Pick<Container, "stopTimeoutSeconds">): number {
   return Math.min(gracePeriodMs(container), graceMsMax);
 }
 
-export interface HostShutdownParts {
+export interface HostShutdownDependencies {
   readonly engine: Pick<Engine, "blockStarts" | "list" | "stop">;
   readonly swarm: Pick<SwarmNode, "hostShutdown" | "managerOrNull">;
   readonly clock: Clock;
@@ -29,13 +31,13 @@ export interface HostShutdownParts {
 }
 
 export class NodeShutdown {
-  readonly #parts: HostShutdownParts;
+  readonly #dependencies: HostShutdownDependencies;
   readonly #clock: Clock;
   #run: Promise<void> | null = null;
 
-  constructor(parts: HostShutdownParts) {
-    this.#parts = parts;
-    this.#clock = monotonic(parts.clock);
+  constructor(dependencies: HostShutdownDependencies) {
+    this.#dependencies = dependencies;
+    this.#clock = monotonic(dependencies.clock);
   }
 
   /** Takes the node out of service until the daemon restarts. Rejects if a container is still running. */
@@ -53,48 +55,55 @@ export class NodeShutdown {
   }
 
   async #shutDown(): Promise<void> {
-    const { engine, swarm, log } = this.#parts;
+    const { engine, swarm, log } = this.#dependencies;
     log.info({}, "the host is shutting down; handing over tasks and stopping containers");
-    const startsFinished = this.#within(engine.blockStarts(), stepMs);
+    const startsFinished = this.#waitAtMost(engine.blockStarts(), stepTimeoutMs);
     await this.#transferLeadership(swarm.managerOrNull());
     await swarm.hostShutdown()?.handOver();
     await startsFinished;
 
-    const running = await this.#running();
-    const graceMs = running.reduce((most, one) => Math.max(most, shutdownGraceMs(one)), 0);
+    const running = await this.#listRunning();
+    const graceMs = running.reduce(
+      (longest, container) => Math.max(longest, shutdownGraceMs(container)),
+      0,
+    );
     const timeoutMs = graceMs + stopMarginMs;
     const standalone = running.filter(({ host }) => host !== undefined);
     await Promise.all([
       swarm.hostShutdown()?.stopTasks(timeoutMs),
-      this.#within(this.#stop(standalone, shutdownGraceMs), timeoutMs),
+      this.#waitAtMost(this.#stop(standalone, shutdownGraceMs), timeoutMs),
     ]);
-    // These were started late, exceeded the longest grace period, or belong to no known task.
-    const remaining = await this.#running();
-    const lastGraceMs = (one: Container) => Math.min(gracePeriodMs(one), stepMs);
-    await this.#within(this.#stop(remaining, lastGraceMs), stopMarginMs);
+    // Stop the containers that started late, exceeded the maximum grace period, or belong to no
+    // known task.
+    const remaining = await this.#listRunning();
+    const lastGraceMs = (container: Container) => Math.min(gracePeriodMs(container), stepTimeoutMs);
+    await this.#waitAtMost(this.#stop(remaining, lastGraceMs), stopMarginMs);
     // This manager may have been elected again in the meantime.
     await this.#transferLeadership(swarm.managerOrNull());
 
-    const names = (await this.#running()).map(({ name }) => name);
+    const names = (await this.#listRunning()).map(({ name }) => name);
     if (names.length > 0) {
       throw failure("internal", `these containers did not stop: ${names.join(", ")}`);
     }
     log.info({}, "all containers have stopped; the host can shut down");
   }
 
-  async #running(): Promise<readonly Container[]> {
-    return (await this.#parts.engine.list()).filter(({ state }) => state === "running");
+  async #listRunning(): Promise<readonly Container[]> {
+    return (await this.#dependencies.engine.list()).filter(({ state }) => state === "running");
   }
 
   async #stop(
     containers: readonly Container[],
-    graceMs: (one: Container) => number,
+    graceMs: (container: Container) => number,
   ): Promise<void> {
-    const { engine, log } = this.#parts;
+    const { engine, log } = this.#dependencies;
     await Promise.all(
-      containers.map((one) =>
-        engine.stop(one.id, graceMs(one)).catch((error: unknown) => {
-          log.error({ id: one.id, error: errorMessage(error) }, "stopping a container failed");
+      containers.map((container) =>
+        engine.stop(container.id, graceMs(container)).catch((error: unknown) => {
+          log.error(
+            { id: container.id, error: errorMessage(error) },
+            "stopping a container failed",
+          );
         }),
       ),
     );
@@ -107,15 +116,18 @@ export class NodeShutdown {
     if (to === null) return;
     raft.transferLeadership(to);
     const hasMoved = () => ![null, raft.status().id].includes(raft.status().leader);
-    if (await pollUntil(this.#clock, hasMoved, stepMs)) {
-      this.#parts.log.info({ leader: manager.leaderAddress() }, "transferred the Raft leadership");
+    if (await pollUntil(this.#clock, hasMoved, stepTimeoutMs)) {
+      this.#dependencies.log.info(
+        { leader: manager.leaderAddress() },
+        "transferred the Raft leadership",
+      );
     } else {
-      this.#parts.log.warn({ to }, "the Raft leadership could not be transferred");
+      this.#dependencies.log.warn({ to }, "the Raft leadership could not be transferred");
     }
   }
 
   /** Waits for work that never rejects, but no longer than the timeout. */
-  async #within(work: Promise<void>, timeoutMs: number): Promise<void> {
+  async #waitAtMost(work: Promise<void>, timeoutMs: number): Promise<void> {
     let isDone = false;
     void work.then(() => {
       isDone = true;

@@ -20,7 +20,7 @@ export interface ImageSources {
   readonly forTasks: TaskImages;
   /** Serves this node's images to other nodes. */
   readonly blobs: PeerBlobs;
-  /** Searches all managers for a name. Only a manager can call it. */
+  /** Searches all managers for an image name. Can be called only on a manager. */
   readonly findImage: FindImage;
   /** Lets tasks look up image names over the agent's session. */
   sharingSession(options: AgentOptions): AgentOptions;
@@ -37,7 +37,7 @@ export function imageSources(
   const peers = managersAsPeers(swarm);
   const blobs = new PeerBlobs(images, clock);
   const findImage = findOnManagers(swarm, blobs);
-  const names = new ImageNameClient((...question) => findImageByName(peers, ...question));
+  const names = new ImageNameClient((...request) => findImageByName(peers, ...request));
   const common = { images, client, clock, log };
   return {
     blobs,

@@ -1,4 +1,4 @@
-/** The daemon's entry point: arguments, signals, exit codes. */
+/** The daemon's entry point. It parses arguments, handles signals and sets the exit code. */
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
 import { takeReadyNotifier } from "../io/init-system/systemd-notify.ts";
@@ -29,11 +29,12 @@ async function main(): Promise<void> {
   const die = (error: unknown): void => {
     log.error(
       { error: errorMessage(error), stack: error instanceof Error ? error.stack : undefined },
-      "shoald stops: this must not happen",
+      "shoald is exiting after an unexpected error",
     );
     process.exit(70);
   };
-  // A fault of one request to the builder or the registry fails that request. Any other fault stops the daemon.
+  // An unexpected error in a builder or registry request fails only that request. Any other one
+  // stops the daemon.
   const onFault = (error: unknown): void => {
     if (!containFault(error)) die(error);
   };
@@ -41,7 +42,7 @@ async function main(): Promise<void> {
   process.on("unhandledRejection", onFault);
   const notifyReady = takeReadyNotifier(process.env);
   const daemon = await startDaemon(config, log, (error) => {
-    log.error({ error: error.message }, "shoald stops: the manager's log cannot be written");
+    log.error({ error: error.message }, "shoald is exiting because it cannot write the Raft log");
     process.exit(74);
   });
   let stopping = false;
@@ -65,8 +66,8 @@ async function main(): Promise<void> {
   });
 }
 
-/** One line for what the world did; a bug shows where it is. */
-function explain(error: unknown): string {
+/** Formats a startup error. Expected errors take one line, and bugs include a stack trace. */
+function formatStartupError(error: unknown): string {
   if (error instanceof ShoalError) return error.message;
   const code = (error as NodeJS.ErrnoException).code;
   if (code === "ENOSPC" || code === "EDQUOT" || code === "EROFS") {
@@ -76,6 +77,6 @@ function explain(error: unknown): string {
 }
 
 main().catch((error: unknown) => {
-  process.stderr.write(`shoald: ${explain(error)}\n`);
+  process.stderr.write(`shoald: ${formatStartupError(error)}\n`);
   process.exit(error instanceof ShoalError && error.code === "invalid" ? 125 : 1);
 });

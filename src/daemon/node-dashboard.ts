@@ -1,4 +1,4 @@
-/** The dashboard of a node, when its settings ask for one. */
+/** Runs the node's dashboard, if it is enabled in the configuration. */
 
 import { readFile } from "node:fs/promises";
 import type { Backend } from "../backend/backend.ts";
@@ -11,7 +11,7 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Config } from "./config/config.ts";
-import { ownPrograms } from "./program-paths.ts";
+import { findProgramPaths } from "./program-paths.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
 import { StackPlanner } from "./stack-planner.ts";
 
@@ -31,21 +31,21 @@ export class NodeDashboard implements DashboardBackend {
   }
 
   async open(
-    { dashboard: where, tls }: Pick<Config, "dashboard" | "tls">,
+    { dashboard: address, tls }: Pick<Config, "dashboard" | "tls">,
     backend: Backend,
     engineApi: DashboardOptions["engineApi"],
   ): Promise<void> {
-    if (where === null) return;
+    if (address === null) return;
     const read = (path: string) => readFile(path, "utf8");
-    const isOpen = tls === null && !/^(127\.|localhost$|::1$)/.test(where.host);
-    if (isOpen) {
+    const isUnprotected = tls === null && !/^(127\.|localhost$|::1$)/.test(address.host);
+    if (isUnprotected) {
       this.#log.warn(
-        where,
-        "the dashboard is served without TLS: who reads the network can sign in",
+        address,
+        "the dashboard is served without TLS: anyone who can read the network traffic can sign in",
       );
     }
     this.#dashboard = await openDashboard({
-      ...where,
+      ...address,
       tls: tls === null ? null : { cert: await read(tls.cert), key: await read(tls.key) },
       backend,
       signIns: this.#signIns,
@@ -53,11 +53,11 @@ export class NodeDashboard implements DashboardBackend {
         new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),
       engineApi,
       planStack: (body, signal) => this.#stacks.plan(body, signal),
-      folders: ownPrograms().page,
+      folders: findProgramPaths().page,
       clock: this.#clock,
       log: this.#log,
     });
-    this.#log.info(where, "dashboard open; `shoal dashboard` signs a browser in");
+    this.#log.info(address, "dashboard listening; run `shoal dashboard` to sign in");
   }
 
   async link(): Promise<string> {
@@ -72,7 +72,7 @@ export class NodeDashboard implements DashboardBackend {
 
   async signOutAll(): Promise<void> {
     await signOutAll(this.#swarm, this.#signIns);
-    this.#log.info({}, "all dashboard sign-ins were ended");
+    this.#log.info({}, "revoked all dashboard sign-ins");
   }
 
   async close(): Promise<void> {

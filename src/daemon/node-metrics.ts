@@ -1,4 +1,4 @@
-/** The figures of this node for Prometheus, when its settings ask for them. */
+/** Collects and serves this node's Prometheus metrics, if they are enabled in the configuration. */
 
 import type { OnResponse } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
@@ -26,9 +26,9 @@ import type { Container } from "../model/container.ts";
 import { readPinned } from "../store/pinned-reads.ts";
 import type { Config } from "./config/config.ts";
 
-/** Containers that are measured at the same time. */
-const measuredAtOnceMax = 16;
-/** The names of what dockerd times, by the engine's own. */
+/** The maximum number of containers that are measured concurrently. */
+const concurrentMeasurementsMax = 16;
+/** Maps engine methods to the action names in dockerd's metrics. */
 const engineActions = { create: "create", start: "start", remove: "delete" } as const;
 
 export interface NodeMetricsOptions {
@@ -53,7 +53,9 @@ export class NodeMetrics {
 
   readonly onAnswered: OnResponse = (request) => this.#recorder.recordRequest(request);
 
-  /** Follows one manager at a time; null stops. */
+  /**
+   * Watches the tasks of `manager` in place of the previous manager. Pass null to stop watching.
+   */
   follow(manager: Manager | null): void {
     this.#unwatch();
     this.#tasks = new TaskRecorder();
@@ -61,12 +63,12 @@ export class NodeMetrics {
     this.#unwatch = manager?.store.watch(({ changes }) => tasks.observe(changes)) ?? (() => {});
   }
 
-  /** The engine for tasks, with its work timed. */
+  /** Returns the engine for tasks, wrapped to record the duration of its operations. */
   timedEngine(): Engine {
     return this.#timed(this.#options.engine, engineActions);
   }
 
-  /** The containers of users, with the work on them timed. */
+  /** Wraps the container backend to record the duration of its operations. */
   timedContainers(containers: Backend["containers"]): Backend["containers"] {
     return {
       ...containers,
@@ -76,14 +78,13 @@ export class NodeMetrics {
     };
   }
 
-  /** Images, with their pulls counted: those of users, tasks and builds. */
+  /** Wraps the image store to count the pulls of users, tasks and builds. */
   countedImages(images: ImageStore): ImageStore {
     const { pulls } = this.#recorder;
     return new Proxy(images, {
       get(_, name) {
         if (name === "pull") {
-          return (...given: Parameters<ImageStore["pull"]>) =>
-            counted(pulls, images.pull(...given));
+          return (...args: Parameters<ImageStore["pull"]>) => counted(pulls, images.pull(...args));
         }
         const member: unknown = Reflect.get(images, name, images);
         return typeof member === "function" ? member.bind(images) : member;
@@ -95,21 +96,21 @@ export class NodeMetrics {
     const recorder = this.#recorder;
     return {
       ...backend,
-      async build(request, tell) {
+      async build(request, report) {
         const end = begin(recorder.builds);
-        const begun = performance.now();
-        let isWell = false;
+        const startedAt = performance.now();
+        let succeeded = false;
         try {
           const outcome = await backend.build(request, async (line) => {
             if ("state" in line && line.state !== "planned" && line.state !== "running") {
               recorder.recordBuildStep(line.state);
             }
-            await tell(line);
+            await report(line);
           });
-          isWell = "imageId" in outcome;
+          succeeded = "imageId" in outcome;
           return outcome;
         } finally {
-          end(isWell, (performance.now() - begun) / 1000);
+          end(succeeded, (performance.now() - startedAt) / 1000);
         }
       },
     };
@@ -117,16 +118,16 @@ export class NodeMetrics {
 
   async open(backend: Backend): Promise<void> {
     const { log, config } = this.#options;
-    const where = config.metrics;
-    if (where === null) return;
+    const address = config.metrics;
+    if (address === null) return;
     this.#server = await openMetrics({
-      ...where,
+      ...address,
       read: () => this.#read(backend),
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.metrics, log).guardHttp(server),
       log,
     });
-    log.info(where, "metrics open");
+    log.info(address, "metrics listening");
   }
 
   async close(): Promise<void> {
@@ -150,7 +151,8 @@ export class NodeMetrics {
     const node = swarm();
     const state = node.state();
     const manager = node.managerOrNull();
-    const ofManager = manager === null ? [] : await runInSlices(this.#ofManager(manager, clock));
+    const managerMetrics =
+      manager === null ? [] : await runInSlices(this.#collectManagerMetrics(manager, clock));
     return writeText([
       ...engineFamilies(
         {
@@ -173,11 +175,11 @@ export class NodeMetrics {
       ),
       ...containerFamilies(measured, load, config.cgroupParent),
       ...membershipFamilies(state?.nodeId ?? "", state?.clusterId ?? "", manager !== null),
-      ...ofManager,
+      ...managerMetrics,
     ]);
   }
 
-  #ofManager(manager: Manager, clock: Clock) {
+  #collectManagerMetrics(manager: Manager, clock: Clock) {
     const tasks = this.#tasks;
     return readPinned(manager.store, function* (view) {
       const ids = [...view.table("services").all()].map(({ id }) => id);
@@ -199,7 +201,7 @@ export class NodeMetrics {
   async #measure(containers: readonly Container[]): Promise<readonly MeasuredContainer[]> {
     const { engine } = this.#options;
     const { control } = engine;
-    const turns = new Semaphore(measuredAtOnceMax);
+    const semaphore = new Semaphore(concurrentMeasurementsMax);
     const measured = await Promise.all(
       containers
         .filter(({ state }) => state === "running")
@@ -207,18 +209,18 @@ export class NodeMetrics {
           const read = async () => {
             const usage = await control.usage(container.id);
             if (usage === null) return [];
-            // The list knows whether a container is healthy, and only this how often its check failed.
-            const whole = container.health === null ? container : await engine.get(container.id);
-            return [{ container: whole, usage }];
+            // The list includes the health status, but only `get` includes the failing streak.
+            const detailed = container.health === null ? container : await engine.get(container.id);
+            return [{ container: detailed, usage }];
           };
-          // One that ends meanwhile has no figures any more.
-          return await turns.run(read).catch(() => []);
+          // Skip a container that exits while it is being measured.
+          return await semaphore.run(read).catch(() => []);
         }),
     );
     return measured.flat();
   }
 
-  /** `target` with the time of some of its methods told to the recorder. */
+  /** Wraps `target` to record the duration of the methods listed in `actions`. */
   #timed<T extends object>(
     target: T,
     actions: Readonly<Partial<Record<keyof T, ContainerAction>>>,
@@ -230,26 +232,29 @@ export class NodeMetrics {
         if (typeof member !== "function") return member;
         const action = actions[name as keyof T];
         if (action === undefined) return member.bind(target);
-        return async (...given: readonly unknown[]) => {
-          const begun = performance.now();
-          const done: unknown = await member.apply(target, given);
-          recorder.recordAction(action, (performance.now() - begun) / 1000);
-          return done;
+        return async (...args: readonly unknown[]) => {
+          const startedAt = performance.now();
+          const result: unknown = await member.apply(target, args);
+          recorder.recordAction(action, (performance.now() - startedAt) / 1000);
+          return result;
         };
       },
     });
   }
 }
 
-/** Passes the values on and counts the work they come from; a consumer that stops early counts as a failure. */
-async function* counted<T>(work: OperationStats, values: AsyncIterable<T>): AsyncGenerator<T> {
-  const end = begin(work);
-  const begun = performance.now();
-  let isWell = false;
+/**
+ * Yields `values` and records them as one operation. If the consumer stops early, the operation
+ * counts as failed.
+ */
+async function* counted<T>(stats: OperationStats, values: AsyncIterable<T>): AsyncGenerator<T> {
+  const end = begin(stats);
+  const startedAt = performance.now();
+  let succeeded = false;
   try {
     yield* values;
-    isWell = true;
+    succeeded = true;
   } finally {
-    end(isWell, (performance.now() - begun) / 1000);
+    end(succeeded, (performance.now() - startedAt) / 1000);
   }
 }

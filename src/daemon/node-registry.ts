@@ -1,4 +1,7 @@
-/** The registry of a node: its server, when the settings ask for one, and a manager's part in keeping what was pushed to any of them. */
+/**
+ * Runs the node's built-in registry server, if it is enabled. On managers, it also replicates the
+ * images that were pushed to any node's registry.
+ */
 
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -35,7 +38,7 @@ export interface NodeRegistryOptions {
   readonly log: Log;
 }
 
-/** Opens it; resolves to what closes it. */
+/** Opens the registry and returns a function that closes it. */
 export async function openNodeRegistry(options: NodeRegistryOptions): Promise<() => Promise<void>> {
   const { config, repositories, images, swarm, clock, log } = options;
   const closing = new AbortController();
@@ -48,17 +51,17 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
     log,
     signal,
     manager: () => managerAccess(swarm),
-    sources: (digest, asking) => findPeers(peers, digest, asking),
+    sources: (digest, requestSignal) => findPeers(peers, digest, requestSignal),
     serves: config.registry !== null,
   });
   const follow = (manager: Manager | null) => {
     if (manager === null || signal.aborted) return;
     const unwatch = manager.store.watch(({ changes }) => {
       if (signal.aborted) unwatch();
-      const concerns = changes.some(
+      const isRelevant = changes.some(
         ({ table }) => table === "hostedManifests" || table === "nodes",
       );
-      if (concerns) void copies.sync();
+      if (isRelevant) void copies.sync();
     });
     void copies.sync();
   };
@@ -73,21 +76,23 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
 
 async function openServer(
   { config: { dataRoot }, repositories, images, client, swarm, clock, log }: NodeRegistryOptions,
-  { host, port, ...where }: RegistryConfig,
+  { host, port, ...settings }: RegistryConfig,
   copies: SwarmCopies,
   signal: AbortSignal,
 ) {
   const { blobs } = images;
-  const parts = { repositories, blobs, clock };
+  const dependencies = { repositories, blobs, clock };
   const source = (path: string) => {
     const reference = { domain: hubDomain, path, tag: null, digest: null };
     return new Repository(client, reference, null, images);
   };
-  const origin = where.pullThrough ? new HubCopies({ ...parts, source, log, signal }) : null;
+  const origin = settings.pullThrough
+    ? new HubCopies({ ...dependencies, source, log, signal })
+    : null;
   const uploads = new Uploads(dataRoot);
-  const registry = new HostedRegistry({ ...parts, uploads, origin, swarm: copies });
-  const passwords = where.passwords === null ? null : new Passwords(resolve(where.passwords));
-  const certificate = await certificateOf({ host, ...where }, swarm);
+  const registry = new HostedRegistry({ ...dependencies, uploads, origin, swarm: copies });
+  const passwords = settings.passwords === null ? null : new Passwords(resolve(settings.passwords));
+  const certificate = await createCertificateProvider({ host, ...settings }, swarm);
   const server = await openRegistryServer({
     host,
     port,
@@ -99,13 +104,16 @@ async function openServer(
     routes: new RegistryRoutes(registry, uploads, blobs),
   });
   if (passwords === null && certificate !== null) {
-    log.warn({ host, port }, "the registry has no registry-htpasswd: who reaches it may push");
+    log.warn(
+      { host, port },
+      "registry-htpasswd is not set: anyone who can reach the registry may push",
+    );
   }
-  log.info({ host, port, tls: certificate !== null }, "registry open");
+  log.info({ host, port, tls: certificate !== null }, "registry listening");
   return server;
 }
 
-async function certificateOf(
+async function createCertificateProvider(
   { tls, host }: Pick<RegistryConfig, "tls" | "host">,
   swarm: SwarmNode,
 ): Promise<(() => ServerCertificate | null) | null> {
@@ -114,12 +122,12 @@ async function certificateOf(
     const pair = { certificatePem: await read(tls.cert), keyPem: await read(tls.key) };
     return () => pair;
   }
-  // Clients of docker ask a registry on loopback without TLS, too.
+  // Docker clients also use plain HTTP for a registry on loopback.
   if (/^(?:127\.|localhost$|::1$)/.test(host)) return null;
   return () => (swarm.state() === null ? null : swarm.identity());
 }
 
-/** Null while this node is no manager. */
+/** Returns null if this node is not a manager. */
 function managerAccess(swarm: SwarmNode): ManagerAccess | null {
   const manager = swarm.managerOrNull();
   const state = swarm.state();
@@ -128,7 +136,8 @@ function managerAccess(swarm: SwarmNode): ManagerAccess | null {
     await manager.raft.linearize();
     return manager.store.view();
   };
-  // A fault in Raft or the store must stop the daemon, also when a request to the registry led to it.
+  // An unexpected error in Raft or the store must stop the daemon, even if a registry request
+  // triggered it.
   return outsideFaultScopes<ManagerAccess>({
     swarmId: state.clusterId,
     nodeId: state.nodeId,

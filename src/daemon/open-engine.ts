@@ -1,4 +1,4 @@
-/** This node's engine: its core, images, networks and containers. */
+/** Opens this node's engine, including the native core, images, networks and containers. */
 
 import { arch, hostname as systemHostname } from "node:os";
 import { join } from "node:path";
@@ -54,17 +54,17 @@ export interface EngineOptions {
   readonly random: Random;
   readonly engineId: string;
   readonly host: HostInfo;
-  /** Null until this node's place in a swarm is known. */
+  /** Returns null until the swarm node has been created. */
   readonly swarm: () => SwarmNode | null;
 }
 
 export interface NodeEngine {
   readonly supervisor: CoreSupervisor;
   readonly native: NativeClient;
-  /** The core, waited for while it starts again. */
-  readonly patient: NativeCore;
+  /** A client for the core that waits and retries while the core restarts. */
+  readonly retryingNative: NativeCore;
   readonly images: ImageStore;
-  /** Of the node's registry; their blobs lie among those of the images. */
+  /** The repositories of the node's registry. Their blobs are stored with those of the images. */
   readonly repositories: Repositories;
   readonly bridge: LocalNetwork;
   readonly ownNetworks: LocalNetworkStore;
@@ -75,11 +75,11 @@ export interface NodeEngine {
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
-  /** Warnings for `docker info`. */
+  /** Returns the warnings for `docker info`. */
   warnings(): Promise<readonly string[]>;
 }
 
-/** Starts the core, and opens all that containers need. */
+/** Starts the core and opens all components that containers need. */
 export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const { config, log, clock, random, engineId, swarm } = options;
   const { dataRoot, execRoot } = config;
@@ -87,16 +87,17 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const { coreBinary: binary, cgroupParent } = config;
   const supervisor = await spawnCore({ binary, execRoot, socketPath, cgroupParent, log });
   const native = connectNative({ socketPath, log });
-  const patient = retryingCore(native, clock);
+  const retryingNative = retryingCore(native, clock);
   const repositories = new Repositories(dataRoot);
   await repositories.open();
   const images = await openImages(options, native, repositories);
   const apiSocket = (await findApiSocket(config))?.path ?? null;
   const pools = config.defaultAddressPools;
   const { bridge, ownNetworks } = await openNetworks({
-    native: patient,
+    native: retryingNative,
     apiSocket,
-    // A server of the "dns" setting is not avoided: it often listens on the gateway of a bridge.
+    // Subnets need not avoid the servers in the "dns" setting, because those often listen on a
+    // bridge's gateway.
     nameServers: () => readNameServers([]),
     dataRoot,
     engineId,
@@ -112,7 +113,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const firewall = await ManagedFirewall.open({
     settings: config.firewall,
     execRoot,
-    native: patient,
+    native: retryingNative,
     clock,
     log,
     onTableChanged: () => networks.reread(),
@@ -157,7 +158,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   await Promise.all([engine.open(), firewall.start()]);
   const foreignFiles = await scanDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
-    native: patient,
+    native: retryingNative,
     images,
     get: (reference) => engine.get(reference),
     records,
@@ -166,7 +167,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
 
   const commit = createCommit({
-    native: patient,
+    native: retryingNative,
     images,
     files,
     engine,
@@ -175,7 +176,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   return {
     supervisor,
     native,
-    patient,
+    retryingNative,
     images,
     repositories,
     bridge,
@@ -211,7 +212,8 @@ async function openImages(
         digest,
         diffId,
         destination,
-        // As docker does: which of them a container may open, its device rules say.
+        // Create device nodes, as Docker does. The container's device rules control which ones it
+        // may open.
         devices: "make",
       }),
     pack: async (layer, omitsRoot) =>
@@ -225,7 +227,7 @@ async function openImages(
   });
 }
 
-/** Description of this node for the managers. */
+/** Builds the node description that is reported to the managers. */
 export async function describeNode(
   config: Config,
   host: HostInfo,
@@ -258,7 +260,10 @@ export async function describeNode(
   };
 }
 
-/** Tells why the kernel cannot encrypt networks, or null. It is tried once. */
+/**
+ * Returns a function that reports why the kernel cannot encrypt networks, or null if it can. A
+ * successful probe is cached.
+ */
 export function encryptionProbe(native: NativeCore): () => Promise<string | null> {
   let features: { readonly encryption: string | null } | null = null;
   return async () => {
@@ -267,12 +272,12 @@ export function encryptionProbe(native: NativeCore): () => Promise<string | null
       return features.encryption;
     } catch (error) {
       if (!(error instanceof ShoalError)) throw error;
-      return "its container core does not answer";
+      return "its container core is not responding";
     }
   };
 }
 
 function splitLabel(label: string): [string, string] {
-  const at = label.indexOf("=");
-  return [label.slice(0, at), label.slice(at + 1)];
+  const separatorIndex = label.indexOf("=");
+  return [label.slice(0, separatorIndex), label.slice(separatorIndex + 1)];
 }

@@ -17,7 +17,7 @@ import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import { hasDockerdSocket } from "./api-sockets.ts";
 
-/** With no `pools`, Docker's default pools are used. */
+/** If `pools` is empty, Docker's default pools are used. */
 export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
     Pick<LocalNetworkStoreOptions, "clock" | "random" | "defaultOptions"> & {
@@ -30,11 +30,14 @@ export async function openNetworks(
   const pools = options.pools.length > 0 ? options.pools : defaultPools;
   const { bridges, sandboxes } = await options.native.call("network-dump", {});
   const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
-  // A dockerd that starts later, for example by socket activation, would take over bridges with its names.
+  // Avoid dockerd's bridge names. A dockerd that starts later, for example by socket activation,
+  // would take those bridges over.
   const reserved = (await hasDockerdSocket(options.apiSocket))
     ? ["docker0", gatewayNetworkName]
     : [];
-  const machine = async (ownBridges: readonly string[] = bridges.map(({ device }) => device)) => {
+  const inspectHost = async (
+    ownBridges: readonly string[] = bridges.map(({ device }) => device),
+  ) => {
     const isOwn = (device: string) =>
       ownBridges.includes(device) || uplinks.includes(device) || isUplinkName(device);
     return {
@@ -49,7 +52,7 @@ export async function openNetworks(
   const bridge = await openDefaultBridge({
     ...options,
     pools,
-    machine: await machine(),
+    machine: await inspectHost(),
     busyBridges: bridges.flatMap(({ device, ports }) => (ports.length > 0 ? device : [])),
     bootId: (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim(),
     otherSubnets: stored.flatMap(({ numbers }) => numbers?.subnet ?? []),
@@ -61,9 +64,11 @@ export async function openNetworks(
   });
   // New networks avoid the configured subnet even while the bridge still has its previous one.
   const configured = options.settings?.ipv4?.subnet;
-  const withConfigured = async (ownBridges?: readonly string[]) => {
-    const found = await machine(ownBridges);
-    return configured === undefined ? found : { ...found, routes: [...found.routes, configured] };
+  const inspectHostWithConfiguredSubnet = async (ownBridges?: readonly string[]) => {
+    const hostState = await inspectHost(ownBridges);
+    return configured === undefined
+      ? hostState
+      : { ...hostState, routes: [...hostState.routes, configured] };
   };
   return {
     bridge,
@@ -71,7 +76,7 @@ export async function openNetworks(
       ...options,
       bridge,
       pools,
-      machine: withConfigured,
+      machine: inspectHostWithConfiguredSubnet,
     }),
   };
 }

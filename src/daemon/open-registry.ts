@@ -1,25 +1,30 @@
-/** The registry's code is loaded where it is needed: on nodes that have one, and on managers once another one's registry has images. */
+/**
+ * Loads the registry code lazily: on nodes that run a registry, and on managers once any registry
+ * in the swarm has images.
+ */
 import type { Manager } from "../manager/manager.ts";
 import type { NodeRegistryOptions } from "./node-registry.ts";
 
-/** Resolves to what closes it. */
+/** Returns a function that closes the registry. */
 export async function openRegistry(options: NodeRegistryOptions): Promise<() => Promise<void>> {
   const { config, swarm, log } = options;
   const load = async () => await (await import("./node-registry.ts")).openNodeRegistry(options);
   if (config.registry !== null) return await load();
   let opened: Promise<() => Promise<void>> | null = null;
-  const look = (manager: Manager) => {
+  const openIfNeeded = (manager: Manager) => {
     if (manager.store.view().table("hostedManifests").size === 0) return;
     opened ??= load();
-    opened.catch((error: unknown) => log.error({ error }, "keeping images for registries failed"));
+    opened.catch((error: unknown) =>
+      log.error({ error }, "starting the replication of registry images failed"),
+    );
   };
   const follow = (manager: Manager | null) => {
     if (manager === null) return;
     const unwatch = manager.store.watch(({ changes }) => {
       if (opened !== null) unwatch();
-      else if (changes.some(({ table }) => table === "hostedManifests")) look(manager);
+      else if (changes.some(({ table }) => table === "hostedManifests")) openIfNeeded(manager);
     });
-    look(manager);
+    openIfNeeded(manager);
   };
   swarm.onManager(follow);
   follow(swarm.managerOrNull());

@@ -1,4 +1,7 @@
-/** The worker of this node: an agent over the engine's containers and the kernel's networks, opened anew for each swarm. */
+/**
+ * Creates this node's worker agent on top of the engine and the node's networks. A new agent is
+ * opened for each swarm that the node joins.
+ */
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { waitForNoClients } from "../io/containers/clients.ts";
@@ -14,14 +17,17 @@ import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
 
 export interface WorkerOpener {
-  /** Opens the worker's database. Throws naming it when it is damaged. */
+  /**
+   * Opens the worker's database and creates the agent. If the database is corrupt, the error
+   * includes its path.
+   */
   openAgent(options: AgentOptions): Promise<AgentHandle>;
-  /** Networks of the tasks of this node. */
+  /** Returns the networks of this node's tasks. */
   networks(): Promise<readonly Network[]>;
 }
 
-/** Nothing runs until the agent that openAgent() gives is started. */
-export function createWorkerOpener(parts: {
+/** Nothing runs until the agent returned by openAgent() is started. */
+export function createWorkerOpener(dependencies: {
   readonly networks: NodeNetworks;
   readonly engine: Engine;
   readonly images: TaskImages;
@@ -29,7 +35,7 @@ export function createWorkerOpener(parts: {
   readonly random: Random;
   readonly log: Log;
 }): WorkerOpener {
-  const { engine, clock, random, log } = parts;
+  const { engine, clock, random, log } = dependencies;
   let agent: Agent | null = null;
   return {
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
@@ -47,11 +53,11 @@ export function createWorkerOpener(parts: {
         timeouts: options.timeouts,
         executor: createEngineExecutor({
           engine,
-          images: parts.images,
+          images: dependencies.images,
           clock,
-          waitForDrain: (pid, mostMs) => waitForNoClients(clock, pid, mostMs),
+          waitForDrain: (pid, timeoutMs) => waitForNoClients(clock, pid, timeoutMs),
         }),
-        networks: parts.networks.createTaskNetworks(),
+        networks: dependencies.networks.createTaskNetworks(),
         db,
         clock,
         random,
@@ -68,7 +74,7 @@ export function createWorkerOpener(parts: {
           if (reason === "removed" || reason === "unknown-node") options.onRefused("removed");
         },
       });
-      const end = async (): Promise<void> => {
+      const cleanUp = async (): Promise<void> => {
         if (agent === opened) agent = null;
         await db.close();
       };
@@ -84,12 +90,12 @@ export function createWorkerOpener(parts: {
         },
         async stop() {
           await opened.stop();
-          await end();
+          await cleanUp();
         },
         async leave() {
           await opened.leave();
           await opened.stop();
-          await end();
+          await cleanUp();
         },
       };
     },

@@ -1,22 +1,28 @@
-/** Where this project's own programs are: around the code that runs, in a checkout as in an installed package. */
+/**
+ * Locates Shoal's executables and assets relative to the running code, in a checkout or an
+ * installed package.
+ */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { failure } from "../lib/errors.ts";
 
-export interface OwnPrograms {
+export interface ProgramPaths {
   readonly core: string;
   readonly daemon: string;
-  /** Folders with the dashboard's files; the first that has one counts. */
+  /** The directories to search for dashboard files, in order of precedence. */
   readonly page: readonly string[];
 }
 
-/** Looks upwards for the directory with package.json and bin/. Throws `internal` when this file was moved out of it. */
-export function ownPrograms(): OwnPrograms {
+/**
+ * Searches the parent directories for the one with package.json and bin/. Throws
+ * ShoalError("internal") if there is none.
+ */
+export function findProgramPaths(): ProgramPaths {
   let directory = import.meta.dirname;
   while (!existsSync(join(directory, "package.json")) || !existsSync(join(directory, "bin"))) {
     const parent = dirname(directory);
     if (parent === directory) {
-      throw failure("internal", `finding shoald: no project around ${import.meta.dirname}`);
+      throw failure("internal", `finding shoald: no project root above ${import.meta.dirname}`);
     }
     directory = parent;
   }
@@ -30,6 +36,6 @@ export function ownPrograms(): OwnPrograms {
       "dist/src/dashboard/page",
       "dist/src/deploy",
       "node_modules/preact/dist",
-    ].map((folder) => join(directory, folder)),
+    ].map((relativePath) => join(directory, relativePath)),
   };
 }

@@ -1,4 +1,7 @@
-/** The dashboard's access to the cluster row, through whichever manager runs on this node. */
+/**
+ * Stores the dashboard's sign-ins in the cluster row, through the manager that currently runs on
+ * this node.
+ */
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { failure } from "../lib/errors.ts";
 import { commit } from "../manager/control/commit.ts";
@@ -56,7 +59,10 @@ export function createSignInStore(swarm: SwarmNode): SignInStore {
   };
 }
 
-/** Ends every sign-in on all managers. Refuses while a manager would ignore that. */
+/**
+ * Revokes every sign-in on all managers. Fails if a manager runs an earlier release that would
+ * ignore the revocation.
+ */
 export async function signOutAll(swarm: SwarmNode, store: SignInStore): Promise<void> {
   await store.update(({ signIns = noSignIns }) => {
     for (const node of swarm.manager().store.view().table("nodes").by("manager", "yes")) {

@@ -1,4 +1,7 @@
-/** The YAML parser and the API's spec conversion, which the dashboard may not import itself. */
+/**
+ * Provides the YAML parser and the API's spec conversion to the dashboard, which may not import
+ * them directly.
+ */
 import { readServiceSpec, writeServiceSpec } from "../api/convert/service-spec.ts";
 import type { StackConverters } from "../dashboard/stack-plan.ts";
 import { readYaml } from "../io/files/yaml.ts";

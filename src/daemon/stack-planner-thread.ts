@@ -6,7 +6,10 @@ import { ShoalError } from "../lib/errors.ts";
 import { stackConverters } from "./stack-converters.ts";
 import type { PlannerReply } from "./stack-planner.ts";
 
-/** Longest error message, in characters. It may quote a value of the file. */
+/**
+ * The maximum length of an error message, in characters. Messages may quote long values from the
+ * file.
+ */
 const messageLengthMax = 4_096;
 
 function reply(): PlannerReply {

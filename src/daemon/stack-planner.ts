@@ -1,6 +1,7 @@
 /**
- * Plans the dashboard's stack files on a worker thread. Parsing YAML takes about a second for each megabyte and cannot be
- * split into slices, and a thread can also be stopped when it exceeds its time or memory.
+ * Plans the dashboard's stack files on a worker thread. Parsing YAML takes about a second per
+ * megabyte and cannot be time-sliced. A thread can also be terminated if it exceeds its time or
+ * memory limit.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { Worker } from "node:worker_threads";
 import { stackPlanHeapBytesMax, stackPlanMsMax, stackPlansMax } from "../dashboard/limits.ts";
 import { type ErrorCode, failure } from "../lib/errors.ts";
 
-/** The message of the thread: the plan as JSON, or the reason for refusing the stack file. */
+/** The thread's reply: the plan as JSON, or the reason why the stack file was rejected. */
 export type PlannerReply =
   | { readonly json: string }
   | { readonly code: ErrorCode; readonly message: string };
@@ -17,7 +18,10 @@ export class StackPlanner {
   #last: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
-  /** Returns the plan for the body of a request, as JSON. One thread runs at a time. `signal` stops it. */
+  /**
+   * Returns the plan for a request body as JSON. Plans run one at a time, and `signal` cancels this
+   * one.
+   */
   async plan(body: string, signal: AbortSignal): Promise<string> {
     if (this.#waiting >= stackPlansMax) {
       throw failure("unavailable", `${stackPlansMax} stack files are being read; try again`);
@@ -33,7 +37,7 @@ async function runThread(body: string, signal: AbortSignal): Promise<string> {
   const canceled = failure("unavailable", "reading the stack file: the request was canceled");
   if (signal.aborted) throw canceled;
   const heapMiB = stackPlanHeapBytesMax / 2 ** 20;
-  const worker = new Worker(threadProgram(), {
+  const worker = new Worker(threadScriptPath(), {
     workerData: body,
     resourceLimits: { maxOldGenerationSizeMb: heapMiB },
   });
@@ -62,8 +66,11 @@ async function runThread(body: string, signal: AbortSignal): Promise<string> {
   }
 }
 
-/** The program is beside this file: compiled in a checkout, and bundled in a package. */
-function threadProgram(): string {
+/**
+ * Returns the path of the thread's script, which is next to this file: `.js` in a checkout and a
+ * `.cjs` bundle in a package.
+ */
+function threadScriptPath(): string {
   const path = join(import.meta.dirname, "stack-planner-thread");
   return existsSync(`${path}.cjs`) ? `${path}.cjs` : `${path}.js`;
 }

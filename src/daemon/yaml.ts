@@ -1,3 +1,6 @@
-/** The readers of YAML, for the command: packages belong to io. */
+/**
+ * Re-exports the YAML readers for the CLI. They are implemented in src/io because they use a
+ * third-party package.
+ */
 export { readLocatedYaml } from "../io/files/located-yaml.ts";
 export { readYaml } from "../io/files/yaml.ts";

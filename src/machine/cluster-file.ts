@@ -1,4 +1,4 @@
-/** `cluster create -f`: which machines a file describes. A wrong one is refused by line and key. */
+/** Parses the cluster file for `cluster create -f`. Errors include the line and the key. */
 import { resolve } from "node:path";
 import { failure } from "../lib/errors.ts";
 import type { Located } from "../lib/located.ts";
@@ -10,10 +10,10 @@ import { defaultApiPort } from "./remote/host-files.ts";
 /** The machines of one role. */
 export interface GroupPlan {
   readonly count: number;
-  /** `NAME=VALUE` of their engines, for constraints like engine.labels.rack==a. */
+  /** Engine labels as `NAME=VALUE`, for constraints such as engine.labels.rack==a. */
   readonly labels: readonly string[];
   readonly size: MachineSize | null;
-  /** Addresses of hosts that are there already; empty for machines that are made. */
+  /** The addresses of existing hosts. Empty if the driver creates the machines. */
   readonly hosts: readonly string[];
 }
 export interface ClusterPlan {
@@ -32,7 +32,7 @@ export interface ClusterPlan {
 const drivers = ["netns", "qemu", "ssh"];
 const groupCountMax = 99;
 
-/** `file` is what errors call it. Throws `invalid`. */
+/** Validates the document. `file` is the file name for error messages. Throws `invalid`. */
 export function readClusterPlan(document: Located, file: string): ClusterPlan {
   const reader = new Reader(file);
   const top = reader.map(document, "the file", [
@@ -40,21 +40,21 @@ export function readClusterPlan(document: Located, file: string): ClusterPlan {
     ...["managers", "workers"],
   ]);
   const name = reader.text(top, "name");
-  if (name === null) throw reader.refusal(document, "name", "is missing: the cluster needs one");
+  if (name === null) throw reader.error(document, "name", "is missing: the cluster needs a name");
   reader.check(top, "name", () => checkMachineName(name));
   const driver = reader.text(top, "driver") ?? "netns";
   if (!drivers.includes(driver)) {
-    throw reader.refusal(
+    throw reader.error(
       top.get("driver"),
       "driver",
-      `is ${driver}: known are ${drivers.join(", ")}`,
+      `is ${driver}: the supported drivers are ${drivers.join(", ")}`,
     );
   }
   const subnet = reader.text(top, "subnet");
   if (subnet !== null) reader.check(top, "subnet", () => parseSubnet(subnet));
   const managers = readGroup(reader, top, "managers", 3, driver);
   if (managers.count < 1) {
-    throw reader.refusal(top.get("managers"), "managers", "is 0: a cluster needs at least 1");
+    throw reader.error(top.get("managers"), "managers", "is 0: a cluster needs at least 1");
   }
   return {
     name,
@@ -70,8 +70,8 @@ export function readClusterPlan(document: Located, file: string): ClusterPlan {
   };
 }
 
-/** The request for these machines; paths count from `folder`. */
-export function requestOf(plan: ClusterPlan, folder: string): ClusterRequest {
+/** Converts a plan to a request. Relative paths are resolved against `directory`. */
+export function toClusterRequest(plan: ClusterPlan, directory: string): ClusterRequest {
   const settings = (group: GroupPlan): RoleSettings => ({
     daemonArguments: group.labels.map((label) => `--label=${label}`),
     size: group.size,
@@ -79,7 +79,7 @@ export function requestOf(plan: ClusterPlan, folder: string): ClusterRequest {
       address,
       user: plan.sshUser,
       sshPort: 22,
-      keyFile: plan.sshKey === null ? null : resolve(folder, plan.sshKey),
+      keyFile: plan.sshKey === null ? null : resolve(directory, plan.sshKey),
       apiPort: defaultApiPort,
     })),
   });
@@ -89,101 +89,111 @@ export function requestOf(plan: ClusterPlan, folder: string): ClusterRequest {
     managers: plan.managers.count,
     workers: plan.workers.count,
     subnet: plan.subnet,
-    images: plan.load.map((file) => resolve(folder, file)),
+    images: plan.load.map((file) => resolve(directory, file)),
     daemonArguments: plan.engineOptions.map((option) => `--${option.replace(/^--/, "")}`),
     daemonEnvironment: plan.engineEnvironment,
     roles: { manager: settings(plan.managers), worker: settings(plan.workers) },
   };
 }
 
-/** A number, or a map with more about these machines. */
+/** Reads the machines of one role, which are specified as a count or as a mapping with details. */
 function readGroup(
   reader: Reader,
   top: ReadonlyMap<string, Located>,
   key: string,
-  usual: number,
+  defaultCount: number,
   driver: string,
 ): GroupPlan {
   const entry = top.get(key);
-  const none = { labels: [], size: null, hosts: [] };
+  const defaults = { labels: [], size: null, hosts: [] };
   if (entry === undefined) {
-    if (driver === "ssh") return { ...none, count: 0 };
-    return { ...none, count: usual };
+    if (driver === "ssh") return { ...defaults, count: 0 };
+    return { ...defaults, count: defaultCount };
   }
   if (typeof entry.value === "number") {
     if (driver === "ssh")
-      throw reader.refusal(entry, key, "needs hosts: the ssh driver makes none");
-    return { ...none, count: reader.count(entry, key) };
+      throw reader.error(entry, key, "needs hosts: the ssh driver does not create machines");
+    return { ...defaults, count: reader.count(entry, key) };
   }
   if (!(entry.value instanceof Map)) {
-    const given =
+    const actual =
       typeof entry.value === "string" ? `, not the string ${JSON.stringify(entry.value)}` : "";
-    throw reader.refusal(entry, key, `must be a number without quotes or a mapping${given}`);
+    throw reader.error(entry, key, `must be a number without quotes or a mapping${actual}`);
   }
   const group = reader.map(entry, key, ["count", "labels", "memory", "cpus", "hosts"]);
-  const inGroup = (name: string): string => `${key}.${name}`;
+  const qualifiedKey = (name: string): string => `${key}.${name}`;
   const hosts = reader.list(group, "hosts", /^[A-Za-z0-9][A-Za-z0-9.:-]*$/, "an address", key);
-  const counted = group.get("count");
+  const countEntry = group.get("count");
   if ((driver === "ssh") !== hosts.length > 0) {
-    const why =
-      driver === "ssh" ? "is missing: the ssh driver makes none" : "belongs to the ssh driver";
-    throw reader.refusal(group.get("hosts") ?? entry, inGroup("hosts"), why);
+    const reason =
+      driver === "ssh"
+        ? "is missing: the ssh driver does not create machines"
+        : "requires the ssh driver";
+    throw reader.error(group.get("hosts") ?? entry, qualifiedKey("hosts"), reason);
   }
-  if (hosts.length > 0 && counted !== undefined) {
-    throw reader.refusal(counted, inGroup("count"), "is said by the number of hosts");
+  if (hosts.length > 0 && countEntry !== undefined) {
+    throw reader.error(countEntry, qualifiedKey("count"), "cannot be combined with hosts");
   }
   const memory = group.get("memory");
-  const processors = group.get("cpus");
-  const sized = memory ?? processors;
-  if (sized !== undefined && driver !== "qemu") {
-    const name = inGroup(memory === undefined ? "cpus" : "memory");
-    throw reader.refusal(sized, name, "belongs to the qemu driver");
+  const cpus = group.get("cpus");
+  const sizeEntry = memory ?? cpus;
+  if (sizeEntry !== undefined && driver !== "qemu") {
+    const name = qualifiedKey(memory === undefined ? "cpus" : "memory");
+    throw reader.error(sizeEntry, name, "requires the qemu driver");
   }
   const size = (): MachineSize | null =>
     parseSize(
       reader.text(group, "memory", key),
-      processors === undefined ? null : reader.count(processors, inGroup("cpus")),
+      cpus === undefined ? null : reader.count(cpus, qualifiedKey("cpus")),
     );
   return {
-    count: counted === undefined ? hosts.length || 1 : reader.count(counted, inGroup("count")),
+    count:
+      countEntry === undefined
+        ? hosts.length || 1
+        : reader.count(countEntry, qualifiedKey("count")),
     labels: reader.list(group, "labels", /^[^=\s]+=/, "NAME=VALUE", key),
-    size: sized === undefined ? null : reader.check(group, memory ? "memory" : "cpus", size, key),
+    size:
+      sizeEntry === undefined ? null : reader.check(group, memory ? "memory" : "cpus", size, key),
     hosts,
   };
 }
 
-/** Takes values out of a file and refuses wrong ones with the place. */
+/** Reads typed values from the document, and reports invalid ones with their file and line. */
 class Reader {
   readonly #file: string;
   constructor(file: string) {
     this.#file = file;
   }
 
-  refusal(at: Located | undefined, key: string, why: string): Error {
-    return failure("invalid", `${this.#file}:${at?.line ?? 1}: ${key} ${why}`);
+  error(node: Located | undefined, key: string, reason: string): Error {
+    return failure("invalid", `${this.#file}:${node?.line ?? 1}: ${key} ${reason}`);
   }
 
-  map(at: Located, name: string, known: readonly string[]): ReadonlyMap<string, Located> {
-    if (!(at.value instanceof Map)) {
-      throw this.refusal(at, name, `must have keys: known are ${known.join(", ")}`);
+  map(node: Located, name: string, validKeys: readonly string[]): ReadonlyMap<string, Located> {
+    if (!(node.value instanceof Map)) {
+      throw this.error(node, name, `must be a mapping: the valid keys are ${validKeys.join(", ")}`);
     }
-    const entries = at.value as ReadonlyMap<string, Located>;
+    const entries = node.value as ReadonlyMap<string, Located>;
     for (const [key, value] of entries) {
-      if (known.includes(key)) continue;
-      throw this.refusal(value, key, `is not known: known are ${known.join(", ")}`);
+      if (validKeys.includes(key)) continue;
+      throw this.error(
+        value,
+        key,
+        `is not a valid key: the valid keys are ${validKeys.join(", ")}`,
+      );
     }
     return entries;
   }
 
   text(map: ReadonlyMap<string, Located>, key: string, group?: string): string | null {
-    const at = map.get(key);
-    if (at === undefined) return null;
-    if (typeof at.value === "string" && at.value !== "") return at.value;
-    throw this.refusal(at, inGroup(key, group), "must be a word");
+    const node = map.get(key);
+    if (node === undefined) return null;
+    if (typeof node.value === "string" && node.value !== "") return node.value;
+    throw this.error(node, inGroup(key, group), "must be a non-empty string");
   }
 
-  count(at: Located, key: string): number {
-    const { value } = at;
+  count(node: Located, key: string): number {
+    const { value } = node;
     if (
       typeof value === "number" &&
       Number.isSafeInteger(value) &&
@@ -192,35 +202,38 @@ class Reader {
     ) {
       return value;
     }
-    const given = typeof value === "string" ? `, not the string ${JSON.stringify(value)}` : "";
-    throw this.refusal(at, key, `must be a number from 0 to ${groupCountMax}${given}`);
+    const actual = typeof value === "string" ? `, not the string ${JSON.stringify(value)}` : "";
+    throw this.error(node, key, `must be a number from 0 to ${groupCountMax}${actual}`);
   }
 
-  /** `form` is what each word must match, `shown` how errors say that. */
+  /**
+   * Reads a list of strings that must match `pattern`. `description` describes the pattern in error
+   * messages.
+   */
   list(
     map: ReadonlyMap<string, Located>,
     key: string,
-    form: RegExp = /./,
-    shown = "a word",
+    pattern: RegExp = /./,
+    description = "a string",
     group?: string,
   ): readonly string[] {
-    const at = map.get(key);
-    if (at === undefined) return [];
-    if (!Array.isArray(at.value)) throw this.refusal(at, inGroup(key, group), "must be a list");
-    return (at.value as readonly Located[]).map((item) => {
-      const isRight = typeof item.value === "string" && form.test(item.value);
-      if (isRight) return item.value as string;
-      throw this.refusal(item, inGroup(key, group), `must have ${shown} in each line`);
+    const node = map.get(key);
+    if (node === undefined) return [];
+    if (!Array.isArray(node.value)) throw this.error(node, inGroup(key, group), "must be a list");
+    return (node.value as readonly Located[]).map((item) => {
+      const isValid = typeof item.value === "string" && pattern.test(item.value);
+      if (isValid) return item.value as string;
+      throw this.error(item, inGroup(key, group), `must contain ${description} in each item`);
     });
   }
 
-  /** Runs a check of the value and gives its refusal the place. */
+  /** Runs `work` and adds the file, line and key to any error that it throws. */
   check<T>(map: ReadonlyMap<string, Located>, key: string, work: () => T, group?: string): T {
     try {
       return work();
     } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
-      throw this.refusal(map.get(key), `${inGroup(key, group)}:`, why);
+      const reason = error instanceof Error ? error.message : String(error);
+      throw this.error(map.get(key), `${inGroup(key, group)}:`, reason);
     }
   }
 }

@@ -1,9 +1,9 @@
-/** Upgrades of clusters: whatever ends one, the heartbeat period that it found comes back. */
+/** Tests that a cluster upgrade restores the original heartbeat period, no matter how it ends. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { mendUpgrade, upgradeCluster } from "./cluster-upgrade.ts";
+import { cleanUpUpgrade, upgradeCluster } from "./cluster-upgrade.ts";
 import type { Driver } from "./driver.ts";
 import type { EngineApi, SwarmNode } from "./engine-api.ts";
 import { upgradeHeartbeatNs } from "./limits.ts";
@@ -11,7 +11,7 @@ import { Machines } from "./provision.ts";
 import type { MachineRecord } from "./record.ts";
 import { MachineStore } from "./store.ts";
 
-/** The answer of a manager where nobody chose a period. */
+/** The period that a manager reports if none was configured. */
 const unsetNs = 5_000_000_001;
 const names = ["c-m1", "c-m2", "c-m3", "c-w1"];
 
@@ -19,7 +19,7 @@ let directory: string;
 let machines: Machines;
 let heartbeatNs: number;
 let upgraded: string[];
-/** The period that was in force when each machine was upgraded. */
+/** The period that was in effect when each machine was upgraded. */
 let periods: number[];
 let fails: string | null;
 
@@ -37,15 +37,15 @@ afterEach(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-it("nodes may be away for long while their cluster is upgraded, and only then", async () => {
+it("extends the heartbeat period only while the cluster is being upgraded", async () => {
   await upgradeCluster(machines, "c", () => {});
   expect(upgraded).toEqual(["c-m2", "c-m3", "c-m1", "c-w1"]);
   expect(periods).toEqual(names.map(() => upgradeHeartbeatNs));
   expect(heartbeatNs).toBe(unsetNs);
-  expect(await mendUpgrade(machines, "c")).toBe(false);
+  expect(await cleanUpUpgrade(machines, "c")).toBe(false);
 });
 
-it("managers of the first builds, which answer 5 s, are asked again when one is upgraded", async () => {
+it("if older managers report exactly 5 s, reads the period again after one is upgraded", async () => {
   heartbeatNs = 5_000_000_000;
   const upgrades = upgradeCluster(machines, "c", () => {
     if (upgraded.length === 1) heartbeatNs = unsetNs;
@@ -56,17 +56,17 @@ it("managers of the first builds, which answer 5 s, are asked again when one is 
   expect(heartbeatNs).toBe(unsetNs);
 });
 
-it("an upgrade that fails puts the period back", async () => {
+it("a failed upgrade restores the period", async () => {
   fails = "c-m3";
   await expect(upgradeCluster(machines, "c", () => {})).rejects.toThrow("no space");
   expect(heartbeatNs).toBe(unsetNs);
 });
 
-it("what a killed upgrade left is mended by the next command, unless somebody chose another period", async () => {
+it("the next command cleans up after a killed upgrade, unless the period has been changed since", async () => {
   const killed = async (): Promise<void> => {
     fails = "c-m3";
     const set = api.setHeartbeat;
-    // A command that is killed puts nothing back; neither does one whose managers are away.
+    // Simulate a killed command: a command whose managers are unreachable also restores nothing.
     api.setHeartbeat = async (url, periodNs) => {
       if (periodNs !== upgradeHeartbeatNs) throw new Error("nobody answers");
       await set(url, periodNs);
@@ -77,7 +77,7 @@ it("what a killed upgrade left is mended by the next command, unless somebody ch
   };
   await killed();
   expect(heartbeatNs).toBe(upgradeHeartbeatNs);
-  expect(await mendUpgrade(machines, "c")).toBe(true);
+  expect(await cleanUpUpgrade(machines, "c")).toBe(true);
   expect(heartbeatNs).toBe(unsetNs);
 
   await killed();
@@ -86,7 +86,7 @@ it("what a killed upgrade left is mended by the next command, unless somebody ch
 
   await killed();
   heartbeatNs = 7_000_000_000;
-  expect(await mendUpgrade(machines, "c")).toBe(true);
+  expect(await cleanUpUpgrade(machines, "c")).toBe(true);
   expect(heartbeatNs).toBe(7_000_000_000);
 });
 

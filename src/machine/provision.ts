@@ -4,7 +4,7 @@ import {
   chooseAddress,
   defaultMachineSubnet,
   formatAddress,
-  gatewayOf,
+  getGatewayAddress,
   parseAddress,
   parseSubnet,
 } from "./address-pool.ts";
@@ -340,7 +340,7 @@ export class Machines {
           ? (request.address ?? "")
           : chooseAddress(subnet, taken, request.address),
         prefixLength: subnet.prefixLength,
-        gateway: gatewayOf(subnet),
+        gateway: getGatewayAddress(subnet),
         cluster: request.cluster,
         role: request.role,
         swarm: request.swarm,

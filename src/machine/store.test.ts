@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import {
-  boxOf,
   chooseAddress,
-  gatewayOf,
+  getGatewayAddress,
+  getHostAddress,
   overlap,
   parseAddress,
   parseSubnet,
@@ -100,11 +100,11 @@ it("waiting for a lock ends after the time given, and says for what", async () =
 });
 
 it("addresses are the lowest free ones, fixed ones are checked", () => {
-  expect(boxOf(parseSubnet("10.77.0.0/29"))).toBe("10.77.0.6");
+  expect(getHostAddress(parseSubnet("10.77.0.0/29"))).toBe("10.77.0.6");
   expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.0.0.0/8"))).toBe(true);
   expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.77.1.0/24"))).toBe(false);
   const subnet = parseSubnet("10.77.0.0/29");
-  expect(gatewayOf(subnet)).toBe("10.77.0.1");
+  expect(getGatewayAddress(subnet)).toBe("10.77.0.1");
   expect(chooseAddress(subnet, new Set(["10.77.0.2"]), null)).toBe("10.77.0.3");
   expect(chooseAddress(subnet, new Set(), "10.77.0.5")).toBe("10.77.0.5");
   expect(() => chooseAddress(subnet, new Set(), "10.77.0.6")).toThrow("choose one of");

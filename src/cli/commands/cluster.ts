@@ -10,8 +10,8 @@ import {
   listClusters,
   removeCluster,
 } from "../../machine/cluster.ts";
-import { readClusterPlan, requestOf } from "../../machine/cluster-file.ts";
-import { clusterStatus, mendUpgrade, upgradeCluster } from "../../machine/cluster-upgrade.ts";
+import { readClusterPlan, toClusterRequest } from "../../machine/cluster-file.ts";
+import { cleanUpUpgrade, clusterStatus, upgradeCluster } from "../../machine/cluster-upgrade.ts";
 import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
@@ -109,7 +109,10 @@ async function requestFromFile(
   }
   const text = decodeYaml(readUserFile(file), file);
   const { readLocatedYaml } = await import("../../daemon/yaml.ts");
-  return requestOf(readClusterPlan(readLocatedYaml(text, file), file), dirname(resolve(file)));
+  return toClusterRequest(
+    readClusterPlan(readLocatedYaml(text, file), file),
+    dirname(resolve(file)),
+  );
 }
 
 const status: CommandSpec = {
@@ -121,7 +124,7 @@ const status: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const machines = openMachines(cli, flags);
     const name = args[0] ?? "";
-    if (await mendUpgrade(machines, name)) {
+    if (await cleanUpUpgrade(machines, name)) {
       warn(
         cli,
         `An upgrade of cluster ${name} was interrupted. Its heartbeat period has been restored.`,

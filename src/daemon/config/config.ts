@@ -19,7 +19,7 @@ import type { TaskSpec } from "../../model/task.ts";
 import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
 import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
-import { ownPrograms } from "../program-paths.ts";
+import { findProgramPaths } from "../program-paths.ts";
 import { collectNotices, collectWarnings, readNvidiaRuntime } from "./dockerd-keys.ts";
 import {
   collectNetworkNotices,
@@ -241,7 +241,7 @@ function buildConfig(settings: Settings): Config {
     metrics: parseListenAddress("metrics-addr", settings.text("metrics-addr")),
     registry: readRegistryConfig(settings),
     autoJoin: readAutoJoin(settings),
-    coreBinary: settings.text("core") ?? ownPrograms().core,
+    coreBinary: settings.text("core") ?? findProgramPaths().core,
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
     slowdown: validateSlowdown(settings.count("slowdown") ?? 1),
@@ -288,7 +288,7 @@ function readTlsFiles(settings: Settings, hosts: readonly ApiAddress[]): TlsFile
     if (exposedHost?.kind === "tcp") {
       throw failure(
         "invalid",
-        `tcp://${exposedHost.host}:${exposedHost.port} without TLS would give root on this machine to everybody who reaches it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
+        `tcp://${exposedHost.host}:${exposedHost.port} without TLS would give root access on this host to anyone who can reach it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
       );
     }
     return null;

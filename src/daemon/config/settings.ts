@@ -87,7 +87,7 @@ const settings: readonly Setting[] = [
     ...text("icc", "Let containers on the default bridge network reach each other (default true)"),
     kind: "switch",
   },
-  { ...text("init", "Run an init in containers that do not say"), kind: "switch" },
+  { ...text("init", "Run an init process in containers by default"), kind: "switch" },
   list(
     "insecure-registries",
     "insecure-registry",

@@ -5,7 +5,7 @@ import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
 import type { Backend } from "../../backend/backend.ts";
-import { ownPrograms } from "../../daemon/program-paths.ts";
+import { findProgramPaths } from "../../daemon/program-paths.ts";
 import { stackConverters } from "../../daemon/stack-converters.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
@@ -42,7 +42,7 @@ export async function serveDashboard(
   } = {},
 ): Promise<ServedDashboard> {
   const { host = "127.0.0.1", port = await freePort(), world = aFakeState() } = options;
-  const { folders = ownPrograms().page } = options;
+  const { folders = findProgramPaths().page } = options;
   const backend: Backend = fakeBackend(world);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
   const signIns = fakeSignInStore(world);

@@ -10,7 +10,7 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmdirSync } f
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { boxOf, overlap, parseAddress, type Subnet } from "../address-pool.ts";
+import { getHostAddress, overlap, parseAddress, type Subnet } from "../address-pool.ts";
 import { must, run } from "../process.ts";
 
 const pinDirectory = "/run/netns";
@@ -99,7 +99,7 @@ export async function linkBox(switchNetns: string, device: string, subnet: Subne
     "ip",
     "addr",
     "add",
-    `${boxOf(subnet)}/${subnet.prefixLength}`,
+    `${getHostAddress(subnet)}/${subnet.prefixLength}`,
     "dev",
     device,
   ]);
