@@ -46,7 +46,7 @@ const ETCD: Omit<RaftConfig, "id" | "random"> = {
   checkQuorum: false,
   stepDownOnRemoval: false,
   refusedMembership: "empty-entry",
-  refusalsTellCommitted: false,
+  rejectionsCarryCommit: false,
 };
 
 export class World {

@@ -7,9 +7,9 @@ import { parseTraceLine } from "./parse.ts";
 import { Follower, type FollowOptions } from "./steps.ts";
 
 /** etcd's own runs: a network that repeats nothing. */
-export const ETCD_RULES: FollowOptions = { refusalsTellCommitted: false, networkDuplicates: false };
+export const ETCD_RULES: FollowOptions = { rejectionsCarryCommit: false, networkDuplicates: false };
 /** Our core with its defaults, in any network. */
-export const OUR_RULES: FollowOptions = { refusalsTellCommitted: true, networkDuplicates: true };
+export const OUR_RULES: FollowOptions = { rejectionsCarryCommit: true, networkDuplicates: true };
 
 export interface Violation {
   /** Counted from 1. */

@@ -107,7 +107,7 @@ describe("our core", () => {
         asyncStorageWrites: false,
         preVote: false,
         checkQuorum: false,
-        refusalsTellCommitted: false,
+        rejectionsCarryCommit: false,
       },
     ],
   ];

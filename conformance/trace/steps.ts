@@ -25,9 +25,9 @@ interface Sent {
 export interface FollowOptions {
   /**
    * Whether refusals of votes, which are told without it, carry what their sender has committed (RaftConfig
-   * refusalsTellCommitted): then who does not lead may learn a commit index from one, if it is that of some other peer.
+   * rejectionsCarryCommit): then who does not lead may learn a commit index from one, if it is that of some other peer.
    */
-  readonly refusalsTellCommitted: boolean;
+  readonly rejectionsCarryCommit: boolean;
   /** Whether the network may hand over a message more than once. */
   readonly networkDuplicates: boolean;
 }
@@ -112,7 +112,7 @@ export class Follower {
     // A pre-campaign is not told; it ends a campaign that nobody won.
     if (event.role === "StatePreCandidate" && server.role === "candidate") server.role = "follower";
     if (event.name !== "BecomeFollower") this.#takeEffect(server, event);
-    if (this.#options.refusalsTellCommitted) this.#learnFromRefusal(server, event.state.commit);
+    if (this.#options.rejectionsCarryCommit) this.#learnFromRefusal(server, event.state.commit);
   }
 
   #learnFromRefusal(server: Server, commit: number): void {

@@ -24,7 +24,7 @@ export class RaftTiming {
   readonly #timeouts: Timeouts;
   #term = -1;
   #heardAt: InstantMs;
-  #stalledMsWhenHeard = 0;
+  #stalledMsAtLastMessage = 0;
   #savedAt: InstantMs;
   /** The fraction of a tick that has accumulated toward the election timeout. */
   #credit = 0;
@@ -48,11 +48,11 @@ export class RaftTiming {
   noteMessage({ kind, term }: Message): void {
     if (!regularKinds.has(kind)) return;
     const { stalledMs, floor } = this.#timeouts;
-    const gapMs = this.silentMs - (stalledMs - this.#stalledMsWhenHeard);
+    const gapMs = this.silentMs - (stalledMs - this.#stalledMsAtLastMessage);
     if (term === this.#term) this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * floor);
     this.#term = term;
     this.#heardAt = this.#clock.now();
-    this.#stalledMsWhenHeard = stalledMs;
+    this.#stalledMsAtLastMessage = stalledMs;
   }
 
   /** Records a finished save. Saves that waited for the same sync count once. */

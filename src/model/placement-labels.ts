@@ -13,22 +13,30 @@ export function servicePriority(labels: Labels): number {
 }
 
 /**
- * A service's placement rules. `near` lists the services that must run on the same node (affinity), and `apart` lists those that must not (anti-affinity). `isPacked` selects bin-packing instead of spreading. Service names are in lower case, as
+ * A service's placement rules. `requiredServices` lists the services that must run on the same node (affinity), and `avoidedServices` lists those that must not (anti-affinity). `binpack` selects bin-packing instead of spreading. Service names are in lower case, as
  * in service lookups.
  */
 export interface AffinityRules {
-  readonly isPacked: boolean;
-  readonly near: readonly string[];
-  readonly apart: readonly string[];
+  readonly binpack: boolean;
+  readonly requiredServices: readonly string[];
+  readonly avoidedServices: readonly string[];
 }
-const noAffinityRules: AffinityRules = { isPacked: false, near: [], apart: [] };
+const noAffinityRules: AffinityRules = {
+  binpack: false,
+  requiredServices: [],
+  avoidedServices: [],
+};
 
 export function parseAffinityRules(labels: Labels): AffinityRules {
   const affinity = readLabel(shoalLabels.affinity, labels);
   const antiAffinity = readLabel(shoalLabels.antiAffinity, labels);
   const isBinpack = readLabel(shoalLabels.placement, labels) === "binpack";
   if (affinity === null && antiAffinity === null && !isBinpack) return noAffinityRules;
-  return { isPacked: isBinpack, near: affinity ?? [], apart: antiAffinity ?? [] };
+  return {
+    binpack: isBinpack,
+    requiredServices: affinity ?? [],
+    avoidedServices: antiAffinity ?? [],
+  };
 }
 
 export function isSticky({ labels }: Pick<ServiceSpec, "labels">): boolean {

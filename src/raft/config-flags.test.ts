@@ -79,8 +79,8 @@ test.each(["told", "empty-entry"] as const)("refusedMembership %s", (refusedMemb
   expect(last).toBe(refusedMembership === "told" ? "membership" : "empty");
 });
 
-test.each([true, false])("refusalsTellCommitted %s", (on) => {
-  const cluster = led({ refusalsTellCommitted: on });
+test.each([true, false])("rejectionsCarryCommit %s", (on) => {
+  const cluster = led({ rejectionsCarryCommit: on });
   cluster.core("b").step({
     kind: "vote",
     from: "c",

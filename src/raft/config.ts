@@ -115,7 +115,7 @@ export interface RaftConfig {
    * If true, a vote rejection includes a committed entry, which the candidate can then commit too
    * (see Message). etcd does not do this.
    */
-  readonly refusalsTellCommitted: boolean;
+  readonly rejectionsCarryCommit: boolean;
   /**
    * How reads are confirmed. "quorum" uses a round of heartbeats. "lease" skips that round while
    * the leader holds a lease (see raft/lease.ts for the clock requirements). "lease" requires

@@ -121,7 +121,7 @@ export function answerVoteRequest(r: RaftState, request: VoteRequest): void {
   // rejection carries the local term.
   const term = granted ? request.term : r.term;
   const reply = { kind, from: r.id, to: request.from, term, granted } as const;
-  const commitTerm = r.config.refusalsTellCommitted ? r.log.term(r.log.committed) : null;
+  const commitTerm = r.config.rejectionsCarryCommit ? r.log.term(r.log.committed) : null;
   if (granted || commitTerm === null) sendAfterAppend(r, reply);
   else {
     sendAfterAppend(r, { ...reply, committed: { index: r.log.committed, term: commitTerm } });

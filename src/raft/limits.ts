@@ -78,7 +78,7 @@ export const RAFT_DEFAULTS: Omit<RaftConfig, "id" | "random"> = {
   disableProposalForwarding: false,
   disableMembershipValidation: false,
   refusedMembership: "told",
-  refusalsTellCommitted: true,
+  rejectionsCarryCommit: true,
   readMode: "quorum",
   leaseMarginTicks: 2,
 };

@@ -75,7 +75,7 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
         ? candidate.hostPorts
         : new Set([...candidate.hostPorts, ...requirements.hostPorts]),
     // A service can have anti-affinity with itself.
-    services: requirements.affinity.apart.includes(requirements.serviceName)
+    services: requirements.affinity.avoidedServices.includes(requirements.serviceName)
       ? new Set([...candidate.services, requirements.serviceName])
       : candidate.services,
   };
@@ -84,8 +84,8 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
 export type Order = (a: Candidate, b: Candidate) => boolean;
 
 /** Returns the order in which nodes are chosen for a group's tasks. */
-export function orderFor({ affinity: company }: TaskRequirements): Order {
-  return company.isPacked ? packsBefore : ranksBefore;
+export function orderFor({ affinity }: TaskRequirements): Order {
+  return affinity.binpack ? packsBefore : ranksBefore;
 }
 
 /**

@@ -67,7 +67,7 @@ export function explainNodes(
     .sort((a, b) => (a.node.id < b.node.id ? -1 : 1));
   return [
     ...fitting.map((candidate, position) =>
-      suitableVerdict(candidate, position, fitting.length, requirements.affinity.isPacked),
+      suitableVerdict(candidate, position, fitting.length, requirements.affinity.binpack),
     ),
     ...rejected.map((candidate) => rejectedVerdict(requirements, candidate)),
   ];
@@ -77,9 +77,9 @@ function suitableVerdict(
   candidate: Candidate,
   position: number,
   total: number,
-  isPacked: boolean,
+  binpack: boolean,
 ): NodeVerdict {
-  const reserved = isPacked ? `${Math.round(100 * reservedShare(candidate))} % reserved, ` : "";
+  const reserved = binpack ? `${Math.round(100 * reservedShare(candidate))} % reserved, ` : "";
   const failures = candidate.failures === 0 ? "" : `, ${candidate.failures} recent failures`;
   return {
     ...nodeIdentity(candidate),

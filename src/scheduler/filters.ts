@@ -129,15 +129,18 @@ const maxReplicas: NodeFilter = {
 
 const affinity: NodeFilter = {
   name: "affinity",
-  admits: ({ affinity: { near, apart }, serviceName }, { services, excludedServices: shunned }) =>
-    near.every((name) => services.has(name)) &&
-    !apart.some((name) => services.has(name)) &&
+  admits: (
+    { affinity: { requiredServices, avoidedServices }, serviceName },
+    { services, excludedServices: shunned },
+  ) =>
+    requiredServices.every((name) => services.has(name)) &&
+    !avoidedServices.some((name) => services.has(name)) &&
     !shunned.has(serviceName),
   explain: (nodeCount) => `service affinity not satisfied on ${formatNodeCount(nodeCount)}`,
-  refusal: ({ affinity: { near, apart } }, { services }) => {
-    const missing = near.find((name) => !services.has(name));
+  refusal: ({ affinity: { requiredServices, avoidedServices } }, { services }) => {
+    const missing = requiredServices.find((name) => !services.has(name));
     if (missing !== undefined) return `it has no task of ${missing}`;
-    const present = apart.find((name) => services.has(name));
+    const present = avoidedServices.find((name) => services.has(name));
     if (present !== undefined) return `it has a task of ${present}`;
     return "a task on it has anti-affinity with this service";
   },

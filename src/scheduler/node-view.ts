@@ -92,7 +92,8 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
         activeTasks++;
         incrementCount(tasksByService, task.serviceId);
         services.add(task.serviceName.toLowerCase());
-        for (const name of parseAffinityRules(task.serviceLabels).apart) excludedServices.add(name);
+        for (const name of parseAffinityRules(task.serviceLabels).avoidedServices)
+          excludedServices.add(name);
       }
     } else if (isFailure(task)) {
       const expiresAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);

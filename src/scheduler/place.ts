@@ -73,7 +73,7 @@ function* groupTasks(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]
 function orderByAffinity(groups: readonly (readonly Task[])[]): readonly (readonly Task[])[] {
   const affinityByService = new Map<string, readonly string[]>();
   for (const [task] of groups) {
-    const names = task === undefined ? [] : parseAffinityRules(task.serviceLabels).near;
+    const names = task === undefined ? [] : parseAffinityRules(task.serviceLabels).requiredServices;
     if (task !== undefined && names.length > 0)
       affinityByService.set(task.serviceName.toLowerCase(), names);
   }
@@ -103,9 +103,9 @@ function servicesInAffinityRules(
   const names = new Set<string>();
   for (const { excludedServices: shunned } of nodes) for (const name of shunned) names.add(name);
   for (const { serviceLabels } of tasks) {
-    const { near, apart } = parseAffinityRules(serviceLabels);
-    for (const name of near) names.add(name);
-    for (const name of apart) names.add(name);
+    const { requiredServices, avoidedServices } = parseAffinityRules(serviceLabels);
+    for (const name of requiredServices) names.add(name);
+    for (const name of avoidedServices) names.add(name);
   }
   return names;
 }
@@ -194,8 +194,15 @@ class Plan implements ScheduleResult {
    * Returns whether the group can use the pools, which support neither bin-packing nor affinity
    * rules.
    */
-  #canUsePools({ affinity: { isPacked, near, apart }, serviceName }: TaskRequirements): boolean {
-    return !isPacked && near.length + apart.length === 0 && !this.#servicesInRules.has(serviceName);
+  #canUsePools({
+    affinity: { binpack, requiredServices, avoidedServices },
+    serviceName,
+  }: TaskRequirements): boolean {
+    return (
+      !binpack &&
+      requiredServices.length + avoidedServices.length === 0 &&
+      !this.#servicesInRules.has(serviceName)
+    );
   }
 
   /**
@@ -256,13 +263,14 @@ class Plan implements ScheduleResult {
    */
   #updatedAffinity(
     { services, excludedServices: shunned }: NodeView,
-    { serviceName, affinity: { apart } }: TaskRequirements,
+    { serviceName, affinity: { avoidedServices } }: TaskRequirements,
   ): Pick<NodeView, "services" | "excludedServices"> {
     return {
       services: this.#servicesInRules.has(serviceName)
         ? new Set([...services, serviceName])
         : services,
-      excludedServices: apart.length > 0 ? new Set([...shunned, ...apart]) : shunned,
+      excludedServices:
+        avoidedServices.length > 0 ? new Set([...shunned, ...avoidedServices]) : shunned,
     };
   }
 }

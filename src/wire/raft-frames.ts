@@ -133,7 +133,7 @@ type OfKind<M, K> = M extends { readonly kind: infer Kinds }
     ? M
     : never
   : never;
-type MessageOf<K extends Kind> = OfKind<Message, K>;
+type MessageOfKind<K extends Kind> = OfKind<Message, K>;
 interface Field<T> {
   write(to: ByteWriter, value: T): void;
   read(from: ByteReader, name: string): T;
@@ -143,8 +143,8 @@ interface Field<T> {
  * compile error.
  */
 type Fields<K extends Kind> = {
-  readonly [F in Exclude<keyof MessageOf<K>, "kind" | "from" | "to" | "term">]-?: Field<
-    MessageOf<K>[F]
+  readonly [F in Exclude<keyof MessageOfKind<K>, "kind" | "from" | "to" | "term">]-?: Field<
+    MessageOfKind<K>[F]
   >;
 };
 
@@ -192,7 +192,7 @@ const entries: Field<readonly Entry[]> = {
     return decodeEntries(from.keep(length, name), from);
   },
 };
-const proposals: Field<MessageOf<"propose">["entries"]> = {
+const proposals: Field<MessageOfKind<"propose">["entries"]> = {
   write(to, value) {
     to.u32(value.length);
     for (const { kind, data } of value) {
@@ -204,7 +204,7 @@ const proposals: Field<MessageOf<"propose">["entries"]> = {
   read(from, name) {
     const count = from.u32(name);
     if (count > raftEntriesMax) from.fail(`${count} ${name}, but the maximum is ${raftEntriesMax}`);
-    const list: MessageOf<"propose">["entries"][number][] = [];
+    const list: MessageOfKind<"propose">["entries"][number][] = [];
     for (let at = 0; at < count; at += 1) {
       const kind = entryKinds[from.u8(name)] ?? from.fail("unknown kind of entry");
       list.push({ kind, data: from.keep(from.u32(name), name) });
@@ -288,7 +288,7 @@ function readMessage(reader: ByteReader, from: PeerId, to: PeerId): Message {
 }
 
 /** The core asserts these conditions, so check them here to keep a peer from crashing it. */
-function checkAppend(reader: ByteReader, append: MessageOf<"append">): void {
+function checkAppend(reader: ByteReader, append: MessageOfKind<"append">): void {
   const [first] = append.entries;
   if (first !== undefined && first.index !== append.prevIndex + 1) {
     reader.fail(`entries from ${first.index} do not follow entry ${append.prevIndex}`);

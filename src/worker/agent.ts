@@ -461,9 +461,9 @@ class WorkerAgent implements Agent {
         clock,
         log,
         semaphore: this.#semaphore,
-        contentOf: (assignedTask) =>
+        resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
-        whyWait: (assignedTask) => {
+        getWaitReason: (assignedTask) => {
           const volume = findVolumeUsedByPredecessor(assignedTask, this.#runners.values());
           return (
             volume &&
@@ -531,7 +531,7 @@ class WorkerAgent implements Agent {
       peers: markSuspects([...state.peers.values()], this.#suspects),
       endpoints: [...state.endpoints.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
-      ...(state.isTold && { places: heldAttachments(state.tasks.values()) }),
+      ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
     });
   }
 

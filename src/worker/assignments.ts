@@ -24,7 +24,7 @@ export interface AssignmentState {
    * True once a manager has sent the full set since this process started. Anything that is missing
    * after that does not exist.
    */
-  readonly isTold: boolean;
+  readonly isSynced: boolean;
 }
 export const noAssignments: AssignmentState = {
   revision: 0,
@@ -34,7 +34,7 @@ export const noAssignments: AssignmentState = {
   endpoints: new Map(),
   secrets: new Map(),
   configs: new Map(),
-  isTold: false,
+  isSynced: false,
 };
 /** The state after a message, and what the message changed. */
 export interface AssignmentUpdate {
@@ -55,7 +55,7 @@ export function restoredState(state: WorkerState): AssignmentState {
     endpoints: new Map(state.endpoints.map((item) => [item.key, item])),
     secrets: new Map(),
     configs: new Map(),
-    isTold: false,
+    isSynced: false,
   };
 }
 
@@ -70,7 +70,7 @@ export function applyComplete(before: AssignmentState, message: AssignAll): Assi
     endpoints: new Map(set.endpoints.map((item) => [item.key, item])),
     secrets: new Map(set.secrets.map((item) => [item.id, item])),
     configs: new Map(set.configs.map((item) => [item.id, item])),
-    isTold: true,
+    isSynced: true,
   };
   return {
     state: next,
@@ -109,7 +109,7 @@ export function applyIncremental(
       ),
       secrets: applyChanges(before.secrets, put.secrets, (item) => item.id, remove.secrets),
       configs: applyChanges(before.configs, put.configs, (item) => item.id, remove.configs),
-      isTold: before.isTold,
+      isSynced: before.isSynced,
     },
     removedTasks: remove.tasks.filter((id) => before.tasks.has(id)),
     change: {

@@ -21,7 +21,7 @@ export interface TaskContent {
    */
   readonly files: () => readonly ContainerFile[];
 }
-type AssignedFiles = Pick<AssignmentState, "secrets" | "configs" | "isTold">;
+type AssignedFiles = Pick<AssignmentState, "secrets" | "configs" | "isSynced">;
 type FileKind = "secret" | "config";
 
 const defaultDirectories: Readonly<Record<FileKind, string>> = {
@@ -98,7 +98,7 @@ function requireFileRow(
 ): Secret {
   const row = assignedFiles[`${kind}s`].get(id);
   if (row !== undefined) return row;
-  if (assignedFiles.isTold) throw failure("not-found", `${kind} not found: ${name}`);
+  if (assignedFiles.isSynced) throw failure("not-found", `${kind} not found: ${name}`);
   throw failure(
     "unavailable",
     `waiting for a manager to send ${kind} ${name}: it is kept only in memory, and this node was restarted`,

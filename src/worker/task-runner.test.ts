@@ -25,7 +25,7 @@ function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}
         clock,
         log: silentLog,
         semaphore,
-        contentOf: (task) => ({ task, files: () => [] }),
+        resolveContent: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),
         onRemoved: (taskId) => removedTaskIds.push(taskId),
       },

@@ -26,9 +26,9 @@ export interface RunnerOptions {
   readonly log: Log;
   /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
-  readonly contentOf: (task: AssignedTask) => TaskContent;
+  readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared, or null. */
-  readonly whyWait?: (task: AssignedTask) => string | null;
+  readonly getWaitReason?: (task: AssignedTask) => string | null;
   readonly report: (taskId: string, status: TaskStatus) => void;
   /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
@@ -163,14 +163,14 @@ export class TaskRunner {
         // Fetch the image outside the semaphore so that a slow registry does not block other tasks.
         await this.#runAbortable((signal) =>
           executor.fetch(
-            this.#options.contentOf(this.#task).task,
+            this.#options.resolveContent(this.#task).task,
             (message) => this.#report("preparing", message, {}),
             signal,
           ),
         );
         await semaphore.run(() =>
           this.#runAbortable(async (signal) => {
-            const { task, files } = this.#options.contentOf(this.#task);
+            const { task, files } = this.#options.resolveContent(this.#task);
             // Report a missing secret now, before the task that this one replaces is stopped.
             files();
             await executor.prepare(task, signal);
@@ -211,7 +211,7 @@ export class TaskRunner {
   }
 
   #throwIfBlocked(): void {
-    const waitReason = this.#options.whyWait?.(this.#task) ?? null;
+    const waitReason = this.#options.getWaitReason?.(this.#task) ?? null;
     if (waitReason !== null) throw failure("unavailable", waitReason);
   }
 
@@ -222,7 +222,7 @@ export class TaskRunner {
   async #startContainer(
     signal: AbortSignal,
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
-    const { executor, networks, contentOf: resolveContent } = this.#options;
+    const { executor, networks, resolveContent } = this.#options;
     const { task, files } = resolveContent(this.#task);
     const networking = await networks.connect(task);
     signal.throwIfAborted();

@@ -104,10 +104,6 @@ function findConflict(
       swap > 0 && (change.memoryBytes ?? 0) > swap && change.memorySwapBytes === null,
       "Memory limit should be smaller than already set memoryswap limit, update the memoryswap at the same time",
     ],
-    [
-      container.host?.autoRemove === true && (change.restart?.name ?? "no") !== "no",
-      "Restart policy cannot be updated because AutoRemove is enabled for the container",
-    ],
   ];
   return conflicts.find(([applies]) => applies)?.[1] ?? null;
 }

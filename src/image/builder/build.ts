@@ -137,7 +137,7 @@ export class Build {
 
   /** Runs the build. Rejects with CommandFailure if a RUN command fails. */
   async run(): Promise<BuildOutcome> {
-    const { dockerfile, tags, take, embedsCache: embedsCache } = this.#request;
+    const { dockerfile, tags, take, embedsCache } = this.#request;
     // Validate the tags first, so that an invalid tag does not waste a whole build.
     const names = tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#sourceDependencies);
@@ -331,7 +331,7 @@ export class Build {
       proxies: proxyVariables(args),
       files,
       client,
-      layersOf: async (from) => {
+      getLayers: async (from) => {
         const namedContext = this.#request.contexts.get(from);
         if (namedContext !== undefined && !isImage(namedContext))
           return [await this.#namedContextDirectory(from, namedContext)];
@@ -546,14 +546,14 @@ export class Build {
     const { file, imageId } = state;
     if (imageId === null && file.diffIds.length > 0) {
       const hidden = { ...file, comment: buildCacheComment };
-      await this.#work.keep(hidden, { parentId: null, isPassing: false });
+      await this.#work.keep(hidden, { parentId: null, isTemporary: false });
     }
     return state;
   }
 
   /** Stores the state as an image if necessary, and returns the image ID. */
   async #storeImage({ file, imageId, parentId }: StageState): Promise<string> {
-    return imageId ?? (await this.#work.keep(file, { parentId, isPassing: false }));
+    return imageId ?? (await this.#work.keep(file, { parentId, isTemporary: false }));
   }
 
   /** Returns the directory of a named context, loading it on first use. */
@@ -616,7 +616,7 @@ function withPlatform(state: StageState, target: Platform): StageState {
 }
 
 function temporaryImageOptions({ parentId }: StageState) {
-  return { parentId, isPassing: true } as const;
+  return { parentId, isTemporary: true } as const;
 }
 
 /** Parses the ONBUILD triggers of a base image. The size limits of a Dockerfile apply. */

@@ -30,7 +30,7 @@ export function createBuiltImage(
   const { native, images, work, place: newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
-    await work.keep(file, { parentId, isPassing: false });
+    await work.keep(file, { parentId, isTemporary: false });
   };
   return {
     id,

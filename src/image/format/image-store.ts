@@ -110,7 +110,7 @@ export interface ImageWorkspace {
    */
   keep(
     config: ConfigFile,
-    options: { readonly parentId: Digest | null; readonly isPassing: boolean },
+    options: { readonly parentId: Digest | null; readonly isTemporary: boolean },
   ): Promise<Digest>;
   release(): Promise<void>;
 }

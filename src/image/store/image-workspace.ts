@@ -54,11 +54,11 @@ export class CatalogWorkspace implements ImageWorkspace {
 
   async keep(
     config: ConfigFile,
-    { parentId, isPassing }: Parameters<ImageWorkspace["keep"]>[1],
+    { parentId, isTemporary }: Parameters<ImageWorkspace["keep"]>[1],
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;
-    if (!isPassing && !this.#isSynced) {
+    if (!isTemporary && !this.#isSynced) {
       // Sync the layers first, so that an image that survives a host crash is complete.
       await syncFileSystem(this.directory);
       this.#isSynced = true;
@@ -71,8 +71,8 @@ export class CatalogWorkspace implements ImageWorkspace {
       const origin = { blobs, manifests: [], parent };
       const id = await catalog.keep(writeNewConfig(config), config, origin);
       const isNew = !existingIds.has(id) || this.#temporaryImages.has(id);
-      if (!isPassing && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
-      if (!isPassing) this.#temporaryImages.delete(id);
+      if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
+      if (!isTemporary) this.#temporaryImages.delete(id);
       else if (!existingIds.has(id)) this.#temporaryImages.add(id);
       return id;
     });

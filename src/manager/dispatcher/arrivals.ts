@@ -74,9 +74,9 @@ export class Arrivals {
     }
     // The next regular heartbeat would arrive too late, so request one now.
     if (existing.scale > 1) existing.channel.send({ kind: "pace", slowdown: existing.scale });
-    const heardAt = existing.lastHeardAt;
+    const messageAt = existing.lastMessageAt;
     this.#wait(channel, duplicateCheckMs, () => {
-      const isAlive = sessionOf(peer.nodeId) === existing && existing.lastHeardAt > heardAt;
+      const isAlive = sessionOf(peer.nodeId) === existing && existing.lastMessageAt > messageAt;
       if (!isAlive) {
         open();
         return;

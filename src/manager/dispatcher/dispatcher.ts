@@ -163,12 +163,12 @@ class LeaderDispatcher implements Dispatcher {
 
   sessions(): readonly SessionInfo[] {
     return [...this.#sessions.values()].map(
-      ({ id, nodeId, revision, appliedRevision, lastHeardAt, load }) => ({
+      ({ id, nodeId, revision, appliedRevision, lastMessageAt, load }) => ({
         nodeId,
         session: id,
         revision,
         appliedRevision,
-        lastHeardAt,
+        lastMessageAt,
         load,
       }),
     );
@@ -241,7 +241,7 @@ class LeaderDispatcher implements Dispatcher {
       leftNetworks: new Map(),
       revision: 1,
       appliedRevision: 0,
-      lastHeardAt: clock.now(),
+      lastMessageAt: clock.now(),
       cancelDeadline: () => {},
       stale: emptyStale(),
       membership: "",
@@ -269,7 +269,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #receive(session: Session, message: ToManager): void {
-    session.lastHeardAt = this.#options.clock.now();
+    session.lastMessageAt = this.#options.clock.now();
     switch (message.kind) {
       case "heartbeat":
         session.load = message.load ?? session.load;
@@ -315,7 +315,7 @@ class LeaderDispatcher implements Dispatcher {
 
   #expire(session: Session): void {
     const { clock, log } = this.#options;
-    const silentMs = clock.now() - session.lastHeardAt;
+    const silentMs = clock.now() - session.lastMessageAt;
     log.warn({ nodeId: session.nodeId, silentMs }, "heartbeats missed");
     this.#drop(session);
     session.channel.close("heartbeats missed");

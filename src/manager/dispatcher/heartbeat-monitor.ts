@@ -168,7 +168,7 @@ export class HeartbeatMonitor {
     const now = clock.now();
     const baseMs = this.#baseSilenceMs(session);
     const relayMultiplier = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
-    const silentMs = now - session.lastHeardAt - (this.#excusedMs(session) - history.excusedMs);
+    const silentMs = now - session.lastMessageAt - (this.#excusedMs(session) - history.excusedMs);
     const remainingMs = this.allowedMs(nodeId, baseMs, relayMultiplier) - silentMs;
     // If this timer fired late, the node's messages may still be waiting in the socket.
     const isLate = now - dueAt >= heartbeatMs;

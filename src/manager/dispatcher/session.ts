@@ -66,7 +66,7 @@ export interface Session {
   readonly leftNetworks: Map<string, number>;
   revision: number;
   appliedRevision: number;
-  lastHeardAt: InstantMs;
+  lastMessageAt: InstantMs;
   cancelDeadline: () => void;
   /** The parts of the assignments that may differ from `sent`. */
   stale: Stale;
@@ -85,7 +85,7 @@ export interface SessionInfo {
   readonly revision: number;
   /** The last revision that the node has applied, or 0. */
   readonly appliedRevision: number;
-  readonly lastHeardAt: InstantMs;
+  readonly lastMessageAt: InstantMs;
   readonly load: NodeLoad | null;
 }
 

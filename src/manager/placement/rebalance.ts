@@ -121,7 +121,7 @@ function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): 
   const node = view.table("nodes").get(task.nodeId ?? "");
   // The orchestrator already moves tasks off a drained node.
   if (node?.state !== "ready" || node.spec.availability === "drain") return null;
-  if (parseAffinityRules(service.spec.labels).isPacked || isSticky(service.spec)) return null;
+  if (parseAffinityRules(service.spec.labels).binpack || isSticky(service.spec)) return null;
   if (!isRunning || isDirty(task, service, view) || hasNamedVolume(task)) return null;
   // Do not retry a failed move immediately.
   const failedRecently = slot.tasks.some(

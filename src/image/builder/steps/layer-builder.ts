@@ -56,7 +56,7 @@ export interface StepContext extends BuilderDependencies {
    */
   readonly client: BuildClient | null;
   /** Returns the layer directories of a stage, an image or a named context. */
-  readonly layersOf: (from: string) => Promise<readonly string[]>;
+  readonly getLayers: (from: string) => Promise<readonly string[]>;
 }
 export class LayerBuilder {
   readonly context: StepContext;
@@ -117,8 +117,8 @@ export class LayerBuilder {
    * null.
    */
   async resolveRoot(from: string | null, isWritable: boolean): Promise<string> {
-    const { files, layersOf } = this.context;
-    if (from !== null) return (await this.mount(await layersOf(from))).path;
+    const { files, getLayers } = this.context;
+    if (from !== null) return (await this.mount(await getLayers(from))).path;
     const { directory } = await files();
     return isWritable ? (await this.mount([directory])).path : directory;
   }

@@ -24,7 +24,7 @@ import { mountDefaults, openRunMounts } from "./run-mounts.ts";
 import { runCommand } from "./run-step.ts";
 import { openSecretMounts, type SecretMounts } from "./secret-mounts.ts";
 
-const temporaryImageOptions = { parentId: null, isPassing: true } as const;
+const temporaryImageOptions = { parentId: null, isTemporary: true } as const;
 
 /** Executes RUN. Rejects with CommandFailure if the command exits with a non-zero code. */
 export async function runInstruction(
