@@ -78,13 +78,13 @@ test.skipIf(!hasBrowser)(
     await look("deployed");
 
     await browser.evaluate(`location.hash = "#/services/${id}"`);
-    await browser.untilShown("Why each task is where it is");
+    await browser.untilShown("Task placement");
     await browser.evaluate(`document.querySelector("[name=replicas]").value = "4"`);
-    await confirm("Scale", "2 tasks more of web");
+    await confirm("Scale", "Adds 2 tasks to web");
     await browser.untilShown("3/4 tasks");
     await browser.untilShown("max replicas per node");
     await look("waiting");
-    await confirm("Roll back", "Roll web back");
+    await confirm("Roll back", "Roll back web");
     await browser.untilShown("2/2 tasks");
 
     const previewStack = async (page: string, password: string) => {
@@ -108,7 +108,7 @@ test.skipIf(!hasBrowser)(
     await previewStack("edition: 1", "first");
     await deployStack("create service site_app: 1 task of busybox:latest", isDeployed);
     await previewStack("edition: 2", "first");
-    await deployStack("service site_app stays as it is", isDeployed);
+    await deployStack("service site_app is unchanged", isDeployed);
     const format = "{{(index .Spec.TaskTemplate.ContainerSpec.Configs 0).ConfigID}}";
     const config = await swarm.docker(first, "service", "inspect", "-f", format, "site_app");
     expect(await swarm.docker(first, "config", "inspect", "--pretty", config)).toContain(
@@ -122,6 +122,6 @@ test.skipIf(!hasBrowser)(
 
     await swarm.machine("kill", first);
     await browser.until(`${JSON.stringify(others)}.includes(location.hostname)`);
-    await browser.untilShown("Why each task is where it is");
+    await browser.untilShown("Task placement");
   },
 );

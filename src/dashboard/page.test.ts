@@ -45,21 +45,21 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     await look("small");
     expect(await browser.evaluate("location.hash")).toBe("#/");
     await browser.evaluate(`location.hash = "#/services/${ids.service}"`);
-    await browser.untilShown("Why each task is where it is");
+    await browser.untilShown("Task placement");
     await look("service");
     await browser.resize(390, 800);
     await browser.until(fits);
     await browser.resize(1280, 800);
     await browser.evaluate(`document.querySelector("[name=replicas]").value = "5"`);
     await browser.click("Scale");
-    await browser.untilShown("3 tasks more of web");
+    await browser.untilShown("Adds 3 tasks to web");
     await look("scale");
     await browser.evaluate(`document.querySelector("dialog .main").click()`);
     await browser.until(`document.querySelector("dialog") === null`);
     const update = dashboard.world.calls.find(({ name }) => name === "services.update");
     expect(update?.value).toMatchObject({ spec: { mode: { kind: "replicated", replicas: 5 } } });
     await browser.click("Roll back");
-    await browser.untilShown("Roll web back");
+    await browser.untilShown("Roll back web");
   });
 
   test("renders markup in names as plain text", async () => {

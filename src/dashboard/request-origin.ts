@@ -1,16 +1,16 @@
-/** Refuses requests that another site made a browser send. */
+/** Rejects cross-site requests, to prevent cross-site request forgery. */
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import { failure } from "../lib/errors.ts";
 
-export function requireOwnPage(request: IncomingMessage, method: string): void {
+export function requireSameOrigin(request: IncomingMessage, method: string): void {
   const { origin, host, "sec-fetch-site": site } = request.headers;
-  const isOwn =
+  const isSameOrigin =
     origin === undefined ? method === "GET" : URL.canParse(origin) && new URL(origin).host === host;
-  if (isOwn && (site === undefined || site === "same-origin" || site === "none")) return;
+  if (isSameOrigin && (site === undefined || site === "same-origin" || site === "none")) return;
   throw failure(
     "forbidden",
-    "the dashboard answers its own page only, and this request came from another site",
+    "the dashboard accepts only same-origin requests, and this request came from another site",
   );
 }
 
@@ -23,18 +23,24 @@ const proxyHeaders = [
 ];
 
 /**
- * Refuses a `Host` that another site could point at this machine (DNS rebinding). Addresses and `localhost` are accepted
- * on any port, because tunnels and NAT change both. A reverse proxy may pass its own name: a browser sends none of
- * the proxy headers when it loads a page, and every other request needs the token of a session.
+ * Prevents DNS rebinding by rejecting a `Host` name that another site could point at this node. IP
+ * addresses and `localhost` are accepted on any port, because tunnels and NAT change both address
+ * and port.
+ *
+ * A reverse proxy may pass any name. This is safe because a browser sends no proxy headers when it
+ * loads a page, and every other request needs a session token.
  */
-export function requireOwnHost(request: IncomingMessage, ownNames: readonly string[]): void {
+export function requireAllowedHost(
+  request: IncomingMessage,
+  allowedNames: readonly string[],
+): void {
   if (proxyHeaders.some((header) => header in request.headers)) return;
   const url = `http://${request.headers.host ?? ""}`;
   const name = URL.canParse(url) ? new URL(url).hostname.replace(/^\[|[\].]$/g, "") : "";
   if (isIP(name) !== 0 || /(^|\.)localhost$/.test(name)) return;
-  if (ownNames.some((own) => own.toLowerCase() === name)) return;
+  if (allowedNames.some((allowed) => allowed.toLowerCase() === name)) return;
   throw failure(
     "forbidden",
-    `the dashboard is not served under the name ${JSON.stringify(name)} without TLS: use the node's address or host name, give this name in --dashboard NAME:PORT, let your reverse proxy send X-Forwarded-For, or set --tlscert and --tlskey`,
+    `the dashboard is not served under the name ${JSON.stringify(name)} without TLS: use the node's address or host name, specify this name in --dashboard NAME:PORT, configure your reverse proxy to send X-Forwarded-For, or set --tlscert and --tlskey`,
   );
 }

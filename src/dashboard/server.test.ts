@@ -1,4 +1,7 @@
-/** Goal: only who signed in sees the cluster, only the page's own requests are answered, and changes arrive. How: a real server over a cluster of plain arrays. */
+/**
+ * Checks that only signed-in users see the cluster, that cross-site requests are rejected, and that
+ * changes are streamed. The tests run a real server against an in-memory cluster.
+ */
 import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { hostname } from "node:os";
@@ -26,7 +29,7 @@ async function signedIn(): Promise<Record<string, string>> {
   return { cookie, "shoal-token": response.headers.get("shoal-token") ?? "" };
 }
 
-test("a link signs one browser in, once", async () => {
+test("a sign-in link works only once", async () => {
   const link = new URL(await dashboard.link()).hash.slice(1);
   expect((await post("/sign-in", link)).status).toBe(204);
   const second = await post("/sign-in", link);
@@ -51,7 +54,7 @@ test.each([
   ["rebound.test:8080", 403],
   ["localhost.rebound.test", 403],
   ["127.0.0.1.rebound.test", 403],
-])("Host %s is answered with %i", async (host, status) => {
+])("responds to Host %s with %i", async (host, status) => {
   const outgoing = get(`${dashboard.origin}/icon.svg`, { headers: { host } });
   const [response] = (await once(outgoing, "response")) as [IncomingMessage];
   expect(response.resume().statusCode).toBe(status);
@@ -65,7 +68,7 @@ test("a reverse proxy may pass its own name", async () => {
   expect(response.resume().statusCode).toBe(200);
 });
 
-test("requests without a session, from other sites, and to other parts of the API are refused", async () => {
+test("rejects requests without a session, from other sites, or to other API paths", async () => {
   const headers = await signedIn();
   const get = async (path: string, more: Record<string, string> = {}) =>
     (await fetch(`${dashboard.origin}${path}`, { headers: { ...headers, ...more } })).status;
@@ -83,7 +86,7 @@ test("requests without a session, from other sites, and to other parts of the AP
   expect(foreign.status).toBe(403);
 });
 
-test("stack files are read for who is signed in, and what is wrong with one is told", async () => {
+test("parses stack files for signed-in users and reports their errors", async () => {
   const headers = await signedIn();
   const body = (text: string) => JSON.stringify({ name: "s", text, files: {} });
   const read = await post("/stack", body("services: { a: { image: b } }"), headers);
@@ -94,7 +97,7 @@ test("stack files are read for who is signed in, and what is wrong with one is t
   expect((await post("/stack", body(""), {})).status).toBe(401);
 });
 
-test("a viewer gets the whole, then what changes", async () => {
+test("a viewer receives the full overview, followed by changes", async () => {
   const headers = await signedIn();
   const ended = new AbortController();
   const response = await fetch(`${dashboard.origin}/stream`, { headers, signal: ended.signal });

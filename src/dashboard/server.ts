@@ -31,7 +31,7 @@ import {
 import { gzipHead, Message } from "./message.ts";
 import { OpenResponses } from "./open-responses.ts";
 import { tokenHeader } from "./page/session.ts";
-import { requireOwnHost, requireOwnPage } from "./request-origin.ts";
+import { requireAllowedHost, requireSameOrigin } from "./request-origin.ts";
 import { type Credentials, type Session, type SignInStore, SignIns, sessionMs } from "./sign-in.ts";
 
 export interface DashboardOptions {
@@ -145,11 +145,11 @@ class Site {
     response.setHeader("x-content-type-options", "nosniff");
     response.setHeader("referrer-policy", "no-referrer");
     // With TLS the browser checks the name against the certificate.
-    if (this.#options.tls === null) requireOwnHost(request, [this.#options.host, hostname()]);
+    if (this.#options.tls === null) requireAllowedHost(request, [this.#options.host, hostname()]);
     if (method === "GET" && !path.startsWith("/api/") && path !== "/stream") {
       return await this.#file(path, response);
     }
-    requireOwnPage(request, method);
+    requireSameOrigin(request, method);
     if (method === "POST" && path === "/sign-in") return await this.#enter(request, response);
     const session = await this.#signIns.require(this.#credentialsOf(request));
     if (method === "POST" && path === "/sign-out") return await this.#leave(session, response);

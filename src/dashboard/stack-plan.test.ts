@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { readServiceSpec } from "../api/convert/service-spec.ts";
 import { stackConverters } from "../daemon/stack-converters.ts";
-import { plainSpec } from "./page/differences.ts";
+import { normalizeSpec } from "./page/differences.ts";
 import { parseStack, readSource } from "./stack-plan.ts";
 
 const demo = readFileSync("cluster-tests/demo-stack.yml", "utf8");
@@ -164,7 +164,7 @@ test("the stack file is the upload that defines services", () => {
 });
 
 test("specs that mean the same are the same, whatever is written out", () => {
-  expect(plainSpec({ b: 1, a: { c: null, d: [] }, e: false })).toEqual(
-    plainSpec({ e: null, b: 1 }),
+  expect(normalizeSpec({ b: 1, a: { c: null, d: [] }, e: false })).toEqual(
+    normalizeSpec({ e: null, b: 1 }),
   );
 });

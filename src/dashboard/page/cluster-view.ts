@@ -1,9 +1,17 @@
 /** The cluster view, which shows each node with its tasks, colored by service. */
 import { Component, type ComponentChild, createRef, h } from "preact";
+import {
+  byServiceText,
+  compareNames,
+  gibibytes,
+  percent,
+  plural,
+  serviceHue,
+  taskCounts,
+} from "./format.ts";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
 import { Squares } from "./squares.ts";
-import { type ClusterState, nowhere } from "./state.ts";
-import { byServiceText, counts, gibibytes, hueOf, inOrder, percent, plural } from "./words.ts";
+import { type ClusterState, unassignedKey } from "./state.ts";
 
 /** The maximum number of services listed with pending tasks. */
 const waitingMax = 20;
@@ -27,7 +35,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     { isWhole: showsAllNodes }: { isWhole: boolean },
   ): ComponentChild {
     const { services } = overview;
-    const waiting = state.byNode.get(nowhere) ?? [];
+    const waiting = state.byNode.get(unassignedKey) ?? [];
     return h("div", { class: "cluster" }, [
       h(
         "ul",
@@ -53,7 +61,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
               key: node.id,
               node,
               services,
-              isFirst: !showsAllNodes,
+              isInitialRender: !showsAllNodes,
               load: overview.loads[node.id],
               tasks: state.byNode.get(node.id) ?? noTasks,
             }),
@@ -69,7 +77,7 @@ function sortedNodes(nodes: Overview["nodes"]): readonly NodeRow[] {
   let sorted = sortedNodesCache.get(nodes);
   if (sorted === undefined) {
     sorted = Object.values(nodes).sort(
-      (a, b) => inOrder(a.role, b.role) || inOrder(a.name, b.name),
+      (a, b) => compareNames(a.role, b.role) || compareNames(a.name, b.name),
     );
     sortedNodesCache.set(nodes, sorted);
   }
@@ -90,7 +98,7 @@ function pendingSection(tasks: readonly TaskRow[], services: Overview["services"
         .map(({ serviceId, error }) =>
           h("li", { key: serviceId }, [
             h("a", { href: `#/services/${serviceId}` }, [
-              h("i", { class: "task waiting", style: `--hue:${hueOf(serviceId)}` }),
+              h("i", { class: "task waiting", style: `--hue:${serviceHue(serviceId)}` }),
               services[serviceId]?.name ?? "a removed service",
             ]),
             h(
@@ -107,14 +115,14 @@ const noTasks: readonly TaskRow[] = [];
 
 function legend(state: ClusterState, overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
-    .sort((a, b) => inOrder(a.name, b.name))
+    .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
-      const { running, wanted } = counts(service, state.byService.get(service.id) ?? []);
+      const { running, wanted } = taskCounts(service, state.byService.get(service.id) ?? []);
       return h(
         "li",
         { key: service.id },
         h("a", { href: `#/services/${service.id}`, class: running < wanted ? "short" : "" }, [
-          h("i", { class: "task", style: `--hue:${hueOf(service.id)}` }),
+          h("i", { class: "task", style: `--hue:${serviceHue(service.id)}` }),
           h("span", null, service.name),
           h("b", null, `${running}/${wanted}`),
         ]),
@@ -135,7 +143,7 @@ const visibilityObserver = new IntersectionObserver(
 interface CardProps {
   readonly node: NodeRow;
   readonly services: Overview["services"];
-  readonly isFirst: boolean;
+  readonly isInitialRender: boolean;
   readonly tasks: readonly TaskRow[];
   /** The node's load, or undefined if it is not known yet. */
   readonly load: LoadRow | undefined;
@@ -145,7 +153,7 @@ interface CardProps {
  * data changes, and draws its tasks only near the viewport.
  */
 class NodeCard extends Component<CardProps, { isNear: boolean }> {
-  override state: { isNear: boolean } = { isNear: this.props.isFirst };
+  override state: { isNear: boolean } = { isNear: this.props.isInitialRender };
   readonly #card = createRef<HTMLElement>();
 
   override componentDidMount(): void {

@@ -10,9 +10,9 @@ import { type DeployClient, Deployment } from "../../deploy/deployment.ts";
 import type { ServiceSpecJson } from "../../specs/engine-types.ts";
 import type { ParsedStack } from "../stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
-import { differences, plainSpec } from "./differences.ts";
-import { ApiError, ask } from "./engine.ts";
-import { plural } from "./words.ts";
+import { differences, normalizeSpec } from "./differences.ts";
+import { ApiError, apiRequest } from "./engine.ts";
+import { plural } from "./format.ts";
 
 /** The defaults of `docker stack deploy`. */
 const options = { prune: false, resolveImage: "always" } as const;
@@ -21,7 +21,7 @@ export async function proposeDeployment(parsed: ParsedStack): Promise<Proposal> 
   const warnings = [...parsed.warnings];
   const client: DeployClient = {
     request: (method, path, { query, body } = {}) =>
-      ask(method, `${path}?${new URLSearchParams(query)}`, body),
+      apiRequest(method, `${path}?${new URLSearchParams(query)}`, body),
     getStatus: (error) => (error instanceof ApiError ? error.status : null),
     createError: (message, cause) => new Error(message, { cause }),
     progress: () => {},
@@ -32,7 +32,7 @@ export async function proposeDeployment(parsed: ParsedStack): Promise<Proposal> 
   const normalized = { ...parsed.stack, services: parsed.normalizedServices };
   const { steps } = planDeploy(normalized, state, options);
   if (parsed.ignored.length > 0)
-    warnings.push(`Ignored, as in Docker: ${parsed.ignored.join(", ")}`);
+    warnings.push(`Ignoring unsupported options: ${parsed.ignored.join(", ")}`);
   return {
     title: `Deploy ${parsed.stack.name}`,
     preview: [
@@ -61,14 +61,17 @@ function describeStep(step: DeployStep, state: ClusterState): ComponentChild {
     case "write-file":
       return step.existing === null
         ? `create ${step.file} ${name}`
-        : `check ${step.file} ${name}: changed content is renewed with shoal.renew=auto, and refused otherwise`;
+        : `check ${step.file} ${name}: changed content is rejected unless shoal.renew=auto is set`;
     case "write-service": {
       const { spec, existing } = step;
       if (existing === null) {
         return `create service ${name}: ${describeSize(spec)} of ${getImage(spec).split("@")[0]}`;
       }
-      const changes = differences(plainSpec(existing.Spec), plainSpec(withNetworkIds(spec, state)));
-      if (changes.length === 0) return `service ${name} stays as it is`;
+      const changes = differences(
+        normalizeSpec(existing.Spec),
+        normalizeSpec(withNetworkIds(spec, state)),
+      );
+      if (changes.length === 0) return `service ${name} is unchanged`;
       const items = changes.map(({ path, before, after }) => `${path}: ${before} → ${after}`);
       return [
         `update service ${name}:`,

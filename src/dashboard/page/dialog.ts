@@ -1,13 +1,13 @@
-/** A change is shown before it is made, and its error where it was asked for. */
+/** A confirmation dialog that previews a change and shows the error if the change fails. */
 import { Component, type ComponentChild, h } from "preact";
 
 export interface Proposal {
   readonly title: string;
-  /** Says what will happen. */
+  /** A description of what the change will do. */
   readonly preview: ComponentChild;
   readonly action: string;
   readonly isDangerous?: boolean;
-  /** Throws an Error with what went wrong. */
+  /** Applies the change. Throws an Error whose message is shown in the dialog. */
   run(): Promise<void>;
 }
 

@@ -1,7 +1,7 @@
-/** The differences between two specs, for people who are about to make the change. */
+/** Computes the differences between two specs, for the preview of a change. */
 
 export interface Difference {
-  /** Fields from the outside in, e.g. `TaskTemplate.ContainerSpec.Image`. */
+  /** The dotted path of the field, such as `TaskTemplate.ContainerSpec.Image`. */
   readonly path: string;
   readonly before: string;
   readonly after: string;
@@ -15,17 +15,17 @@ export function differences(before: unknown, after: unknown, path = ""): readonl
       differences(before[key], after[key], path === "" ? key : `${path}.${key}`),
     );
   }
-  return [{ path, before: shown(before), after: shown(after) }];
+  return [{ path, before: formatValue(before), after: formatValue(after) }];
 }
 
-/** A spec in one order, without fields that say nothing, so that two of them can be compared. */
-export function plainSpec(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(plainSpec);
+/** Sorts a spec's keys and removes empty fields, so that two specs can be compared. */
+export function normalizeSpec(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(normalizeSpec);
   if (!isDict(value)) return value;
   const fields = Object.entries(value)
-    .map(([key, one]) => [key, plainSpec(one)] as const)
-    .filter(([, one]) =>
-      typeof one === "object" ? Object.keys(one ?? {}).length > 0 : Boolean(one),
+    .map(([key, field]) => [key, normalizeSpec(field)] as const)
+    .filter(([, field]) =>
+      typeof field === "object" ? Object.keys(field ?? {}).length > 0 : Boolean(field),
     )
     .sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(fields);
@@ -35,7 +35,7 @@ function isDict(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function shown(value: unknown): string {
-  if (value === undefined || value === null) return "nothing";
+function formatValue(value: unknown): string {
+  if (value === undefined || value === null) return "(not set)";
   return typeof value === "string" ? value : JSON.stringify(value);
 }

@@ -1,4 +1,4 @@
-/** The page's requests to the Engine API. */
+/** The page's client for the Engine API. */
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import { request } from "./session.ts";
 
@@ -42,7 +42,7 @@ export class ApiError extends Error {
 }
 
 /** Sends a request and returns the parsed response. Throws ApiError for an error status. */
-export async function ask<T>(method: string, path: string, body?: unknown): Promise<T> {
+export async function apiRequest<T>(method: string, path: string, body?: unknown): Promise<T> {
   const response = await request(`/api${path}`, {
     method,
     ...(body !== undefined && {
@@ -51,16 +51,17 @@ export async function ask<T>(method: string, path: string, body?: unknown): Prom
     }),
   });
   const text = await response.text();
-  const answer = text === "" ? null : JSON.parse(text);
+  const parsed = text === "" ? null : JSON.parse(text);
   if (!response.ok)
-    throw new ApiError(response.status, answer?.message ?? `status ${response.status}`);
-  return answer as T;
+    throw new ApiError(response.status, parsed?.message ?? `status ${response.status}`);
+  return parsed as T;
 }
 
-export const getService = (id: string): Promise<ServiceJson> => ask("GET", `/services/${id}`);
+export const getService = (id: string): Promise<ServiceJson> =>
+  apiRequest("GET", `/services/${id}`);
 
 export async function updateService(service: ServiceJson, spec: ServiceSpecJson): Promise<void> {
-  await ask("POST", `/services/${service.ID}/update?version=${service.Version.Index}`, spec);
+  await apiRequest("POST", `/services/${service.ID}/update?version=${service.Version.Index}`, spec);
 }
 
 export interface LogLine {
@@ -70,37 +71,46 @@ export interface LogLine {
   readonly text: string;
 }
 
-/** The last lines of a service's tasks on all nodes, then new ones as they come. */
+/** Yields the last 100 log lines of a service's tasks, and then follows new lines. */
 export async function* logs(serviceId: string, signal: AbortSignal): AsyncGenerator<LogLine> {
   const query = "stdout=1&stderr=1&follow=1&tail=100&details=1";
   const response = await request(`/api/services/${serviceId}/logs?${query}`, { signal });
   if (!response.ok || response.body === null) throw new Error(await response.text());
   const reader = response.body.getReader();
   const decoder = new TextDecoder();
-  let held = new Uint8Array();
+  let buffered = new Uint8Array();
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return;
-    const bytes = new Uint8Array(held.length + value.length);
-    bytes.set(held);
-    bytes.set(value, held.length);
-    let at = 0;
-    // Frames as of `docker logs`: a byte for the stream, three of zero, four for the length.
-    while (at + 8 <= bytes.length) {
-      const length = new DataView(bytes.buffer, at + 4, 4).getUint32(0);
-      if (at + 8 + length > bytes.length) break;
-      const isError = bytes[at] === 2;
-      yield lineOf(decoder.decode(bytes.subarray(at + 8, at + 8 + length)), isError);
-      at += 8 + length;
+    const bytes = new Uint8Array(buffered.length + value.length);
+    bytes.set(buffered);
+    bytes.set(value, buffered.length);
+    let offset = 0;
+    // Parse Docker's log frames. The header has a stream type byte, three zero bytes and a
+    // four-byte length.
+    while (offset + 8 <= bytes.length) {
+      const length = new DataView(bytes.buffer, offset + 4, 4).getUint32(0);
+      if (offset + 8 + length > bytes.length) break;
+      const isError = bytes[offset] === 2;
+      yield parseLogLine(decoder.decode(bytes.subarray(offset + 8, offset + 8 + length)), isError);
+      offset += 8 + length;
     }
-    held = bytes.slice(at);
+    buffered = bytes.slice(offset);
   }
 }
 
-/** With details each line begins with `com.docker.swarm.node.id=…,com.docker.swarm.task.id=… `. */
-function lineOf(whole: string, isError: boolean): LogLine {
-  const [, details = "", text = whole] = /^(\S*com\.docker\.swarm\.\S*) (.*)$/s.exec(whole) ?? [];
-  const of = (key: string) =>
+/**
+ * Parses a log line. With `details=1`, each line starts with
+ * `com.docker.swarm.node.id=…,com.docker.swarm.task.id=… `.
+ */
+function parseLogLine(line: string, isError: boolean): LogLine {
+  const [, details = "", text = line] = /^(\S*com\.docker\.swarm\.\S*) (.*)$/s.exec(line) ?? [];
+  const detail = (key: string) =>
     new RegExp(`com\\.docker\\.swarm\\.${key}=([^,]*)`).exec(details)?.[1];
-  return { task: of("task.id") ?? "", node: of("node.id") ?? "", isError, text: text.trimEnd() };
+  return {
+    task: detail("task.id") ?? "",
+    node: detail("node.id") ?? "",
+    isError,
+    text: text.trimEnd(),
+  };
 }

@@ -1,13 +1,13 @@
-/** Tables of services, nodes, networks and files, and what happens in the cluster. */
+/** The list views for services, nodes, networks, storage and events. */
 
 import { Component, type ComponentChild, h } from "preact";
+import { ago, compareNames, gibibytes, percent, plural, shortId, taskCounts } from "./format.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import { request } from "./session.ts";
 import type { ClusterState } from "./state.ts";
-import { ago, counts, gibibytes, inOrder, percent, plural, shortId } from "./words.ts";
 
 export function table(
-  heads: readonly string[],
+  headers: readonly string[],
   rows: readonly { readonly key: string; readonly cells: readonly ComponentChild[] }[],
 ): ComponentChild {
   return h(
@@ -20,7 +20,7 @@ export function table(
         h(
           "tr",
           null,
-          heads.map((head) => h("th", { scope: "col" }, head)),
+          headers.map((header) => h("th", { scope: "col" }, header)),
         ),
       ),
       h(
@@ -30,7 +30,7 @@ export function table(
           h(
             "tr",
             { key },
-            cells.map((cell, index) => h("td", { "data-head": heads[index] }, cell)),
+            cells.map((cell, index) => h("td", { "data-head": headers[index] }, cell)),
           ),
         ),
       ),
@@ -39,7 +39,7 @@ export function table(
 }
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }) =>
-  inOrder(a.name, b.name);
+  compareNames(a.name, b.name);
 
 export function servicesView(
   state: ClusterState,
@@ -49,7 +49,7 @@ export function servicesView(
   const rows = Object.values(overview.services)
     .sort(byName)
     .map((service) => {
-      const { running, wanted } = counts(service, state.byService.get(service.id) ?? []);
+      const { running, wanted } = taskCounts(service, state.byService.get(service.id) ?? []);
       return {
         key: service.id,
         cells: [
@@ -69,8 +69,8 @@ export function servicesView(
       h("button", { onClick: () => open("stack") }, "Deploy a stack"),
     ]),
     rows.length === 0
-      ? h("p", { class: "empty" }, "No service runs here yet.")
-      : table(["Name", "Tasks", "Mode", "Image", "Ports", "Update", "Changed"], rows),
+      ? h("p", { class: "empty" }, "There are no services yet.")
+      : table(["Name", "Tasks", "Mode", "Image", "Ports", "Update", "Last updated"], rows),
   ]);
 }
 
@@ -92,29 +92,29 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
           node.isLeader ? "leader" : node.role,
           node.address,
           String(state.byNode.get(node.id)?.length ?? 0),
-          used(String(node.nanoCpus / 1e9), overview.loads[node.id]?.cpu),
-          used(gibibytes(node.memoryBytes), overview.loads[node.id]?.memory),
+          formatUsage(String(node.nanoCpus / 1e9), overview.loads[node.id]?.cpu),
+          formatUsage(gibibytes(node.memoryBytes), overview.loads[node.id]?.memory),
           node.engineVersion,
         ],
       })),
   );
 }
 
-function used(all: string, share: number | undefined): string {
-  return share === undefined ? all : `${percent(share)} of ${all}`;
+function formatUsage(capacity: string, fraction: number | undefined): string {
+  return fraction === undefined ? capacity : `${percent(fraction)} of ${capacity}`;
 }
 
-/** Links to the services that `uses` is true of. */
-function users(overview: Overview, uses: (service: ServiceRow) => boolean): ComponentChild {
+/** Renders links to the services that match `uses`. */
+function serviceLinks(overview: Overview, uses: (service: ServiceRow) => boolean): ComponentChild {
   return Object.values(overview.services)
     .filter(uses)
     .sort(byName)
-    .map((one) => h("a", { class: "chip", href: `#/services/${one.id}` }, one.name));
+    .map((service) => h("a", { class: "chip", href: `#/services/${service.id}` }, service.name));
 }
 
 export function networksView(overview: Overview): ComponentChild {
   if (Object.keys(overview.networks).length === 0)
-    return h("p", { class: "empty" }, "No network reaches over several nodes yet.");
+    return h("p", { class: "empty" }, "There are no swarm networks yet.");
   return table(
     ["Name", "Subnet", "Kind", "Services"],
     Object.values(overview.networks)
@@ -125,7 +125,7 @@ export function networksView(overview: Overview): ComponentChild {
           name,
           subnet,
           isIngress ? "published ports" : isInternal ? "internal" : "overlay",
-          users(
+          serviceLinks(
             overview,
             ({ networkIds, ports }) => networkIds.includes(id) || (isIngress && ports.length > 0),
           ),
@@ -134,14 +134,14 @@ export function networksView(overview: Overview): ComponentChild {
   );
 }
 
-/** Volumes, secrets and configs: names alone, with the services that use them. */
+/** Lists the names of volumes, secrets and configs, with the services that use them. */
 export function storageView(state: ClusterState, overview: Overview): ComponentChild {
   const services = Object.values(overview.services);
-  const volumes = [...new Set(services.flatMap((one) => one.volumes))].sort();
-  const nodesOf = (volume: string) => {
+  const volumes = [...new Set(services.flatMap((service) => service.volumes))].sort();
+  const nodesWithVolume = (volume: string) => {
     const tasks = services
-      .filter((one) => one.volumes.includes(volume))
-      .flatMap((one) => state.byService.get(one.id) ?? []);
+      .filter((service) => service.volumes.includes(volume))
+      .flatMap((service) => state.byService.get(service.id) ?? []);
     const names = tasks.map(({ nodeId }) => overview.nodes[nodeId ?? ""]?.name ?? "");
     return [...new Set(names)].filter((name) => name !== "").sort();
   };
@@ -150,27 +150,35 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
       .sort(byName)
       .map(({ id, name, updatedAt }) => ({
         key: id,
-        cells: [name, users(overview, (one) => one[kind].includes(name)), `${ago(updatedAt)} ago`],
+        cells: [
+          name,
+          serviceLinks(overview, (service) => service[kind].includes(name)),
+          `${ago(updatedAt)} ago`,
+        ],
       }));
-  const part = (title: string, heads: readonly string[], rows: Parameters<typeof table>[1]) => [
+  const section = (
+    title: string,
+    headers: readonly string[],
+    rows: Parameters<typeof table>[1],
+  ) => [
     h("h2", null, title),
-    rows.length === 0 ? h("p", { class: "empty" }, "None.") : table(heads, rows),
+    rows.length === 0 ? h("p", { class: "empty" }, "None.") : table(headers, rows),
   ];
   return h("div", { class: "parts" }, [
-    part(
-      "Volumes of services",
-      ["Name", "Used by", "On"],
+    section(
+      "Service volumes",
+      ["Name", "Used by", "Nodes"],
       volumes.map((name) => ({
         key: name,
         cells: [
           name,
-          users(overview, (one) => one.volumes.includes(name)),
-          nodesOf(name).join(", "),
+          serviceLinks(overview, (service) => service.volumes.includes(name)),
+          nodesWithVolume(name).join(", "),
         ],
       })),
     ),
-    part("Secrets", ["Name", "Read by", "Changed"], files("secrets")),
-    part("Configs", ["Name", "Read by", "Changed"], files("configs")),
+    section("Secrets", ["Name", "Used by", "Last updated"], files("secrets")),
+    section("Configs", ["Name", "Used by", "Last updated"], files("configs")),
   ]);
 }
 
@@ -183,47 +191,48 @@ interface EventJson {
 const eventsMax = 500;
 const hourSeconds = 3600;
 
-/** The last hour's events, and new ones as they come. */
+/** Shows the events of the last hour and follows new ones. */
 export class Events extends Component<object, { events: readonly EventJson[]; error: string }> {
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   override state: { events: readonly EventJson[]; error: string } = { events: [], error: "" };
 
   override componentDidMount(): void {
     this.#read().catch((error: unknown) => {
-      if (!this.#ended.signal.aborted) this.setState({ error: String(error) });
+      if (!this.#abortController.signal.aborted) this.setState({ error: String(error) });
     });
   }
   override componentWillUnmount(): void {
-    this.#ended.abort();
+    this.#abortController.abort();
   }
   async #read(): Promise<void> {
     const since = Math.floor(Date.now() / 1000) - hourSeconds;
-    const response = await request(`/api/events?since=${since}`, { signal: this.#ended.signal });
+    const response = await request(`/api/events?since=${since}`, {
+      signal: this.#abortController.signal,
+    });
     const reader = response.body?.getReader();
     const decoder = new TextDecoder();
-    let held = "";
+    let buffered = "";
     while (reader !== undefined) {
       const { done, value } = await reader.read();
       if (done) return;
-      const lines = (held + decoder.decode(value, { stream: true })).split("\n");
-      held = lines.pop() ?? "";
-      const found = lines
+      const lines = (buffered + decoder.decode(value, { stream: true })).split("\n");
+      buffered = lines.pop() ?? "";
+      const received = lines
         .filter((line) => line !== "")
         .map((line) => JSON.parse(line) as EventJson);
       this.setState(({ events }) => ({
-        events: [...found.reverse(), ...events].slice(0, eventsMax),
+        events: [...received.reverse(), ...events].slice(0, eventsMax),
       }));
     }
   }
   override render(): ComponentChild {
     const { events, error } = this.state;
     if (error !== "") return h("p", { class: "error" }, error);
-    if (events.length === 0)
-      return h("p", { class: "empty" }, "Nothing happened in the last hour.");
+    if (events.length === 0) return h("p", { class: "empty" }, "No events in the last hour.");
     return h("div", null, [
       h("p", null, plural(events.length, "event")),
       table(
-        ["When", "What", "Which", "Details"],
+        ["Time", "Event", "Object", "Details"],
         events.map((event) => ({
           key: `${event.timeNano} ${event.Actor.ID} ${event.Action}`,
           cells: [
@@ -235,7 +244,7 @@ export class Events extends Component<object, { events: readonly EventJson[]; er
                 ([key, value]) => key !== "name" && value !== "" && !/^com\.docker\./.test(key),
               )
               .slice(0, 4)
-              // Ids are as long as a line, and their beginnings name them as well.
+              // Shorten 64-digit IDs, which would otherwise fill the line.
               .map(
                 ([key, value]) => `${key}=${/^[0-9a-f]{64}$/.test(value) ? shortId(value) : value}`,
               )

@@ -1,10 +1,14 @@
-/** The page: signs in, follows the cluster, and shows the view that the address names. */
+/**
+ * The page's entry point. It signs in, subscribes to cluster updates, and renders the view that the
+ * URL selects.
+ */
 /// <reference lib="dom" />
 /// <reference lib="dom.iterable" />
 /// <reference lib="dom.asynciterable" />
 import { Component, type ComponentChild, h, render } from "preact";
 import { ClusterView } from "./cluster-view.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
+import { plural, running } from "./format.ts";
 import { Events, networksView, nodesView, servicesView, storageView } from "./lists.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
@@ -12,8 +16,7 @@ import { ServiceView } from "./service-view.ts";
 import { onSessionChange, signIn, signOut } from "./session.ts";
 import { StackForm } from "./stack-form.ts";
 import { ClusterState } from "./state.ts";
-import { type Connection, follow } from "./stream.ts";
-import { plural, running } from "./words.ts";
+import { type Connection, subscribe } from "./stream.ts";
 
 const tabs = [
   ["#/", "Cluster"],
@@ -27,17 +30,17 @@ const tabs = [
 interface State {
   path: string;
   connection: Connection;
-  trouble: string;
+  errorText: string;
   proposal: Proposal | null;
-  /** Counts changes of the cluster: each draws the page again. */
+  /** A counter that is incremented on every cluster change to trigger a render. */
   version: number;
 }
 
 class Page extends Component<object, State> {
   override state: State = {
-    path: pathOf(),
+    path: currentPath(),
     connection: "connecting",
-    trouble: "",
+    errorText: "",
     proposal: null,
     version: 0,
   };
@@ -45,23 +48,26 @@ class Page extends Component<object, State> {
 
   override componentDidMount(): void {
     addEventListener("hashchange", () => {
-      // A sign-in link that is opened where the page is already.
+      // Reload if a sign-in link was opened in this tab.
       if (!/^#?(\/|$)/.test(location.hash)) location.reload();
-      else this.setState({ path: pathOf() });
+      else this.setState({ path: currentPath() });
     });
     onSessionChange(() => location.reload());
-    void follow(
+    void subscribe(
       (message) => {
         this.#cluster.apply(message);
         const trouble = message.kind === "trouble" ? message.message : "";
-        this.setState(({ version }) => ({ version: version + 1, trouble }));
+        this.setState(({ version }) => ({ version: version + 1, errorText: trouble }));
       },
       (connection) => this.setState({ connection }),
     );
   }
 
-  override render(_: object, { connection, trouble, proposal, path }: State): ComponentChild {
-    if (connection === "signed-out") return signedOut();
+  override render(
+    _: object,
+    { connection, errorText: trouble, proposal, path }: State,
+  ): ComponentChild {
+    if (connection === "signed-out") return signedOutView();
     const { overview } = this.#cluster;
     return [
       h("header", null, [
@@ -70,7 +76,7 @@ class Page extends Component<object, State> {
           "nav",
           { "aria-label": "Views" },
           tabs.map(([href, text]) =>
-            h("a", { href, "aria-current": isOpen(href, path) ? "page" : undefined }, text),
+            h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, text),
           ),
         ),
         h("p", { class: "summary" }, this.#summary()),
@@ -80,7 +86,7 @@ class Page extends Component<object, State> {
         h(
           "p",
           { class: "banner", role: "alert" },
-          "This manager does not answer. The page goes on with another one as soon as it finds one.",
+          "This manager is not responding. The dashboard will switch to another manager as soon as one is reachable.",
         ),
       trouble !== "" && h("p", { class: "banner", role: "alert" }, trouble),
       h(
@@ -88,7 +94,7 @@ class Page extends Component<object, State> {
         null,
         overview === null
           ? trouble === ""
-            ? h("p", { class: "empty" }, "Reading the cluster…")
+            ? h("p", { class: "empty" }, "Loading cluster state…")
             : null
           : this.#view(),
       ),
@@ -99,7 +105,7 @@ class Page extends Component<object, State> {
   #signOut(): void {
     signOut().then(
       () => location.reload(),
-      (error: Error) => this.setState({ trouble: `Signing out failed: ${error.message}` }),
+      (error: Error) => this.setState({ errorText: `Signing out failed: ${error.message}` }),
     );
   }
 
@@ -108,12 +114,12 @@ class Page extends Component<object, State> {
     if (overview === null) return "";
     const nodes = Object.values(overview.nodes);
     const ready = nodes.filter(({ state }) => state === "ready").length;
-    let [tasks, run] = [0, 0];
+    let [tasks, runningTasks] = [0, 0];
     for (const list of this.#cluster.byService.values()) {
       tasks += list.length;
-      run += running(list);
+      runningTasks += running(list);
     }
-    return `${ready}/${plural(nodes.length, "node")} · ${run}/${plural(tasks, "task")}`;
+    return `${ready}/${plural(nodes.length, "node")} · ${runningTasks}/${plural(tasks, "task")}`;
   }
 
   #view(): ComponentChild {
@@ -127,7 +133,7 @@ class Page extends Component<object, State> {
     if (view === "services" && id !== "") {
       const service = overview.services[id];
       if (service === undefined)
-        return h("p", { class: "empty" }, "This service does not exist any more.");
+        return h("p", { class: "empty" }, "This service no longer exists.");
       return h(ServiceView, {
         key: id,
         service,
@@ -154,25 +160,28 @@ class Page extends Component<object, State> {
   }
 }
 
-function signedOut(): ComponentChild {
+function signedOutView(): ComponentChild {
   return h("main", { class: "signed-out" }, [
     h("h1", null, "Not signed in"),
     h("p", null, [
       "Run ",
       h("code", null, "shoal dashboard"),
-      " on a manager and open the link that it prints. A link works once, within ten minutes.",
+      " on a manager and open the link that it prints. Each link can be used once and expires after ten minutes.",
     ]),
   ]);
 }
 
-function pathOf(): string {
+function currentPath(): string {
   return location.hash.startsWith("#/") ? location.hash.slice(1) : "/";
 }
-function isOpen(href: string, path: string): boolean {
+function isActiveTab(href: string, path: string): boolean {
   return href === "#/" ? path === "/" : path.startsWith(href.slice(1));
 }
 
-/** A sign-in link is `#TOKEN`, with the view to open behind it: `#TOKEN/services`. */
+/**
+ * A sign-in link has the form `#TOKEN`, optionally followed by the view to open, as in
+ * `#TOKEN/services`.
+ */
 const [token = "", ...rest] = location.hash.replace(/^#/, "").split("/");
 if (token !== "") {
   await signIn(token);

@@ -1,13 +1,13 @@
-/** The form of a new service, with the docker command that does the same. */
+/** The form for creating a service. Its preview shows the equivalent Docker command. */
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { Proposal } from "./dialog.ts";
-import { ask } from "./engine.ts";
+import { apiRequest } from "./engine.ts";
 import type { Overview } from "./overview.ts";
 
-interface Wanted {
+interface ServiceInput {
   readonly name: string;
   readonly image: string;
-  /** Null: one on each node. */
+  /** The number of replicas, or null for a global service. */
   readonly replicas: number | null;
   readonly ports: readonly string[];
   readonly env: readonly string[];
@@ -15,28 +15,31 @@ interface Wanted {
   readonly constraints: readonly string[];
 }
 
-/** `docker service create` with this, as a shell takes it. */
-export function commandOf(wanted: Wanted): string {
+/** Returns the equivalent `docker service create` command, quoted for a shell. */
+export function dockerCommand(settings: ServiceInput): string {
   const flags = [
-    ...(wanted.name === "" ? [] : ["--name", wanted.name]),
-    ...(wanted.replicas === null ? ["--mode", "global"] : ["--replicas", String(wanted.replicas)]),
-    ...wanted.ports.flatMap((port) => ["--publish", port]),
-    ...wanted.env.flatMap((one) => ["--env", one]),
-    ...wanted.networks.flatMap((one) => ["--network", one]),
-    ...wanted.constraints.flatMap((one) => ["--constraint", one]),
+    ...(settings.name === "" ? [] : ["--name", settings.name]),
+    ...(settings.replicas === null
+      ? ["--mode", "global"]
+      : ["--replicas", String(settings.replicas)]),
+    ...settings.ports.flatMap((port) => ["--publish", port]),
+    ...settings.env.flatMap((value) => ["--env", value]),
+    ...settings.networks.flatMap((value) => ["--network", value]),
+    ...settings.constraints.flatMap((value) => ["--constraint", value]),
   ];
-  return ["docker", "service", "create", ...flags, wanted.image].map(quoted).join(" ");
+  return ["docker", "service", "create", ...flags, settings.image].map(shellQuote).join(" ");
 }
 
-function quoted(word: string): string {
+function shellQuote(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
-/** Reads `8080:80` or `8080:80/udp`. Throws an Error that names the text. */
-export function portOf(text: string): object {
+/** Parses `8080:80` or `8080:80/udp`. Throws an Error if the text is malformed. */
+export function parsePort(text: string): object {
   const [, published, target, protocol = "tcp"] =
     /^(?:(\d{1,5}):)?(\d{1,5})(?:\/(tcp|udp|sctp))?$/.exec(text) ?? [];
-  if (target === undefined) throw new Error(`port "${text}": write it as 8080:80 or 8080:80/udp`);
+  if (target === undefined)
+    throw new Error(`invalid port "${text}": expected a format such as 8080:80 or 8080:80/udp`);
   return {
     Protocol: protocol,
     TargetPort: Number(target),
@@ -45,22 +48,27 @@ export function portOf(text: string): object {
   };
 }
 
-export function created(wanted: Wanted): Proposal {
+export function proposeCreate(settings: ServiceInput): Proposal {
   return {
-    title: `Create ${wanted.name || "a service"}`,
-    preview: [h("p", null, "This is what happens:"), h("pre", null, commandOf(wanted))],
+    title: `Create ${settings.name || "a service"}`,
+    preview: [
+      h("p", null, "This is equivalent to running:"),
+      h("pre", null, dockerCommand(settings)),
+    ],
     action: "Create",
     run: async () => {
-      const { ID } = await ask<{ ID: string }>("POST", "/services/create", {
-        Name: wanted.name,
+      const { ID } = await apiRequest<{ ID: string }>("POST", "/services/create", {
+        Name: settings.name,
         TaskTemplate: {
-          ContainerSpec: { Image: wanted.image, Env: wanted.env },
-          Placement: { Constraints: wanted.constraints },
-          Networks: wanted.networks.map((Target) => ({ Target })),
+          ContainerSpec: { Image: settings.image, Env: settings.env },
+          Placement: { Constraints: settings.constraints },
+          Networks: settings.networks.map((Target) => ({ Target })),
         },
         Mode:
-          wanted.replicas === null ? { Global: {} } : { Replicated: { Replicas: wanted.replicas } },
-        EndpointSpec: { Ports: wanted.ports.map(portOf) },
+          settings.replicas === null
+            ? { Global: {} }
+            : { Replicated: { Replicas: settings.replicas } },
+        EndpointSpec: { Ports: settings.ports.map(parsePort) },
       });
       location.hash = `#/services/${ID}`;
     },
@@ -89,8 +97,8 @@ export class NewService extends Component<Props, { error: string }> {
       const ports = text("ports")
         .split(/[\s,]+/)
         .filter((port) => port !== "");
-      for (const port of ports) portOf(port);
-      const wanted: Wanted = {
+      for (const port of ports) parsePort(port);
+      const settings: ServiceInput = {
         name: text("name"),
         image: text("image"),
         replicas: text("mode") === "global" ? null : Number(text("replicas")),
@@ -100,7 +108,7 @@ export class NewService extends Component<Props, { error: string }> {
         constraints: lines("constraints"),
       };
       this.setState({ error: "" });
-      this.props.propose(created(wanted));
+      this.props.propose(proposeCreate(settings));
     } catch (error) {
       this.setState({ error: error instanceof Error ? error.message : String(error) });
     }
@@ -119,22 +127,22 @@ export class NewService extends Component<Props, { error: string }> {
           "Image",
           h("input", { name: "image", required: true, placeholder: "nginx:1.27", autofocus: true }),
         ),
-        field("Name", h("input", { name: "name", placeholder: "made up if left out" })),
+        field("Name", h("input", { name: "name", placeholder: "generated if empty" })),
         field(
-          "Runs",
+          "Mode",
           h("select", { name: "mode" }, [
-            h("option", { value: "replicated" }, "a number of tasks"),
-            h("option", { value: "global" }, "one task on each node"),
+            h("option", { value: "replicated" }, "Replicated (a fixed number of tasks)"),
+            h("option", { value: "global" }, "Global (one task on each node)"),
           ]),
         ),
         field("Tasks", h("input", { name: "replicas", type: "number", min: 0, defaultValue: 1 })),
         field("Published ports", h("input", { name: "ports", placeholder: "8080:80, 53:53/udp" })),
         field(
-          "Environment, one a line",
+          "Environment variables (one per line)",
           h("textarea", { name: "env", rows: 3, placeholder: "KEY=VALUE" }),
         ),
         field(
-          "Constraints, one a line",
+          "Constraints (one per line)",
           h("textarea", { name: "constraints", rows: 2, placeholder: "node.role==worker" }),
         ),
         networks.length > 0 &&
@@ -148,7 +156,7 @@ export class NewService extends Component<Props, { error: string }> {
             ),
           ]),
         error !== "" && h("p", { class: "error", role: "alert" }, error),
-        h("button", { class: "main" }, "Show what it does"),
+        h("button", { class: "main" }, "Preview"),
       ],
     );
   }

@@ -1,10 +1,10 @@
-/** A node's page: what it is, what runs there, and whether it takes tasks. */
+/** The node page, which shows a node's details, tasks and availability controls. */
 import { type ComponentChild, h } from "preact";
 import type { Proposal } from "./dialog.ts";
+import { ago, gibibytes, percent } from "./format.ts";
 import { table } from "./lists.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
-import { availabilityOf } from "./proposals.ts";
-import { ago, gibibytes, percent } from "./words.ts";
+import { proposeAvailability } from "./proposals.ts";
 
 interface Props {
   readonly node: NodeRow;
@@ -12,7 +12,7 @@ interface Props {
   readonly overview: Overview;
   readonly propose: (proposal: Proposal) => void;
 }
-const verbs = { active: "Activate", pause: "Pause", drain: "Drain" };
+const availabilityLabels = { active: "Activate", pause: "Pause", drain: "Drain" };
 
 export function NodeView({ node, tasks, overview, propose }: Props): ComponentChild {
   const load = overview.loads[node.id];
@@ -41,23 +41,23 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
     h(
       "p",
       { class: "controls" },
-      Object.entries(verbs)
+      Object.entries(availabilityLabels)
         .filter(([availability]) => availability !== node.availability)
-        .map(([availability, verb]) =>
+        .map(([availability, label]) =>
           h(
             "button",
             {
               class: availability === "drain" ? "bad" : "",
-              onClick: () => propose(availabilityOf(node, availability, tasks, overview)),
+              onClick: () => propose(proposeAvailability(node, availability, tasks, overview)),
             },
-            verb,
+            label,
           ),
         ),
     ),
     tasks.length === 0
-      ? h("p", { class: "empty" }, "No task is here.")
+      ? h("p", { class: "empty" }, "There are no tasks on this node.")
       : table(
-          ["Service", "Task", "State", "Note", "For"],
+          ["Service", "Task", "State", "Note", "Duration"],
           tasks.map((task) => ({
             key: task.id,
             cells: [

@@ -1,11 +1,11 @@
-/** The overview of a cluster, as browsers get it: short rows of each kind. */
+/** The cluster overview that is sent to browsers, with a compact row for each object. */
 
 export interface NodeRow {
   readonly id: string;
   readonly name: string;
   readonly role: "manager" | "worker";
   readonly isLeader: boolean;
-  /** Of managers: whether the leader hears it. */
+  /** Whether the leader can reach this manager. It is always true for workers. */
   readonly isReachable: boolean;
   readonly availability: string;
   readonly state: string;
@@ -17,7 +17,7 @@ export interface NodeRow {
   readonly memoryBytes: number;
   readonly labels: Readonly<Record<string, string>>;
 }
-/** How busy a node is, each from 0 to 1. */
+/** A node's CPU and memory utilization, each from 0 to 1. */
 export interface LoadRow {
   readonly id: string;
   readonly cpu: number;
@@ -26,38 +26,38 @@ export interface LoadRow {
 export interface ServiceRow {
   readonly id: string;
   readonly name: string;
-  /** Of the stack that it belongs to; empty: none. */
+  /** The name of the service's stack, or an empty string if it has none. */
   readonly stack: string;
   readonly mode: string;
-  /** Tasks that are to run; null: one on each node that fits. */
+  /** The desired number of tasks, or null for a global service. */
   readonly replicas: number | null;
   readonly image: string;
   readonly ports: readonly string[];
   readonly networkIds: readonly string[];
   readonly secrets: readonly string[];
   readonly configs: readonly string[];
-  /** Named ones, as its tasks mount them. */
+  /** The named volumes that the service's tasks mount. */
   readonly volumes: readonly string[];
   readonly update: { readonly state: string; readonly message: string } | null;
   readonly updatedAt: number;
-  /** Version of its spec; tasks made from an older one are still to be replaced. */
+  /** The version of the service's spec. Tasks with an older version have not been replaced yet. */
   readonly specVersion: number;
-  /** It has a previous spec. */
+  /** Whether the service has a previous spec. */
   readonly canRollBack: boolean;
 }
 export interface TaskRow {
   readonly id: string;
   readonly serviceId: string;
-  /** Its slot, or the node of a global service's task. */
+  /** The task's slot number, or its node ID for a global service. */
   readonly place: string;
   readonly nodeId: string | null;
   readonly state: string;
   readonly desired: string;
-  /** Why it waits or failed; empty when all is well. */
+  /** Why the task is pending or has failed, or an empty string. */
   readonly error: string;
   readonly since: number;
   readonly specVersion: number;
-  /** Reserved on its node. */
+  /** The CPU that the task reserves on its node. */
   readonly nanoCpus: number;
   readonly memoryBytes: number;
 }
@@ -74,7 +74,7 @@ export interface FileRow {
   readonly updatedAt: number;
 }
 export type Rows<Row> = Readonly<Record<string, Row>>;
-/** Each kind by id. */
+/** The rows of each kind, keyed by ID. */
 export interface Overview {
   readonly nodes: Rows<NodeRow>;
   readonly loads: Rows<LoadRow>;
@@ -84,7 +84,7 @@ export interface Overview {
   readonly secrets: Rows<FileRow>;
   readonly configs: Rows<FileRow>;
 }
-/** Rows that are new or other than before; null: the row is gone. */
+/** The rows that were added or changed. Null marks a removed row. */
 export type OverviewChange = {
   readonly [Kind in keyof Overview]?: Readonly<Record<string, Overview[Kind][string] | null>>;
 };
@@ -99,10 +99,11 @@ export const kinds: readonly (keyof Overview)[] = [
 ];
 
 /**
- * The overview once `change` has happened. Kinds that it does not touch stay the same objects, and are not drawn again.
- * Tasks are changed in place, for there are thousands: who wants to know of changes looks at the lists of ClusterState.
+ * Applies a change to an overview. Unchanged kinds keep their object identity, so they are not
+ * re-rendered. Tasks are updated in place because there can be thousands; use the lists in
+ * ClusterState to detect task changes.
  */
-export function changed(overview: Overview, change: OverviewChange): Overview {
+export function applyChange(overview: Overview, change: OverviewChange): Overview {
   const next: Record<string, Record<string, unknown>> = { ...overview };
   for (const kind of kinds) {
     const changes = change[kind];

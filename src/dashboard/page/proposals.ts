@@ -1,24 +1,28 @@
-/** The changes that the page can make, each with what it will do. */
+/** The changes that the dashboard can make, each with a preview of its effect. */
 
 import { type ComponentChild, h } from "preact";
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import type { Proposal } from "./dialog.ts";
 import { differences } from "./differences.ts";
-import { ask, getService, type NodeJson, updateService } from "./engine.ts";
+import { apiRequest, getService, type NodeJson, updateService } from "./engine.ts";
+import { byServiceText, plural } from "./format.ts";
 import type { NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
-import { byServiceText, plural } from "./words.ts";
 
-export function scaled(service: ServiceRow, tasks: readonly TaskRow[], replicas: number): Proposal {
-  const now = service.replicas ?? 0;
-  const more = replicas - now;
+export function proposeScale(
+  service: ServiceRow,
+  tasks: readonly TaskRow[],
+  replicas: number,
+): Proposal {
+  const currentReplicas = service.replicas ?? 0;
+  const delta = replicas - currentReplicas;
   const preview =
-    more === 0
+    delta === 0
       ? "Nothing changes."
-      : more > 0
-        ? `${plural(more, "task")} more of ${service.name}: each goes to the node that has fewest of them and room for it.`
-        : `${plural(-more, "task")} of ${plural(tasks.length, "task")} stop. Those in the highest slots and on the fullest nodes go first; their open connections may end.`;
+      : delta > 0
+        ? `Adds ${plural(delta, "task")} to ${service.name}. Each new task is placed on the node that runs the fewest tasks of this service and has enough resources.`
+        : `Stops ${plural(-delta, "task")} out of ${plural(tasks.length, "task")}. Tasks in the highest slots and on the fullest nodes are stopped first. Their open connections may be closed.`;
   return {
-    title: `Scale ${service.name} from ${now} to ${replicas}`,
+    title: `Scale ${service.name} from ${currentReplicas} to ${replicas}`,
     preview,
     action: "Scale",
     run: async () => {
@@ -31,7 +35,7 @@ export function scaled(service: ServiceRow, tasks: readonly TaskRow[], replicas:
   };
 }
 
-export function changedImage(service: ServiceJson, image: string): Proposal {
+export function proposeImageUpdate(service: ServiceJson, image: string): Proposal {
   const { ContainerSpec } = service.Spec.TaskTemplate;
   const spec: ServiceSpecJson = {
     ...service.Spec,
@@ -42,13 +46,13 @@ export function changedImage(service: ServiceJson, image: string): Proposal {
   };
   return {
     title: `Update ${service.Spec.Name}`,
-    preview: updateText(service.Spec, spec),
+    preview: updatePreview(service.Spec, spec),
     action: "Update",
     run: () => updateService(service, spec),
   };
 }
 
-export function restarted(service: ServiceJson): Proposal {
+export function proposeRestart(service: ServiceJson): Proposal {
   const { TaskTemplate } = service.Spec;
   const spec = {
     ...service.Spec,
@@ -56,19 +60,19 @@ export function restarted(service: ServiceJson): Proposal {
   };
   return {
     title: `Restart ${service.Spec.Name}`,
-    preview: updateText(service.Spec, spec),
+    preview: updatePreview(service.Spec, spec),
     action: "Restart",
     run: () => updateService(service, spec),
   };
 }
 
-export function rolledBack(service: ServiceJson): Proposal {
+export function proposeRollback(service: ServiceJson): Proposal {
   return {
-    title: `Roll ${service.Spec.Name} back`,
-    preview: updateText(service.Spec, service.PreviousSpec),
+    title: `Roll back ${service.Spec.Name}`,
+    preview: updatePreview(service.Spec, service.PreviousSpec),
     action: "Roll back",
     run: async () => {
-      await ask(
+      await apiRequest(
         "POST",
         `/services/${service.ID}/update?version=${service.Version.Index}&rollback=previous`,
         service.Spec,
@@ -77,55 +81,57 @@ export function rolledBack(service: ServiceJson): Proposal {
   };
 }
 
-export function removed(service: ServiceRow, tasks: readonly TaskRow[]): Proposal {
+export function proposeRemoval(service: ServiceRow, tasks: readonly TaskRow[]): Proposal {
   return {
     title: `Remove ${service.name}`,
-    preview: `${plural(tasks.length, "task")} stop, and the service with its history is gone. Its volumes stay on their nodes.`,
+    preview: `Stops ${plural(tasks.length, "task")} and deletes the service and its task history. Its volumes remain on their nodes.`,
     action: "Remove",
     isDangerous: true,
     run: async () => {
-      await ask("DELETE", `/services/${service.id}`);
+      await apiRequest("DELETE", `/services/${service.id}`);
       location.hash = "#/services";
     },
   };
 }
 
-export function availabilityOf(
+export function proposeAvailability(
   node: NodeRow,
   availability: string,
   tasks: readonly TaskRow[],
   overview: Overview,
 ): Proposal {
-  const global = tasks.filter(({ serviceId }) => overview.services[serviceId]?.replicas === null);
-  const moving = tasks.filter((task) => !global.includes(task));
-  const texts: Readonly<Record<string, string>> = {
-    drain: `${plural(tasks.length, "task")} stop here${tasks.length === 0 ? "." : `: ${byServiceText(overview.services, tasks)}. ${plural(moving.length, "task")} start on other nodes that have room; those of global services do not.`}`,
-    pause: "Tasks that are here go on, and no new ones come.",
-    active: "New tasks may come here. Those that run elsewhere stay where they are.",
+  const globalTasks = tasks.filter(
+    ({ serviceId }) => overview.services[serviceId]?.replicas === null,
+  );
+  const moving = tasks.filter((task) => !globalTasks.includes(task));
+  const previews: Readonly<Record<string, string>> = {
+    drain: `Stops ${plural(tasks.length, "task")} on this node${tasks.length === 0 ? "." : `: ${byServiceText(overview.services, tasks)}. ${plural(moving.length, "task")} will be rescheduled on other nodes that have enough resources. Tasks of global services are not rescheduled.`}`,
+    pause: "Existing tasks keep running, but no new tasks are scheduled on this node.",
+    active: "New tasks can be scheduled on this node. Tasks on other nodes are not moved.",
   };
   return {
     title: `Set ${node.name} to ${availability}`,
-    preview: texts[availability] ?? "",
+    preview: previews[availability] ?? "",
     action: availability === "drain" ? "Drain" : "Change",
     isDangerous: availability === "drain",
     run: async () => {
-      const current = await ask<NodeJson>("GET", `/nodes/${node.id}`);
+      const current = await apiRequest<NodeJson>("GET", `/nodes/${node.id}`);
       const spec = { ...current.Spec, Availability: availability };
-      await ask("POST", `/nodes/${node.id}/update?version=${current.Version.Index}`, spec);
+      await apiRequest("POST", `/nodes/${node.id}/update?version=${current.Version.Index}`, spec);
     },
   };
 }
 
-/** The differences of the new spec, and how the tasks get there. */
-function updateText(before: ServiceSpecJson, after: unknown): ComponentChild {
-  const found = differences(before, after);
+/** Renders the differences between two specs and describes how the tasks will be replaced. */
+function updatePreview(before: ServiceSpecJson, after: unknown): ComponentChild {
+  const changes = differences(before, after);
   const update = (before["UpdateConfig"] ?? {}) as {
     Parallelism?: number;
     Order?: string;
     FailureAction?: string;
   };
   const {
-    Parallelism: atOnce = 1,
+    Parallelism: parallelism = 1,
     Order: order = "stop-first",
     FailureAction: action = "pause",
   } = update;
@@ -133,17 +139,17 @@ function updateText(before: ServiceSpecJson, after: unknown): ComponentChild {
     h(
       "dl",
       { class: "differences" },
-      found.map(({ path, before: old, after: now }) => [
+      changes.map(({ path, before: old, after: updated }) => [
         h("dt", null, path.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "")),
-        h("dd", null, [h("del", null, old), " ", h("ins", null, now)]),
+        h("dd", null, [h("del", null, old), " ", h("ins", null, updated)]),
       ]),
     ),
     h(
       "p",
       null,
-      found.some(({ path }) => path.startsWith("TaskTemplate"))
-        ? `Its tasks are replaced ${atOnce === 0 ? "all at once" : `${atOnce} at a time`}, ${order === "start-first" ? "each new one starting before the old one stops" : "each old one stopping before the new one starts"}. If new tasks fail, the update does this: ${action}.`
-        : "Its tasks stay.",
+      changes.some(({ path }) => path.startsWith("TaskTemplate"))
+        ? `Tasks are replaced ${parallelism === 0 ? "all at once" : `${parallelism} at a time`}, ${order === "start-first" ? "and each new task starts before the old one stops" : "and each old task stops before the new one starts"}. Action if new tasks fail: ${action}.`
+        : "No tasks are replaced.",
     ),
   ];
 }

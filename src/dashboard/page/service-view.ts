@@ -1,20 +1,26 @@
-/** A service's page: its update, its tasks with the reason why each is where it is, its past and its logs. */
+/** The service page, which shows update progress, task placement, task history and logs. */
 
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { ServiceJson } from "../../specs/engine-types.ts";
 import type { Proposal } from "./dialog.ts";
 import {
-  ask,
+  apiRequest,
   type ExplanationJson,
   getService,
   type LogLine,
   logs,
   type TaskJson,
 } from "./engine.ts";
+import { ago, compareNames, plural, shortId, taskCounts, taskPhase } from "./format.ts";
 import { table } from "./lists.ts";
 import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
-import { changedImage, removed, restarted, rolledBack, scaled } from "./proposals.ts";
-import { ago, counts, inOrder, moodOf, plural, shortId } from "./words.ts";
+import {
+  proposeImageUpdate,
+  proposeRemoval,
+  proposeRestart,
+  proposeRollback,
+  proposeScale,
+} from "./proposals.ts";
 
 interface Props {
   readonly service: ServiceRow;
@@ -27,8 +33,8 @@ interface State {
   past: readonly TaskJson[];
   error: string;
 }
-const pastMax = 30;
-const over = new Set(["complete", "failed", "rejected", "shutdown", "orphaned"]);
+const historyMax = 30;
+const terminalStates = new Set(["complete", "failed", "rejected", "shutdown", "orphaned"]);
 
 export class ServiceView extends Component<Props, State> {
   override state: State = { explanations: [], past: [], error: "" };
@@ -38,25 +44,26 @@ export class ServiceView extends Component<Props, State> {
   override componentDidMount(): void {
     this.#load();
   }
-  override componentDidUpdate(before: Props): void {
-    if (before.tasks !== this.props.tasks || before.service !== this.props.service) this.#load();
+  override componentDidUpdate(previousProps: Props): void {
+    if (previousProps.tasks !== this.props.tasks || previousProps.service !== this.props.service)
+      this.#load();
   }
   #load(): void {
     const { id, name } = this.props.service;
     const filters = encodeURIComponent(JSON.stringify({ service: { [name]: true } }));
     Promise.all([
-      ask<{ Tasks: ExplanationJson[] }>("GET", `/shoal/v1/services/${id}/explain`),
-      ask<TaskJson[]>("GET", `/tasks?filters=${filters}`),
+      apiRequest<{ Tasks: ExplanationJson[] }>("GET", `/shoal/v1/services/${id}/explain`),
+      apiRequest<TaskJson[]>("GET", `/tasks?filters=${filters}`),
     ]).then(
       ([{ Tasks }, tasks]) => {
         const past = tasks
-          .filter(({ Status }) => over.has(Status.State))
+          .filter(({ Status }) => terminalStates.has(Status.State))
           .sort((a, b) => (a.Status.Timestamp < b.Status.Timestamp ? 1 : -1));
         this.setState({
-          explanations: Tasks.filter(({ State }) => !over.has(State)).sort((a, b) =>
-            inOrder(a.TaskName, b.TaskName),
+          explanations: Tasks.filter(({ State }) => !terminalStates.has(State)).sort((a, b) =>
+            compareNames(a.TaskName, b.TaskName),
           ),
-          past: past.slice(0, pastMax),
+          past: past.slice(0, historyMax),
           error: "",
         });
       },
@@ -64,10 +71,10 @@ export class ServiceView extends Component<Props, State> {
     );
   }
 
-  /** The service as it is now, for a change of it. */
-  #propose(make: (service: ServiceJson) => Proposal): void {
+  /** Fetches the current service and proposes a change to it. */
+  #propose(createProposal: (service: ServiceJson) => Proposal): void {
     getService(this.props.service.id).then(
-      (service) => this.props.propose(make(service)),
+      (service) => this.props.propose(createProposal(service)),
       (error: unknown) => this.setState({ error: String(error) }),
     );
   }
@@ -76,8 +83,8 @@ export class ServiceView extends Component<Props, State> {
     { service, tasks, overview, propose }: Props,
     { explanations, past, error }: State,
   ): ComponentChild {
-    const { running, wanted } = counts(service, tasks);
-    const share = wanted === 0 ? 1 : Math.min(1, running / wanted);
+    const { running, wanted } = taskCounts(service, tasks);
+    const fraction = wanted === 0 ? 1 : Math.min(1, running / wanted);
     return h("article", { class: "service" }, [
       h("h1", null, service.name),
       h("p", { class: "facts" }, [
@@ -95,10 +102,10 @@ export class ServiceView extends Component<Props, State> {
           "aria-valuemax": wanted,
           "aria-label": "Running tasks",
         },
-        h("i", { style: `width:${share * 100}%` }),
+        h("i", { style: `width:${fraction * 100}%` }),
       ),
       service.update !== null &&
-        h("p", { class: "update" }, updateText(service, service.update, tasks)),
+        h("p", { class: "update" }, updateStatus(service, service.update, tasks)),
       error !== "" && h("p", { class: "error", role: "alert" }, error),
       h("div", { class: "controls" }, [
         service.mode === "replicated" &&
@@ -108,7 +115,11 @@ export class ServiceView extends Component<Props, State> {
               onSubmit: (event: Event) => {
                 event.preventDefault();
                 propose(
-                  scaled(service, tasks, Number(this.#replicas.current?.value ?? service.replicas)),
+                  proposeScale(
+                    service,
+                    tasks,
+                    Number(this.#replicas.current?.value ?? service.replicas),
+                  ),
                 );
               },
             },
@@ -133,7 +144,7 @@ export class ServiceView extends Component<Props, State> {
             onSubmit: (event: Event) => {
               event.preventDefault();
               const image = this.#image.current?.value ?? "";
-              if (image !== "") this.#propose((now) => changedImage(now, image));
+              if (image !== "") this.#propose((current) => proposeImageUpdate(current, image));
             },
           },
           [
@@ -144,30 +155,34 @@ export class ServiceView extends Component<Props, State> {
             h("button", null, "Update"),
           ],
         ),
-        h("button", { onClick: () => this.#propose(restarted) }, "Restart"),
+        h("button", { onClick: () => this.#propose(proposeRestart) }, "Restart"),
         h(
           "button",
           {
             disabled: !service.canRollBack,
-            title: service.canRollBack ? undefined : "This service has no earlier version.",
-            onClick: () => this.#propose(rolledBack),
+            title: service.canRollBack ? undefined : "This service has no previous version.",
+            onClick: () => this.#propose(proposeRollback),
           },
           "Roll back",
         ),
-        h("button", { class: "bad", onClick: () => propose(removed(service, tasks)) }, "Remove"),
+        h(
+          "button",
+          { class: "bad", onClick: () => propose(proposeRemoval(service, tasks)) },
+          "Remove",
+        ),
       ]),
-      h("h2", null, "Why each task is where it is"),
+      h("h2", null, "Task placement"),
       explanations.length === 0
-        ? h("p", { class: "empty" }, "No task is to run.")
+        ? h("p", { class: "empty" }, "This service has no active tasks.")
         : table(
-            ["Task", "State", "Node", "Reason", "For"],
+            ["Task", "State", "Node", "Reason", "Duration"],
             explanations.map((task) => ({
               key: task.TaskID,
               cells: [
                 task.TaskName.replace(/\.[a-z0-9]{25}$/, ""),
                 task.State,
                 task.NodeName ?? "-",
-                [task.Reason, task.NodeName === null && refusals(task)],
+                [task.Reason, task.NodeName === null && rejectedNodes(task)],
                 ago(task.Since),
               ],
             })),
@@ -175,9 +190,9 @@ export class ServiceView extends Component<Props, State> {
       h("h2", null, "Logs"),
       h(Logs, { key: service.id, serviceId: service.id, overview }),
       past.length > 0 && [
-        h("h2", null, "Earlier tasks"),
+        h("h2", null, "Task history"),
         table(
-          ["Task", "State", "Node", "Why", "Ended"],
+          ["Task", "State", "Node", "Reason", "Ended"],
           past.map((task) => ({
             key: task.ID,
             cells: [
@@ -194,69 +209,72 @@ export class ServiceView extends Component<Props, State> {
   }
 }
 
-/** `updating: 2 of 5 tasks are replaced`; once it has ended, what the manager says of it. */
-function updateText(
+/**
+ * Renders the update status, such as `updating: 2 of 5 tasks replaced`. If no update is in
+ * progress, it shows the manager's message.
+ */
+function updateStatus(
   { specVersion }: ServiceRow,
   { state, message }: NonNullable<ServiceRow["update"]>,
   tasks: readonly TaskRow[],
 ): ComponentChild {
   const title = h("b", null, state.replaceAll("_", " "));
   if (!/^(updating|rollback_started)$/.test(state)) return [title, `: ${message}`];
-  const staying = tasks.filter((task) => moodOf(task) !== "stopping");
-  const replaced = staying.filter((task) => task.specVersion === specVersion);
-  return [title, `: ${replaced.length} of ${plural(staying.length, "task")} replaced`];
+  const activeTasks = tasks.filter((task) => taskPhase(task) !== "stopping");
+  const replaced = activeTasks.filter((task) => task.specVersion === specVersion);
+  return [title, `: ${replaced.length} of ${plural(activeTasks.length, "task")} replaced`];
 }
 
-/** For a task without a node: what each node lacks. */
-function refusals({ Nodes }: ExplanationJson): ComponentChild {
-  const refused = Nodes.filter(({ Fits }) => !Fits);
-  if (refused.length === 0) return null;
+/** Lists the nodes that cannot run a pending task, with the reason for each. */
+function rejectedNodes({ Nodes }: ExplanationJson): ComponentChild {
+  const rejected = Nodes.filter(({ Fits }) => !Fits);
+  if (rejected.length === 0) return null;
   return h("details", null, [
-    h("summary", null, `${refused.length} of ${Nodes.length} nodes cannot take it`),
+    h("summary", null, `${rejected.length} of ${Nodes.length} nodes cannot run this task`),
     h(
       "ul",
       null,
-      refused.slice(0, 50).map((node) => h("li", null, `${node.NodeName}: ${node.Reason}`)),
+      rejected.slice(0, 50).map((node) => h("li", null, `${node.NodeName}: ${node.Reason}`)),
     ),
   ]);
 }
 
 const linesMax = 1000;
-const showEveryMs = 250;
+const flushIntervalMs = 250;
 
 class Logs extends Component<
   { serviceId: string; overview: Overview },
   { lines: readonly LogLine[]; error: string }
 > {
   override state: { lines: readonly LogLine[]; error: string } = { lines: [], error: "" };
-  readonly #ended = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #box = createRef<HTMLPreElement>();
-  #waiting: LogLine[] = [];
+  #buffered: LogLine[] = [];
   #timer = 0;
 
   override componentDidMount(): void {
-    this.#timer = setInterval(() => this.#show(), showEveryMs) as unknown as number;
+    this.#timer = setInterval(() => this.#flush(), flushIntervalMs) as unknown as number;
     this.#read().catch((error: unknown) => {
-      if (!this.#ended.signal.aborted) this.setState({ error: String(error) });
+      if (!this.#abortController.signal.aborted) this.setState({ error: String(error) });
     });
   }
   override componentWillUnmount(): void {
-    this.#ended.abort();
+    this.#abortController.abort();
     clearInterval(this.#timer);
   }
   async #read(): Promise<void> {
-    for await (const line of logs(this.props.serviceId, this.#ended.signal))
-      this.#waiting.push(line);
+    for await (const line of logs(this.props.serviceId, this.#abortController.signal))
+      this.#buffered.push(line);
   }
-  /** Lines may come by thousands a second: they are drawn together. */
-  #show(): void {
-    if (this.#waiting.length === 0) return;
-    const lines = [...this.state.lines, ...this.#waiting.splice(0)].slice(-linesMax);
+  /** Renders buffered lines in one batch, because thousands can arrive per second. */
+  #flush(): void {
+    if (this.#buffered.length === 0) return;
+    const lines = [...this.state.lines, ...this.#buffered.splice(0)].slice(-linesMax);
     const box = this.#box.current;
     const isAtEnd = box === null || box.scrollHeight - box.scrollTop - box.clientHeight < 40;
     this.setState({ lines }, () => {
-      const now = this.#box.current;
-      if (isAtEnd && now !== null) now.scrollTop = now.scrollHeight;
+      const current = this.#box.current;
+      if (isAtEnd && current !== null) current.scrollTop = current.scrollHeight;
     });
   }
   override render(): ComponentChild {
@@ -267,7 +285,7 @@ class Logs extends Component<
       "pre",
       { class: "logs", tabIndex: 0, ref: this.#box, "aria-label": "Logs" },
       lines.length === 0
-        ? "Nothing was written yet."
+        ? "No log output yet."
         : lines.map((line) =>
             h("div", { class: line.isError ? "err" : "" }, [
               h(

@@ -1,16 +1,19 @@
-/** The page's session. Its token is kept in the storage of this origin, which other ports of the host cannot read. */
+/**
+ * Manages the page's session. The token is kept in localStorage, which pages on other ports of the
+ * same host cannot read.
+ */
 
 export const tokenHeader = "shoal-token";
 const storageKey = "shoal-token";
 
-/** Sends a request of the signed-in page. */
+/** Sends a request with the session token. */
 export function request(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
   headers.set(tokenHeader, localStorage.getItem(storageKey) ?? "");
   return fetch(path, { ...init, headers });
 }
 
-/** Exchanges the text of a link for a session. An empty text renews the current session. */
+/** Exchanges a sign-in link's token for a session. An empty string renews the current session. */
 export async function signIn(link: string): Promise<void> {
   const response = await request("/sign-in", { method: "POST", body: link }).catch(() => null);
   const token = response?.headers.get(tokenHeader);
@@ -26,9 +29,9 @@ export async function signOut(): Promise<void> {
   localStorage.removeItem(storageKey);
 }
 
-/** Reports that another tab signed in or out. */
-export function onSessionChange(observe: () => void): void {
+/** Calls `callback` when another tab signs in or out. */
+export function onSessionChange(callback: () => void): void {
   addEventListener("storage", ({ key }) => {
-    if (key === storageKey) observe();
+    if (key === storageKey) callback();
   });
 }

@@ -1,11 +1,11 @@
-/** The tasks of a node as a picture: one square each, drawn as a path for each service and state. */
+/** Draws a node's tasks as a grid of squares, with one SVG path per service and state. */
 import { Component, type ComponentChild, h } from "preact";
+import { serviceHue, taskPhase } from "./format.ts";
 import type { Overview, TaskRow } from "./overview.ts";
-import { hueOf, moodOf } from "./words.ts";
 
 const columns = 12;
-/** Of a square with the gap behind it. */
-const step = 17;
+/** The width of a square plus the gap after it. */
+const cellSize = 17;
 
 interface Props {
   readonly tasks: readonly TaskRow[];
@@ -13,15 +13,16 @@ interface Props {
 }
 
 /**
- * For eyes and pointers: a screen reader gets the tasks counted by service, and the keyboard the legend, which leads to
- * the same pages without thousands of stops.
+ * The grid is hidden from screen readers and the keyboard. Screen readers get task counts per
+ * service instead, and keyboard users reach the same pages through the legend, without thousands of
+ * tab stops.
  */
 export class Squares extends Component<Props> {
   override shouldComponentUpdate({ tasks, services }: Props): boolean {
     return tasks !== this.props.tasks || services !== this.props.services;
   }
 
-  #at({ currentTarget, clientX, clientY }: MouseEvent): TaskRow | undefined {
+  #taskAt({ currentTarget, clientX, clientY }: MouseEvent): TaskRow | undefined {
     const { left, top, width } = (currentTarget as Element).getBoundingClientRect();
     const size = width / columns;
     return this.props.tasks[
@@ -29,35 +30,45 @@ export class Squares extends Component<Props> {
     ];
   }
 
-  #name = (event: MouseEvent): void => {
-    const task = this.#at(event);
+  #updateTooltip = (event: MouseEvent): void => {
+    const task = this.#taskAt(event);
     (event.currentTarget as HTMLElement).title =
-      task === undefined ? "" : titleOf(task, this.props.services);
+      task === undefined ? "" : taskTooltip(task, this.props.services);
   };
 
-  #open = (event: MouseEvent): void => {
-    const task = this.#at(event);
+  #openService = (event: MouseEvent): void => {
+    const task = this.#taskAt(event);
     if (task !== undefined) location.hash = `#/services/${task.serviceId}`;
   };
 
   override render({ tasks }: Props): ComponentChild {
     const paths = new Map<string, { readonly task: TaskRow; d: string }>();
     tasks.forEach((task, index) => {
-      const mood = moodOf(task);
-      const key = `${mood} ${task.serviceId}`;
+      const phase = taskPhase(task);
+      const key = `${phase} ${task.serviceId}`;
       const path = paths.get(key) ?? { task, d: "" };
-      path.d += `M${(index % columns) * step + 1} ${Math.floor(index / columns) * step + 1}${mood === "starting" ? half : square}`;
+      path.d += `M${(index % columns) * cellSize + 1} ${Math.floor(index / columns) * cellSize + 1}${phase === "starting" ? halfSquare : square}`;
       paths.set(key, path);
     });
-    const viewBox = `0 0 ${columns * step} ${Math.ceil(tasks.length / columns) * step}`;
+    const viewBox = `0 0 ${columns * cellSize} ${Math.ceil(tasks.length / columns) * cellSize}`;
     return h(
       "div",
-      { class: "tasks", "aria-hidden": "true", onMouseMove: this.#name, onClick: this.#open },
+      {
+        class: "tasks",
+        "aria-hidden": "true",
+        onMouseMove: this.#updateTooltip,
+        onClick: this.#openService,
+      },
       h(
         "svg",
         { viewBox },
         [...paths].map(([key, { task, d }]) =>
-          h("path", { key, class: moodOf(task), style: `--hue:${hueOf(task.serviceId)}`, d }),
+          h("path", {
+            key,
+            class: taskPhase(task),
+            style: `--hue:${serviceHue(task.serviceId)}`,
+            d,
+          }),
         ),
       ),
     );
@@ -65,11 +76,14 @@ export class Squares extends Component<Props> {
 }
 
 const square = "h12v12h-12z";
-/** Its lower half is filled: the upper one is drawn there and back, and has no inside. */
-const half = "m0 6h12v6h-12zv-6h12v6";
+/**
+ * A square with only its lower half filled. The upper half is traced in both directions, so it
+ * encloses no area.
+ */
+const halfSquare = "m0 6h12v6h-12zv-6h12v6";
 
-function titleOf(task: TaskRow, services: Overview["services"]): string {
+function taskTooltip(task: TaskRow, services: Overview["services"]): string {
   const name = services[task.serviceId]?.name ?? "";
-  const place = task.place.length > 20 ? "" : `.${task.place}`;
-  return `${name}${place}: ${task.state}${task.error === "" ? "" : ` - ${task.error}`}`;
+  const slotSuffix = task.place.length > 20 ? "" : `.${task.place}`;
+  return `${name}${slotSuffix}: ${task.state}${task.error === "" ? "" : ` - ${task.error}`}`;
 }

@@ -1,4 +1,4 @@
-/** The form that deploys a stack file, with all that it would do shown first. */
+/** The form for deploying a stack file. It shows a preview before it changes anything. */
 
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { ParsedStack } from "../stack-plan.ts";
@@ -13,24 +13,24 @@ export class StackForm extends Component<Props, { error: string }> {
   override state: { error: string } = { error: "" };
   readonly #form = createRef<HTMLFormElement>();
 
-  async #show(form: HTMLFormElement): Promise<void> {
+  async #preview(form: HTMLFormElement): Promise<void> {
     const values = new FormData(form);
     const name = String(values.get("name") ?? "").trim();
-    const chosen = values
+    const selectedFiles = values
       .getAll("files")
-      .filter((one) => one instanceof File && one.name !== "") as File[];
+      .filter((value) => value instanceof File && value.name !== "") as File[];
     const text = String(values.get("text") ?? "");
     const files = new Map<string, string>();
-    for (const file of chosen) {
+    for (const file of selectedFiles) {
       if (files.has(file.name))
-        throw new Error(`two chosen files are named ${file.name}; rename one`);
+        throw new Error(`two selected files are named ${file.name}; rename one`);
       files.set(file.name, base64(new Uint8Array(await file.arrayBuffer())));
     }
     const body = JSON.stringify({ name, text, files: Object.fromEntries(files) });
     const response = await request("/stack", { method: "POST", body });
-    const answer: unknown = await response.json();
-    if (!response.ok) throw new Error((answer as { message: string }).message);
-    this.props.propose(await proposeDeployment(answer as ParsedStack));
+    const result: unknown = await response.json();
+    if (!response.ok) throw new Error((result as { message: string }).message);
+    this.props.propose(await proposeDeployment(result as ParsedStack));
   }
 
   override render(_: Props, { error }: { error: string }): ComponentChild {
@@ -39,7 +39,7 @@ export class StackForm extends Component<Props, { error: string }> {
     const submit = (event: Event) => {
       event.preventDefault();
       if (this.#form.current === null) return;
-      this.#show(this.#form.current).then(
+      this.#preview(this.#form.current).then(
         () => this.setState({ error: "" }),
         (reason: unknown) =>
           this.setState({ error: reason instanceof Error ? reason.message : String(reason) }),
@@ -52,11 +52,11 @@ export class StackForm extends Component<Props, { error: string }> {
         h("input", { name: "name", required: true, placeholder: "shop", autofocus: true }),
       ),
       field(
-        "Stack file, with the files that its secrets and configs name",
+        "Stack file and the files that its secrets and configs reference",
         h("input", { name: "files", type: "file", multiple: true }),
       ),
       field(
-        "or its text",
+        "Or paste the stack file",
         h("textarea", {
           name: "text",
           rows: 12,
@@ -64,7 +64,7 @@ export class StackForm extends Component<Props, { error: string }> {
         }),
       ),
       error !== "" && h("p", { class: "error", role: "alert" }, error),
-      h("button", { class: "main" }, "Show what it does"),
+      h("button", { class: "main" }, "Preview"),
     ]);
   }
 }

@@ -1,14 +1,17 @@
-/** The cluster as the page knows it, kept up to date by the messages of the stream. */
+/** The page's copy of the cluster state, which is updated from the event stream. */
 import type { FeedMessage } from "../feed.ts";
-import { changed, type Overview, type TaskRow } from "./overview.ts";
+import { applyChange, type Overview, type TaskRow } from "./overview.ts";
 
-/** Where tasks are that no node has yet. */
-export const nowhere = "";
+/** The `byNode` key for tasks that are not assigned to a node. */
+export const unassignedKey = "";
 type Groups = Map<string, readonly TaskRow[]>;
 
 export class ClusterState {
   overview: Overview | null = null;
-  /** Tasks of each node. A list stays the same object until one of its tasks changes: its picture is drawn again only then. */
+  /**
+   * Tasks by node ID. A list keeps its identity until one of its tasks changes, so unchanged nodes
+   * are not re-rendered.
+   */
   readonly byNode: Groups = new Map();
   readonly byService: Groups = new Map();
 
@@ -22,47 +25,47 @@ export class ClusterState {
       this.#regroup([], Object.values(message.overview.tasks));
     } else if (before !== null) {
       const rows = Object.entries(message.change.tasks ?? {});
-      const gone = rows.flatMap(([id]) => before.tasks[id] ?? []);
-      this.overview = changed(before, message.change);
+      const removed = rows.flatMap(([id]) => before.tasks[id] ?? []);
+      this.overview = applyChange(before, message.change);
       this.#regroup(
-        gone,
+        removed,
         rows.flatMap(([, row]) => row ?? []),
       );
     }
   }
 
-  #regroup(gone: readonly TaskRow[], come: readonly TaskRow[]): void {
-    if (gone.length === 0 && come.length === 0) return;
-    regroup(this.byNode, gone, come, (task) => task.nodeId ?? nowhere);
-    regroup(this.byService, gone, come, (task) => task.serviceId);
+  #regroup(removed: readonly TaskRow[], added: readonly TaskRow[]): void {
+    if (removed.length === 0 && added.length === 0) return;
+    regroup(this.byNode, removed, added, (task) => task.nodeId ?? unassignedKey);
+    regroup(this.byService, removed, added, (task) => task.serviceId);
   }
 }
 
-/** Makes the lists anew that lose or get a task, and no others. */
+/** Rebuilds only the lists that gain or lose a task. */
 function regroup(
   groups: Groups,
-  gone: readonly TaskRow[],
-  come: readonly TaskRow[],
-  keyOf: (task: TaskRow) => string,
+  removed: readonly TaskRow[],
+  added: readonly TaskRow[],
+  groupKey: (task: TaskRow) => string,
 ): void {
-  const left = new Set(gone);
+  const removedSet = new Set(removed);
   const lists = new Map<string, TaskRow[]>();
-  const listOf = (key: string) => {
-    const list = lists.get(key) ?? (groups.get(key) ?? []).filter((task) => !left.has(task));
+  const getList = (key: string) => {
+    const list = lists.get(key) ?? (groups.get(key) ?? []).filter((task) => !removedSet.has(task));
     lists.set(key, list);
     return list;
   };
-  for (const task of gone) listOf(keyOf(task));
-  for (const task of come) listOf(keyOf(task)).push(task);
+  for (const task of removed) getList(groupKey(task));
+  for (const task of added) getList(groupKey(task)).push(task);
   for (const [key, list] of lists) {
     if (list.length === 0) groups.delete(key);
     else {
-      list.sort((a, b) => order(a.serviceId, b.serviceId) || order(a.place, b.place));
+      list.sort((a, b) => compareKeys(a.serviceId, b.serviceId) || compareKeys(a.place, b.place));
       groups.set(key, list);
     }
   }
 }
 
-function order(a: string, b: string): number {
+function compareKeys(a: string, b: string): number {
   return a.length - b.length || (a < b ? -1 : a > b ? 1 : 0);
 }

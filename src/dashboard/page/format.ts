@@ -1,36 +1,39 @@
-/** How values are shown. */
+/** Formats values for display. */
 import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
 
-/** A colour of its own for each service, the same on every screen. */
-export function hueOf(serviceId: string): number {
+/** Derives a stable color hue from a service ID. */
+export function serviceHue(serviceId: string): number {
   let hash = 7;
   for (const letter of serviceId) hash = (hash * 31 + letter.charCodeAt(0)) % 9973;
-  // The golden angle keeps neighbours apart.
+  // Multiplying by the golden angle gives similar hashes very different hues.
   return Math.round((hash * 137.508) % 360);
 }
 
-/** The state of a task in one word, which has a look of its own. */
-export type Mood = "running" | "starting" | "waiting" | "stopping";
-export function moodOf({ state, desired }: TaskRow): Mood {
+/** A simplified task state, which determines how the task is drawn. */
+export type TaskPhase = "running" | "starting" | "waiting" | "stopping";
+export function taskPhase({ state, desired }: TaskRow): TaskPhase {
   if (desired !== "running" && desired !== "ready" && desired !== "complete") return "stopping";
   if (state === "running") return "running";
   return state === "new" || state === "pending" ? "waiting" : "starting";
 }
 
-const keys = new Map<string, string>();
-/** Names with their numbers padded; browsers take longer to load their own rules than the page to open. */
-function keyOf(name: string): string {
-  let key = keys.get(name);
+const sortKeys = new Map<string, string>();
+/**
+ * Returns a sort key with zero-padded numbers. This avoids the browser's collation rules, which
+ * take longer to load than the page itself.
+ */
+function sortKey(name: string): string {
+  let key = sortKeys.get(name);
   if (key === undefined) {
     key = name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(16, "0"));
-    keys.set(name, key);
+    sortKeys.set(name, key);
   }
   return key;
 }
 
-/** Orders names as people do: `w2` before `w10`. */
-export function inOrder(a: string, b: string): number {
-  const [first, second] = [keyOf(a), keyOf(b)];
+/** Compares names in natural order, so that `w2` sorts before `w10`. */
+export function compareNames(a: string, b: string): number {
+  const [first, second] = [sortKey(a), sortKey(b)];
   return first < second ? -1 : first > second ? 1 : 0;
 }
 
@@ -51,8 +54,8 @@ export function plural(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-export function percent(share: number): string {
-  return `${Math.round(share * 100)}%`;
+export function percent(fraction: number): string {
+  return `${Math.round(fraction * 100)}%`;
 }
 
 export function gibibytes(bytes: number): string {
@@ -63,31 +66,32 @@ export function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-const runningIn = new WeakMap<readonly TaskRow[], number>();
-/** How many of these tasks run, counted once for each list. */
+const runningCountCache = new WeakMap<readonly TaskRow[], number>();
+/** Counts the running tasks. The result is cached per list. */
 export function running(tasks: readonly TaskRow[]): number {
-  let count = runningIn.get(tasks);
+  let count = runningCountCache.get(tasks);
   if (count === undefined) {
-    count = tasks.filter((task) => moodOf(task) === "running").length;
-    runningIn.set(tasks, count);
+    count = tasks.filter((task) => taskPhase(task) === "running").length;
+    runningCountCache.set(tasks, count);
   }
   return count;
 }
 
-/** `3 / 5`: running and wanted. */
-export function counts(
+/** Returns a service's running and desired task counts. */
+export function taskCounts(
   service: ServiceRow,
   tasks: readonly TaskRow[],
 ): { running: number; wanted: number } {
-  const wanted = service.replicas ?? tasks.filter((task) => moodOf(task) !== "stopping").length;
+  const wanted = service.replicas ?? tasks.filter((task) => taskPhase(task) !== "stopping").length;
   return { running: running(tasks), wanted };
 }
 
-/** Tasks counted by service: `web 4, db 1`. */
+/** Formats task counts by service, such as `web 4, db 1`. */
 export function byServiceText(services: Overview["services"], tasks: readonly TaskRow[]): string {
-  const found = new Map<string, number>();
-  for (const { serviceId } of tasks) found.set(serviceId, (found.get(serviceId) ?? 0) + 1);
-  return [...found]
+  const countByService = new Map<string, number>();
+  for (const { serviceId } of tasks)
+    countByService.set(serviceId, (countByService.get(serviceId) ?? 0) + 1);
+  return [...countByService]
     .map(([id, count]) => `${services[id]?.name ?? shortId(id)} ${count}`)
     .join(", ");
 }
