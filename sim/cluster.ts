@@ -1,4 +1,7 @@
-/** A cluster of simulated machines, from founding until every manager votes and every node is ready. */
+/**
+ * A cluster of simulated machines. Setup initializes it and waits until every manager is a voter
+ * and every node is ready.
+ */
 import { assert, present } from "../src/lib/assert.ts";
 import { createCluster, joinNode } from "../src/manager/control/swarm.ts";
 import { tickMs } from "../src/manager/limits.ts";
@@ -11,15 +14,15 @@ import {
 import { RowChecker } from "./checkers/rows.ts";
 import { SafetyChecker } from "./checkers/safety.ts";
 import type { FaultMix } from "./fault-mix.ts";
-import { Machine, nodeIdOf } from "./machine.ts";
+import { Machine, nodeIdForHost } from "./machine.ts";
 import type { SimManager } from "./manager-host.ts";
 import { SimNetwork } from "./network.ts";
 import type { SimRandom } from "./random.ts";
 import { World } from "./world.ts";
 
-/** How long founding and joining may take on a calm network, in ms. */
+/** The time limit for initializing and joining the cluster on a fault-free network, in ms. */
 const setUpMsMax = 60_000;
-const lookMs = 100;
+const pollIntervalMs = 100;
 
 export class Cluster {
   readonly world: World = new World();
@@ -44,8 +47,8 @@ export class Cluster {
     });
     this.network.onSend = (message) => this.safety.sent(message);
     const hosts = [
-      ...Array.from({ length: mix.managers }, (_, at) => `192.0.2.${at + 1}`),
-      ...Array.from({ length: mix.workers }, (_, at) => `192.0.2.${at + 101}`),
+      ...Array.from({ length: mix.managers }, (_, index) => `192.0.2.${index + 1}`),
+      ...Array.from({ length: mix.workers }, (_, index) => `192.0.2.${index + 101}`),
     ];
     this.machines = hosts.map(
       (host) =>
@@ -55,15 +58,16 @@ export class Cluster {
           random: random.fork(host),
           safety: this.safety,
           backends: this.rows.backends,
-          isPowered: (other) => this.machines.some((one) => one.host === other && one.powered),
+          isPowered: (other) =>
+            this.machines.some((machine) => machine.host === other && machine.powered),
           host,
-          nodeId: nodeIdOf(host),
+          nodeId: nodeIdForHost(host),
           skewMs: mix.skewMsMax === 0 ? 0 : random.between(-mix.skewMsMax, mix.skewMsMax),
           snapshots: mix.snapshots,
         }),
     );
-    this.safety.disksOf = () => this.machines;
-    this.safety.statusOf = (raftId) =>
+    this.safety.getDisks = () => this.machines;
+    this.safety.getStatus = (raftId) =>
       this.managers()
         .find((manager) => manager.raftId === raftId)
         ?.raft.status() ?? null;
@@ -74,8 +78,8 @@ export class Cluster {
       this.machines.find((machine) => machine.nodeId === nodeId)?.agent?.connected === true;
     for (const { executor } of this.machines) {
       executor.onStop = (taskId) => {
-        backends.stops(taskId);
-        stops.stops(taskId);
+        backends.checkStop(taskId);
+        stops.checkStop(taskId);
       };
       executor.onPowerOff = (taskIds) => stops.lostPower(taskIds);
     }
@@ -83,49 +87,55 @@ export class Cluster {
       this.machines.find((machine) => machine.executor.isRunning(taskId))?.host ?? null;
   }
 
-  /** Managers whose process lives, held up ones too. */
+  /** Returns the managers whose process is alive, including paused ones. */
   managers(): readonly SimManager[] {
     return this.machines.flatMap((machine) => machine.manager ?? []);
   }
 
-  /** The manager that leads for good, if there is one; of two that think so, the one of the later term. */
+  /**
+   * Returns the current leader, if any. If two managers claim leadership, returns the one with the
+   * higher term.
+   */
   leader(): SimManager | null {
     const leading = this.managers().filter((manager) => manager.raft.isLeader());
     return leading.sort((a, b) => b.raft.status().term - a.raft.status().term)[0] ?? null;
   }
 
-  machineOf(manager: SimManager): Machine {
+  getMachine(manager: SimManager): Machine {
     return present(
       this.machines.find((machine) => machine.manager === manager),
       "a manager's machine",
     );
   }
 
-  /** Lets `durationMs` pass. */
-  async pass(durationMs: number): Promise<void> {
+  /** Advances simulated time by `durationMs`. */
+  async advance(durationMs: number): Promise<void> {
     this.nodeTicks += (this.managers().length * durationMs) / tickMs;
     await this.world.run(this.world.after(durationMs));
   }
 
-  /** Lets time pass until `isSo`; false when it is not so within `limitMs`. */
-  async until(isSo: () => boolean, limitMs: number): Promise<boolean> {
+  /** Advances time until `condition` is true. Returns false if that takes longer than `limitMs`. */
+  async until(condition: () => boolean, limitMs: number): Promise<boolean> {
     const end = this.world.after(limitMs);
-    while (!isSo()) {
+    while (!condition()) {
       if (this.world.now() >= end) return false;
-      await this.pass(lookMs);
+      await this.advance(pollIntervalMs);
     }
     return true;
   }
 
-  /** Founds the cluster on the first machine; the others join one after the other. */
+  /** Initializes the cluster on the first machine, then joins the others one at a time. */
   async setUp(): Promise<void> {
     const [first, ...others] = this.machines;
     assert(first !== undefined, "a cluster has a machine");
     const { random } = this;
     const raftId = random.id();
     first.join(raftId, [first.clusterAddress], true);
-    const founded = await this.until(() => first.manager?.raft.isLeader() === true, setUpMsMax);
-    if (!founded) this.world.fail("the first manager does not lead");
+    const isInitialized = await this.until(
+      () => first.manager?.raft.isLeader() === true,
+      setUpMsMax,
+    );
+    if (!isInitialized) this.world.fail("the first manager did not become the leader");
     const member = (machine: Machine, id: string | null) => ({
       id: machine.nodeId,
       role: id === null ? ("worker" as const) : ("manager" as const),
@@ -148,8 +158,8 @@ export class Cluster {
       random,
     );
     await this.#write(first, group);
-    for (const [at, machine] of others.entries()) {
-      const id = at + 1 < this.mix.managers ? random.id() : null;
+    for (const [index, machine] of others.entries()) {
+      const id = index + 1 < this.mix.managers ? random.id() : null;
       await this.#write(first, joinNode(member(machine, id), 0));
       machine.join(id, [first.clusterAddress], false);
     }
@@ -164,9 +174,9 @@ export class Cluster {
       );
     };
     if (!(await this.until(isReady, setUpMsMax))) {
-      this.world.fail(`the cluster is not whole in ${setUpMsMax} ms on a calm network`);
+      this.world.fail(`the cluster is not ready after ${setUpMsMax} ms on a fault-free network`);
     }
-    await this.pass(1);
+    await this.advance(1);
   }
 
   async #write(machine: Machine, group: ReturnType<typeof joinNode>): Promise<void> {
@@ -179,6 +189,7 @@ export class Cluster {
       },
       (error: unknown) => this.world.fail(`setting up: ${String(error)}`),
     );
-    if (!(await this.until(() => done, setUpMsMax))) this.world.fail("setting up: no answer");
+    if (!(await this.until(() => done, setUpMsMax)))
+      this.world.fail("setting up: the proposal timed out");
   }
 }

@@ -1,9 +1,9 @@
-// Goal: a seed is all there is to a run. Method: two seeds in one process, then both again.
+// Verifies that the seed fully determines a run, by running two seeds twice in one process.
 import { expect, test } from "vitest";
 import { fullChaos } from "./scenarios/all.ts";
 import { runSeed } from "./simulation.ts";
 
-test("a seed gives the same run again, and another one another run", async () => {
+test("the same seed reproduces a run, and a different seed produces a different run", async () => {
   const [first, other] = [await runSeed(2, fullChaos), await runSeed(5, fullChaos)];
   expect(await runSeed(2, fullChaos)).toEqual(first);
   expect(await runSeed(5, fullChaos)).toEqual(other);

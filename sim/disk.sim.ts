@@ -1,4 +1,5 @@
-// Goal: the simulated disk keeps Storage's promises, so that a violation is the product's. Method: the suite that the real log runs.
+// Runs the real Raft log's Storage test suite against the simulated disk, so that violations in the
+// simulator can be attributed to the product.
 import { storageSuite } from "../src/raft/testing/storage-suite.ts";
 import { createDisk } from "./disk.ts";
 import { createRandom } from "./random.ts";
@@ -8,10 +9,10 @@ storageSuite("the simulated disk", async () => {
   const world = new World();
   const disk = createDisk("disk", world, createRandom(1), () => {});
   let running = Promise.resolve();
-  /** Lets the world do what was just asked of the disk. */
-  const finish = async (asked: Promise<void>): Promise<void> => {
+  /** Advances the simulation until the disk operation completes. */
+  const finish = async (operation: Promise<void>): Promise<void> => {
     running = running.then(() => world.run(world.now()));
-    await Promise.all([asked, running]);
+    await Promise.all([operation, running]);
   };
   return {
     async open() {

@@ -1,4 +1,7 @@
-/** A simulated disk for Raft's Storage: each save takes its time, is whole or not there, and a crash loses what was under way. */
+/**
+ * A simulated disk for Raft's Storage. Each save is atomic and takes simulated time, and a crash
+ * may lose saves that are in flight.
+ */
 import { assert } from "../src/lib/assert.ts";
 import { failure } from "../src/lib/errors.ts";
 import type { Entry, HardState, SavedState, Snapshot, Storage } from "../src/raft/types.ts";
@@ -8,24 +11,26 @@ import type { Process, World } from "./world.ts";
 export type SaveChange = Parameters<Storage["save"]>[0];
 
 export interface SimDisk {
-  /** The Storage of one life of the process. */
+  /** Opens the Storage for one run of the process. */
   open(process: Process): Storage;
-  /** The process died: of what was not synced yet, any prefix may have reached the disk. */
+  /** Simulates a process crash. A random prefix of the unsynced writes reaches the disk. */
   crash(): void;
-  /** A new disk in place of the old one. */
+  /** Replaces the disk with an empty one. */
   wipe(): void;
-  /** The next sync fails; what it was to save may have reached the disk or not. */
+  /** Makes the next sync fail. Its data may or may not reach the disk. */
   failNextSync(): void;
-  /** The next sync is well again. */
-  forgive(): void;
-  /** A sync of this life failed. */
+  /** Cancels a pending `failNextSync`. */
+  cancelSyncFailure(): void;
+  /** True if a sync has failed since the disk was last opened. */
   readonly syncFailed: boolean;
-  /** Every save takes so long at most, in ms. */
+  /** The maximum duration of a save, in ms. */
   slowMsMax: number;
-  /** Counts wipes: what one disk promised, another did not. */
+  /**
+   * The number of wipes. Durability guarantees do not carry over from one incarnation to the next.
+   */
   readonly incarnation: number;
   readonly isEmpty: boolean;
-  /** Has this entry, or a snapshot that covers it, safe from crashes. */
+  /** Returns true if this entry, or a snapshot that covers it, is durable. */
   holds(index: number, term: number): boolean;
 }
 
@@ -35,17 +40,20 @@ interface Durable {
   entries: Entry[];
 }
 
-/** A disk whose saves take from 0 to `slowMsMax` milliseconds; `observe` is told of each save when it is durable. */
+/**
+ * Creates a disk whose saves take from 0 to `slowMsMax` milliseconds. `observe` is called when a
+ * save becomes durable.
+ */
 export function createDisk(
   name: string,
   world: World,
   random: SimRandom,
   observe: (disk: SimDisk, change: SaveChange) => void,
 ): SimDisk {
-  return new OneDisk(name, world, random, observe);
+  return new MemoryDisk(name, world, random, observe);
 }
 
-class OneDisk implements SimDisk {
+class MemoryDisk implements SimDisk {
   slowMsMax = 0;
   readonly #name: string;
   readonly #world: World;
@@ -53,9 +61,9 @@ class OneDisk implements SimDisk {
   readonly #observe: (disk: SimDisk, change: SaveChange) => void;
   #durable: Durable = emptyDisk();
   #pending: (() => void)[] = [];
-  #life = 0;
+  #generation = 0;
   #incarnation = 0;
-  /** When the last thing that it was asked to do will be done. */
+  /** The time at which the last queued operation completes. */
   #busyUntil = 0;
   #failing = false;
   #failed = false;
@@ -86,7 +94,7 @@ class OneDisk implements SimDisk {
   }
 
   open(process: Process): Storage {
-    this.#life += 1;
+    this.#generation += 1;
     this.#pending = [];
     this.#busyUntil = 0;
     this.#failing = false;
@@ -96,10 +104,10 @@ class OneDisk implements SimDisk {
         ...this.#durable,
         entries: [...this.#durable.entries],
       }),
-      save: (change) => this.#later(process, "save", () => this.#write(change)),
+      save: (change) => this.#enqueue(process, "save", () => this.#write(change)),
       compact: (snapshot, keepFrom) =>
-        this.#later(process, "compact", () => {
-          // A newer one came from the leader meanwhile.
+        this.#enqueue(process, "compact", () => {
+          // A newer snapshot has arrived from the leader in the meantime.
           if (snapshot.index <= (this.#durable.snapshot?.index ?? 0)) return;
           this.#durable.snapshot = snapshot;
           this.#durable.entries = this.#durable.entries.filter((entry) => entry.index >= keepFrom);
@@ -113,13 +121,13 @@ class OneDisk implements SimDisk {
     const reached = waiting === 0 || this.#failed ? 0 : this.#random.below(waiting + 1);
     for (const work of this.#pending.slice(0, reached)) work();
     this.#pending = [];
-    this.#life += 1;
+    this.#generation += 1;
   }
 
   wipe(): void {
     this.#durable = emptyDisk();
     this.#pending = [];
-    this.#life += 1;
+    this.#generation += 1;
     this.#incarnation += 1;
   }
 
@@ -127,15 +135,15 @@ class OneDisk implements SimDisk {
     this.#failing = true;
   }
 
-  forgive(): void {
+  cancelSyncFailure(): void {
     this.#failing = false;
   }
 
   holds(index: number, term: number): boolean {
-    return (this.#durable.snapshot?.index ?? 0) >= index || this.#at(index)?.term === term;
+    return (this.#durable.snapshot?.index ?? 0) >= index || this.#entryAt(index)?.term === term;
   }
 
-  #at(index: number): Entry | undefined {
+  #entryAt(index: number): Entry | undefined {
     const first = this.#durable.entries[0];
     return first === undefined ? undefined : this.#durable.entries[index - first.index];
   }
@@ -144,8 +152,9 @@ class OneDisk implements SimDisk {
     const durable = this.#durable;
     if (change.snapshot !== null) {
       const { index, term } = change.snapshot;
-      // Entries behind the snapshot stay if they follow it; others are of a log that lost.
-      const follows = this.#at(index)?.term === term;
+      // Keep the entries after the snapshot only if the log matches it. Otherwise they belong to a
+      // diverged log.
+      const follows = this.#entryAt(index)?.term === term;
       durable.snapshot = change.snapshot;
       durable.entries = follows ? durable.entries.filter((entry) => entry.index > index) : [];
     }
@@ -155,7 +164,7 @@ class OneDisk implements SimDisk {
       const keep = first.index - base;
       assert(
         keep >= 0 && keep <= durable.entries.length,
-        `${this.#name}: entry ${first.index} follows what is saved, ${base} and ${durable.entries.length} more`,
+        `${this.#name}: entry ${first.index} must be contiguous with the ${durable.entries.length} saved entries from index ${base}`,
       );
       durable.entries.length = keep;
       for (const entry of change.entries) durable.entries.push(entry);
@@ -164,35 +173,42 @@ class OneDisk implements SimDisk {
     this.#observe(this, change);
   }
 
-  /** Does `work` after a while, in order; a crash may do some of it and forgets the rest. */
-  #later(process: Process, what: string, work: () => void): Promise<void> {
+  /**
+   * Runs `work` after a random delay, in queue order. A crash runs a prefix of the queue and
+   * discards the rest.
+   */
+  #enqueue(process: Process, operation: string, work: () => void): Promise<void> {
     const world = this.#world;
-    const life = this.#life;
+    const generation = this.#generation;
     return new Promise((resolve, reject) => {
       this.#pending.push(work);
       const due = Math.max(world.after(this.#random.between(0, this.slowMsMax)), this.#busyUntil);
       this.#busyUntil = due;
-      world.schedule(due, `${this.#name}:${what}`, () => {
-        if (life !== this.#life) return;
+      world.schedule(due, `${this.#name}:${operation}`, () => {
+        if (generation !== this.#generation) return;
         const next = this.#pending.shift();
-        assert(next === work, "a disk does one thing after the other");
+        assert(next === work, "disk operations complete in order");
         const fails = this.#finish(work);
         const settle = fails
           ? () => reject(failure("internal", `${this.#name}: syncing: EIO`))
           : resolve;
-        // The disk goes on while its process is held up, which hears of it afterwards.
+        // The disk keeps working while the process is paused. The process receives the result when
+        // it resumes.
         if (process.pausedUntil <= world.now()) settle();
-        else world.schedule(world.now(), `${this.#name}:${what}:heard`, settle, process);
+        else world.schedule(world.now(), `${this.#name}:${operation}:heard`, settle, process);
       });
     });
   }
 
-  /** Does `work`, unless its sync fails: then perhaps. Returns whether it failed. */
+  /**
+   * Runs `work` and returns true if the sync failed. If it failed, `work` may or may not have run.
+   */
   #finish(work: () => void): boolean {
     const isFirst = this.#failing && !this.#failed;
     this.#failed ||= this.#failing;
     this.#failing = false;
-    // Writes after a failed sync are not done: the log gives up, and a later save without it would leave a gap.
+    // Skip all writes after a failed sync. The real log stops at that point, and a later save would
+    // leave a gap.
     if (!this.#failed || (isFirst && this.#random.chance(500))) work();
     return this.#failed;
   }

@@ -1,4 +1,7 @@
-/** A simulated Executor: containers that live on a machine whatever happens to its daemon, and end when it loses power. */
+/**
+ * A simulated Executor. Its containers survive a daemon crash and exit when the machine loses
+ * power.
+ */
 
 import type { InstantMs } from "../src/lib/clock.ts";
 import { failure } from "../src/lib/errors.ts";
@@ -7,18 +10,18 @@ import type { ExecutedTask, Executor, TaskExit } from "../src/worker/executor.ts
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 
-/** How tasks and images behave while there are faults. */
+/** The failure rates of tasks and images during the fault phase. */
 export interface TaskChaos {
-  /** Of a thousand prepares, those that find no image. */
+  /** How many of every 1,000 prepare calls fail because the image is missing. */
   missingPerMille: number;
-  /** Of a thousand starts, those that fail. */
+  /** How many of every 1,000 starts fail. */
   failPerMille: number;
-  /** Of a thousand starts, those whose process ends by itself within a minute. */
+  /** How many of every 1,000 started processes exit on their own within a minute. */
   exitPerMille: number;
-  /** Of a thousand steps, those that are put off. */
+  /** How many of every 1,000 steps fail with a temporary "unavailable" error. */
   unavailablePerMille: number;
 }
-export const calmTasks: TaskChaos = {
+export const noTaskChaos: TaskChaos = {
   missingPerMille: 0,
   failPerMille: 0,
   exitPerMille: 0,
@@ -26,7 +29,7 @@ export const calmTasks: TaskChaos = {
 };
 
 interface Container {
-  /** The task of a job: it ends by itself, and well. */
+  /** True for a job task, which exits on its own with code 0. */
   readonly completes: boolean;
   state: "created" | "running" | "exited";
   exit: TaskExit | null;
@@ -34,12 +37,12 @@ interface Container {
   waiters: (() => void)[];
 }
 
-/** Longest time that a step takes, in ms. */
+/** The maximum duration of a step, in ms. */
 const stepMsMax = 40;
-/** Longest time that a process takes to end when it is asked, in ms. */
+/** The maximum time that a process takes to exit after a stop request, in ms. */
 const stopMsMax = 1_500;
-const lifeMsMax = 60_000;
-/** Longest time that a job's process runs, in ms. */
+const lifetimeMsMax = 60_000;
+/** The maximum run time of a job's process, in ms. */
 const jobMsMax = 6_000;
 
 export class SimMachineExecutor {
@@ -47,14 +50,14 @@ export class SimMachineExecutor {
   readonly #random: SimRandom;
   readonly #host: string;
   readonly #containers = new Map<string, Container>();
-  /** Tasks whose process was started once: it is never started again. */
+  /** The tasks whose process has been started. None of them may be started again. */
   readonly #started = new Set<string>();
   #nextPid = 100;
-  chaos: TaskChaos = calmTasks;
-  /** Told when a running process is asked to end. */
+  chaos: TaskChaos = noTaskChaos;
+  /** Called when a running process is asked to stop. */
   onStop: (taskId: string) => void = () => {};
 
-  /** Called with the tasks that a power cut ends. */
+  /** Called with the tasks that a power loss kills. */
   onPowerOff: (taskIds: readonly string[]) => void = () => {};
 
   constructor(world: World, random: SimRandom, host: string) {
@@ -63,30 +66,33 @@ export class SimMachineExecutor {
     this.#host = host;
   }
 
-  /** Ids of the tasks whose process runs. */
+  /** Returns the IDs of the tasks whose process is running. */
   running(): readonly string[] {
-    return [...this.#containers].flatMap(([id, one]) => (one.state === "running" ? [id] : []));
+    return [...this.#containers].flatMap(([id, container]) =>
+      container.state === "running" ? [id] : [],
+    );
   }
   isRunning(taskId: string): boolean {
     return this.#containers.get(taskId)?.state === "running";
   }
-  /** All containers, ended ones too. */
+  /** The number of containers, including exited ones. */
   get size(): number {
     return this.#containers.size;
   }
 
-  /** The machine lost power: every process is gone, and nobody knows with what code. */
+  /** Simulates a power loss. Every process dies with an unknown exit code. */
   powerOff(): void {
     this.onPowerOff(this.running());
     for (const container of this.#containers.values()) {
       container.waiters = [];
-      if (container.state === "running") this.#end(container, 137, false);
+      if (container.state === "running") this.#markExited(container, 137, false);
     }
   }
 
-  /** The Executor of one life of the daemon. */
+  /** Opens the Executor for one run of the daemon. */
   open(process: Process): Executor {
-    const step = <T>(what: string, work: () => T): Promise<T> => this.#step(process, what, work);
+    const step = <T>(operation: string, work: () => T): Promise<T> =>
+      this.#step(process, operation, work);
     const find = (taskId: string): Container => {
       const found = this.#containers.get(taskId);
       if (found === undefined) {
@@ -95,7 +101,7 @@ export class SimMachineExecutor {
       return found;
     };
     return {
-      // Here "not now" is a matter of chance: nobody knows when it ends.
+      // Simulated "unavailable" errors are random, so there is no recovery event to report.
       onAvailable: () => () => {},
       fetch: async () => {},
       prepare: (task) =>
@@ -121,18 +127,19 @@ export class SimMachineExecutor {
       start: (taskId) =>
         step("start", () => {
           const container = find(taskId);
-          // A container that ran and ended already counts as started, as with the engine: its exit shows next.
+          // As in the real engine, starting a container that has already exited succeeds. The
+          // following wait reports its exit.
           if (container.state === "created") this.#start(taskId, container);
           return { containerId: `container-${taskId}`, pid: container.pid };
         }),
-      // Nothing here has a health check.
+      // Simulated tasks have no health checks.
       waitUntilHealthy: () => Promise.resolve(true),
       wait: (taskId, signal) => this.#wait(process, () => find(taskId), signal),
       shutdown: (taskId, graceMs) => this.#shutdown(process, taskId, graceMs),
       remove: (taskId) =>
         step("remove", () => {
           const container = this.#containers.get(taskId);
-          if (container?.state === "running") this.#end(container, 137, true);
+          if (container?.state === "running") this.#markExited(container, 137, true);
           this.#containers.delete(taskId);
         }),
       list: () =>
@@ -155,7 +162,7 @@ export class SimMachineExecutor {
     }
     this.#started.add(taskId);
     if (this.#random.chance(this.chaos.failPerMille)) {
-      this.#end(container, 127, true);
+      this.#markExited(container, 127, true);
       throw failure("invalid", "starting: exec format error");
     }
     container.state = "running";
@@ -163,17 +170,17 @@ export class SimMachineExecutor {
     if (container.completes) this.#exitWithin(container, jobMsMax, 0);
     if (!this.#random.chance(this.chaos.exitPerMille)) return;
     const code = this.#random.chance(300) ? 0 : this.#random.between(1, 137);
-    this.#exitWithin(container, lifeMsMax, code);
+    this.#exitWithin(container, lifetimeMsMax, code);
   }
 
   #exitWithin(container: Container, ms: number, code: number): void {
     const at = this.#world.after(this.#random.between(1, ms));
     this.#world.schedule(at, `${this.#host}:exit`, () => {
-      if (container.state === "running") this.#end(container, code, true);
+      if (container.state === "running") this.#markExited(container, code, true);
     });
   }
 
-  #end(container: Container, exitCode: number, known: boolean): void {
+  #markExited(container: Container, exitCode: number, known: boolean): void {
     const finishedAt: InstantMs = this.#world.now();
     container.state = "exited";
     container.exit = { exitCode, known, oomKilled: false, finishedAt, error: "" };
@@ -182,32 +189,37 @@ export class SimMachineExecutor {
     for (const wake of waiters) wake();
   }
 
-  /** Does `work` on the machine after a while; its daemon hears of it if it still lives. */
-  #step<T>(process: Process, what: string, work: () => T): Promise<T> {
+  /**
+   * Runs `work` on the machine after a random delay. The daemon receives the result if it is still
+   * alive.
+   */
+  #step<T>(process: Process, operation: string, work: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
       const due = this.#world.after(this.#random.between(0, stepMsMax));
-      const name = `${this.#host}:${what}`;
-      // A dead daemon's request may have been on its way, or not.
+      const name = `${this.#host}:${operation}`;
+      // If the daemon has died, its request may or may not have been sent.
       this.#world.schedule(due, name, () => {
         if (!process.alive && this.#random.chance(500)) return;
-        if (what !== "list" && this.#random.chance(this.chaos.unavailablePerMille)) {
-          this.#tell(process, name, () => reject(failure("unavailable", `${what}: not now`)));
+        if (operation !== "list" && this.#random.chance(this.chaos.unavailablePerMille)) {
+          this.#deliver(process, name, () =>
+            reject(failure("unavailable", `${operation}: temporarily unavailable`)),
+          );
           return;
         }
         try {
           const value = work();
-          this.#tell(process, name, () => resolve(value));
+          this.#deliver(process, name, () => resolve(value));
         } catch (error) {
-          this.#tell(process, name, () => reject(error));
+          this.#deliver(process, name, () => reject(error));
         }
       });
     });
   }
 
-  #tell(process: Process, what: string, tell: () => void): void {
+  #deliver(process: Process, operation: string, callback: () => void): void {
     if (process.pausedUntil > this.#world.now()) {
-      this.#world.schedule(this.#world.now(), `${what}:heard`, tell, process);
-    } else if (process.alive) tell();
+      this.#world.schedule(this.#world.now(), `${operation}:heard`, callback, process);
+    } else if (process.alive) callback();
   }
 
   #wait(process: Process, find: () => Container, signal: AbortSignal): Promise<TaskExit> {
@@ -220,13 +232,13 @@ export class SimMachineExecutor {
           try {
             signal.throwIfAborted();
             const container = find();
-            const told = (): void => {
+            const onExit = (): void => {
               const { exit } = container;
               if (exit !== null)
                 this.#world.schedule(this.#world.now(), name, () => resolve(exit), process);
             };
-            if (container.state === "exited") told();
-            else container.waiters.push(told);
+            if (container.state === "exited") onExit();
+            else container.waiters.push(onExit);
             signal.addEventListener("abort", () => reject(signal.reason as Error));
           } catch (error) {
             reject(error as Error);
@@ -237,26 +249,26 @@ export class SimMachineExecutor {
     });
   }
 
-  /** Asks the process to end, and ends it when its grace is over. */
+  /** Stops the process, which exits at the latest when the grace period expires. */
   #shutdown(process: Process, taskId: string, graceMs: number): Promise<TaskExit | null> {
     return new Promise((resolve, reject) => {
-      const answer = (): void => {
+      const respond = (): void => {
         const container = this.#containers.get(taskId);
         if (container?.state === "created") this.#containers.delete(taskId);
         const exit = container?.exit ?? null;
-        this.#tell(process, `${this.#host}:stopped`, () => resolve(exit));
+        this.#deliver(process, `${this.#host}:stopped`, () => resolve(exit));
       };
       this.#step(process, "stop", () => {
         const container = this.#containers.get(taskId);
         if (container?.state !== "running") {
-          answer();
+          respond();
           return;
         }
         this.onStop(taskId);
-        const takes = Math.min(graceMs, this.#random.between(1, stopMsMax));
-        this.#world.schedule(this.#world.after(takes), `${this.#host}:stop`, () => {
-          if (container.state === "running") this.#end(container, 143, true);
-          answer();
+        const durationMs = Math.min(graceMs, this.#random.between(1, stopMsMax));
+        this.#world.schedule(this.#world.after(durationMs), `${this.#host}:stop`, () => {
+          if (container.state === "running") this.#markExited(container, 143, true);
+          respond();
         });
       }).catch((error: unknown) => reject(error as Error));
     });

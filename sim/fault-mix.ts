@@ -1,4 +1,7 @@
-/** The faults of a run: each seed draws its own mix, so that some see much of one fault and nothing of another. */
+/**
+ * The fault configuration of a run. Each seed generates its own mix, so a run may inject one fault
+ * often and another never.
+ */
 import type { TaskChaos } from "./executor.ts";
 import type { SimRandom } from "./random.ts";
 
@@ -28,9 +31,9 @@ export type Fault =
 export interface FaultMix {
   readonly managers: number;
   readonly workers: number;
-  /** How long faults go on, in ms. */
+  /** The duration of the fault phase, in ms. */
   readonly faultMs: number;
-  /** Mean time between two faults, in ms; 0: none. */
+  /** The mean time between faults, in ms. 0 disables faults. */
   readonly everyMs: number;
   readonly faults: readonly Fault[];
   readonly lossPerMilleMax: number;
@@ -42,17 +45,23 @@ export interface FaultMix {
   readonly snapshots: { readonly interval: number; readonly keep: number };
   readonly tasks: TaskChaos;
   readonly clients: number;
-  /** Mean pause of a client between two requests, in ms. */
+  /** The mean delay between two requests of a client, in ms. */
   readonly thinkMs: number;
-  /** Behind the faults, power off what a quorum can spare for good, and converge again. */
+  /**
+   * If true, permanently powers off a minority of the managers after the fault phase and checks
+   * that the cluster converges again.
+   */
   readonly losesMinority: boolean;
-  /** Services reserve processors, more than there are, and have priorities. */
+  /** If true, services have priorities and reserve more CPUs than the cluster has. */
   readonly priorities: boolean;
-  /** Services have volumes and short waits for silent nodes. It does not go with `priorities`. */
+  /**
+   * If true, services have volumes and short waits for silent nodes. Cannot be combined with
+   * `priorities`.
+   */
   readonly volumes?: boolean;
 }
 
-const all: readonly Fault[] = [
+const defaultFaults: readonly Fault[] = [
   "crash",
   "power-off",
   "pause",
@@ -71,9 +80,9 @@ const all: readonly Fault[] = [
   "promote-demote",
 ];
 
-/** The mix of a seed. */
-export function drawMix(random: SimRandom): FaultMix {
-  const some = all.filter(() => random.chance(450));
+/** Generates a random fault mix. */
+export function generateMix(random: SimRandom): FaultMix {
+  const selectedFaults = defaultFaults.filter(() => random.chance(450));
   const quietNet = random.chance(250);
   const quietTasks = random.chance(400);
   return {
@@ -81,7 +90,7 @@ export function drawMix(random: SimRandom): FaultMix {
     workers: random.between(0, 5),
     faultMs: random.between(10_000, 60_000),
     everyMs: random.pick([300, 1_000, 1_000, 3_000, 8_000]),
-    faults: some.length > 0 ? some : [random.pick(all)],
+    faults: selectedFaults.length > 0 ? selectedFaults : [random.pick(defaultFaults)],
     lossPerMilleMax: quietNet ? 0 : random.pick([0, 10, 100, 300]),
     duplicatePerMilleMax: quietNet ? 0 : random.pick([0, 50, 500]),
     delayMsMax: quietNet ? 2 : random.pick([1, 5, 20, 100]),

@@ -1,4 +1,7 @@
-/** One machine of the simulated cluster: its daemon (agent, and manager while it is one), and what outlives the daemon. */
+/**
+ * A machine in the simulated cluster. It consists of a daemon (an agent and, on managers, a
+ * manager) and the state that survives a daemon restart.
+ */
 
 import { assert, present } from "../src/lib/assert.ts";
 import { errorMessage } from "../src/lib/errors.ts";
@@ -20,7 +23,7 @@ import type { SimRandom } from "./random.ts";
 import { SimWorkerDb } from "./worker-db.ts";
 import type { Process, World } from "./world.ts";
 
-export interface MachineParts {
+export interface MachineOptions {
   readonly world: World;
   readonly network: SimNetwork;
   readonly random: SimRandom;
@@ -29,18 +32,18 @@ export interface MachineParts {
   readonly isPowered: (host: string) => boolean;
   readonly host: string;
   readonly nodeId: string;
-  /** By how much the wall clock is ahead, in ms. */
+  /** How far the wall clock is ahead, in ms. */
   readonly skewMs: number;
   readonly snapshots: { readonly interval: number; readonly keep: number };
 }
 
-/** The daemon's memory of its place in the swarm. */
-interface Place {
+/** The swarm membership that the daemon persists across restarts. */
+interface SavedMembership {
   raftId: PeerId | null;
   managers: readonly string[];
   founding: boolean;
 }
-/** Port of every machine's cluster listener. */
+/** The port of every machine's cluster listener. */
 const clusterPort = 2377;
 
 export class Machine {
@@ -50,25 +53,28 @@ export class Machine {
   readonly disk: SimDisk;
   readonly executor: SimMachineExecutor;
   #powered = true;
-  readonly #parts: MachineParts;
+  readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
-  #place: Place | null = null;
+  #savedMembership: SavedMembership | null = null;
   #process: Process | null = null;
   #manager: SimManager | null = null;
   #agent: Agent | null = null;
   #timeouts: Timeouts | null = null;
-  #lives = 0;
+  #startCount = 0;
   #jumpMs = 0;
-  /** The root that signed this node's certificate, which is all that the simulator knows of one. */
+  /**
+   * The key of the root that signed this node's certificate. The simulator models no other part of
+   * the certificate.
+   */
   #issuerKey = "";
-  /** The daemon takes in one word of its managers after the other. */
-  #turn: Promise<void> = Promise.resolve();
+  /** Serializes daemon startup and membership updates. */
+  #workQueue: Promise<void> = Promise.resolve();
 
-  constructor(parts: MachineParts) {
-    const { world, random, host, safety } = parts;
-    this.#parts = parts;
+  constructor(options: MachineOptions) {
+    const { world, random, host, safety } = options;
+    this.#options = options;
     this.host = host;
-    this.nodeId = parts.nodeId;
+    this.nodeId = options.nodeId;
     this.clusterAddress = `${host}:${clusterPort}`;
     this.disk = createDisk(`${host}:raft`, world, random.fork("disk"), (disk, change) =>
       safety.saved(disk, change),
@@ -77,7 +83,7 @@ export class Machine {
     this.#db = new SimWorkerDb(world, random.fork("db"), host);
   }
 
-  /** The daemon runs. */
+  /** True if the daemon is running. */
   get isUp(): boolean {
     return this.#process !== null;
   }
@@ -89,7 +95,7 @@ export class Machine {
     return this.#agent;
   }
   get raftId(): PeerId | null {
-    return this.#place?.raftId ?? null;
+    return this.#savedMembership?.raftId ?? null;
   }
   get powered(): boolean {
     return this.#powered;
@@ -98,36 +104,39 @@ export class Machine {
     return this.#process;
   }
 
-  /** This machine founds the cluster or joins it, and starts. */
+  /** Initializes or joins the cluster, and starts the daemon. */
   join(raftId: PeerId | null, managers: readonly string[], founding: boolean): void {
-    assert(this.#place === null, `${this.host} joins once`);
-    this.#place = { raftId, managers, founding };
+    assert(this.#savedMembership === null, `${this.host} joins once`);
+    this.#savedMembership = { raftId, managers, founding };
     this.start();
   }
 
-  /** Power on, and the daemon with it; nothing when it runs. */
+  /** Powers on the machine and starts the daemon. Does nothing if the daemon is already running. */
   start(): void {
-    if (this.#process !== null || this.#place === null) return;
+    if (this.#process !== null || this.#savedMembership === null) return;
     this.#powered = true;
-    this.#lives += 1;
-    const { world, network, random } = this.#parts;
-    const skewMs = this.#parts.skewMs + this.#jumpMs;
+    this.#startCount += 1;
+    const { world, network, random } = this.#options;
+    const skewMs = this.#options.skewMs + this.#jumpMs;
     const process: Process = { name: this.host, alive: true, pausedUntil: 0, skewMs };
     this.#process = process;
-    this.#turn = Promise.resolve();
+    this.#workQueue = Promise.resolve();
     this.#timeouts = new Timeouts(world.clock(process));
     this.#timeouts.watchEventLoop();
     network.listen<unknown, never>(this.host, process, (channel, from, path) => {
       const manager = this.#manager?.manager;
-      const identity = { nodeId: nodeIdOf(from), clusterId: "sim", role: "worker" } as const;
+      const identity = { nodeId: nodeIdForHost(from), clusterId: "sim", role: "worker" } as const;
       if (path === clusterPaths.relay) {
         if (manager === undefined) channel.close("not a manager");
         else manager.acceptRelay(channel, identity);
         return;
       }
       if (manager === undefined) {
-        // A former manager names another one: an agent may know this machine alone.
-        const others = this.#place?.managers.filter((one) => one !== this.clusterAddress) ?? [];
+        // A former manager redirects to another manager, because the agent may know no other
+        // address.
+        const others =
+          this.#savedMembership?.managers.filter((address) => address !== this.clusterAddress) ??
+          [];
         const leader = others.length === 0 ? null : random.pick(others);
         channel.send({ kind: "goodbye", reason: "not-leader", leader });
         channel.close("not a manager");
@@ -135,14 +144,14 @@ export class Machine {
       }
       manager.acceptSession(channel, identity, from);
     });
-    this.#inTurn(process, async () => {
-      if (this.#place?.raftId != null) await this.#startManager(process);
+    this.#enqueue(process, async () => {
+      if (this.#savedMembership?.raftId != null) await this.#startManager(process);
       if (process.alive) await this.#startAgent(process);
     });
     world.note(`start ${this.host}`);
   }
 
-  /** kill -9 of the daemon: containers go on. */
+  /** Simulates kill -9 of the daemon. Containers keep running. */
   crash(): void {
     if (this.#process === null) return;
     const process = this.#process;
@@ -152,18 +161,18 @@ export class Machine {
     this.#agent = null;
     this.disk.crash();
     this.#db.crash();
-    this.#parts.network.crash(process, true);
-    this.#parts.world.note(`crash ${this.host}`);
+    this.#options.network.crash(process, true);
+    this.#options.world.note(`crash ${this.host}`);
   }
 
-  /** SIGTERM: the daemon announces its stop and then exits. Containers keep running. */
+  /** Simulates SIGTERM: the daemon announces its stop and then exits. Containers keep running. */
   async stop(): Promise<void> {
     const process = this.#process;
     await this.#agent?.announceStop();
     if (this.#process === process) this.crash();
   }
 
-  /** Power off: nothing runs any more, and nobody is told. */
+  /** Simulates a power loss. Everything stops, and peers are not notified. */
   powerOff(): void {
     if (!this.#powered) return;
     const process = this.#process;
@@ -174,42 +183,42 @@ export class Machine {
       this.#manager = null;
       this.#agent = null;
       this.disk.crash();
-      this.#parts.network.crash(process, false);
+      this.#options.network.crash(process, false);
     }
     this.#db.powerOff();
     this.executor.powerOff();
-    this.#parts.backends.lost(this.#parts.nodeId);
-    this.#parts.world.note(`power off ${this.host}`);
+    this.#options.backends.lostPower(this.#options.nodeId);
+    this.#options.world.note(`power off ${this.host}`);
   }
 
-  /** SIGSTOP, or a long garbage collection: the daemon does nothing for a while. */
+  /** Pauses the daemon, as SIGSTOP or a long garbage collection would. */
   pause(durationMs: number): void {
     if (this.#process === null) return;
-    this.#process.pausedUntil = this.#parts.world.after(durationMs);
+    this.#process.pausedUntil = this.#options.world.after(durationMs);
   }
 
-  /** Sets the wall clock wrong by so much; 0 sets it right again. */
+  /** Offsets the wall clock by `jumpMs`. 0 removes the offset. */
   setClock(jumpMs: number): void {
     this.#jumpMs = jumpMs;
-    if (this.#process !== null) this.#process.skewMs = this.#parts.skewMs + jumpMs;
+    if (this.#process !== null) this.#process.skewMs = this.#options.skewMs + jumpMs;
   }
 
   async #startManager(process: Process): Promise<void> {
-    const place = this.#place;
-    assert(place?.raftId != null, "a manager has a Raft id");
-    const { world, network, random, safety, host, snapshots } = this.#parts;
+    const saved = this.#savedMembership;
+    assert(saved?.raftId != null, "a manager has a Raft id");
+    const { world, network, random, safety, host, snapshots } = this.#options;
     const opened = await openManager({
       world,
       network,
-      random: random.fork(`manager ${this.#lives}`),
+      random: random.fork(`manager ${this.#startCount}`),
       disk: this.disk,
       safety,
       process,
       timeouts: present(this.#timeouts, "a running daemon's timeouts"),
       host,
-      raftId: place.raftId,
-      founding: place.founding,
-      isPowered: this.#parts.isPowered,
+      raftId: saved.raftId,
+      founding: saved.founding,
+      isPowered: this.#options.isPowered,
       snapshots,
       onFatal: (error) => {
         if (!process.alive) return;
@@ -217,7 +226,7 @@ export class Machine {
           world.fail(`the manager of ${host} stopped: ${error.stack ?? error.message}`);
           return;
         }
-        // As the daemon does: without its log a manager ends the process.
+        // Like the real daemon, exit the process when the Raft log fails.
         world.schedule(world.now(), `${host}:fatal`, () => {
           if (process.alive) this.crash();
         });
@@ -229,11 +238,11 @@ export class Machine {
   }
 
   async #startAgent(process: Process): Promise<void> {
-    const { world, network, random, host, nodeId, backends } = this.#parts;
+    const { world, network, random, host, nodeId, backends } = this.#options;
     const agent = createAgent({
       nodeId,
       clusterAddress: () => this.clusterAddress,
-      managers: this.#place?.managers ?? [],
+      managers: this.#savedMembership?.managers ?? [],
       connect: (address) =>
         network.connect<ToManager, ToAgent>(process, host, address.replace(/:\d+$/, "")),
       executor: this.executor.open(process),
@@ -242,60 +251,68 @@ export class Machine {
       ),
       db: this.#db.open(process),
       clock: world.clock(process),
-      random: random.fork(`agent ${this.#lives}`),
+      random: random.fork(`agent ${this.#startCount}`),
       log: silentLog,
       timeouts: present(this.#timeouts, "a running daemon's timeouts"),
-      describe: async () => description(host, this.#issuerKey),
-      onMembership: (membership) => this.#inTurn(process, () => this.#follow(process, membership)),
+      describe: async () => describeNode(host, this.#issuerKey),
+      onMembership: (membership) =>
+        this.#enqueue(process, () => this.#applyMembership(process, membership)),
     });
     this.#agent = agent;
     await agent.start();
   }
 
-  /** Becomes what the managers say: manager under this Raft id, or worker. Mirrors membership/swarm-membership.ts. */
-  async #follow(process: Process, membership: AgentMembership): Promise<void> {
-    const place = this.#place;
-    if (!process.alive || place === null) return;
-    if (membership.managers.length > 0) place.managers = membership.managers;
+  /**
+   * Switches to the role and Raft ID that the managers assigned. Mirrors
+   * membership/swarm-membership.ts.
+   */
+  async #applyMembership(process: Process, membership: AgentMembership): Promise<void> {
+    const saved = this.#savedMembership;
+    if (!process.alive || saved === null) return;
+    if (membership.managers.length > 0) saved.managers = membership.managers;
     const { issuerKey = this.#issuerKey } = membership.root ?? {};
     if (issuerKey !== this.#issuerKey) {
       this.#issuerKey = issuerKey;
       this.#agent?.describe();
     }
     const raftId = membership.role === "manager" ? membership.raftId : null;
-    if (raftId === place.raftId) return;
+    if (raftId === saved.raftId) return;
     const old = this.#manager;
     if (old !== null) {
       this.#manager = null;
       await old.manager.stop();
       if (!process.alive) return;
-      this.#parts.network.leave(old.raftId, true);
+      this.#options.network.leave(old.raftId, true);
     }
-    // A Raft id never comes back to an empty disk: the new one is remembered together with the wipe.
+    // A Raft ID must never be reused with an empty disk, so store the new ID in the same step as
+    // the wipe.
     this.disk.wipe();
-    place.raftId = raftId;
-    place.founding = false;
+    saved.raftId = raftId;
+    saved.founding = false;
     if (raftId !== null) await this.#startManager(process);
   }
 
-  #inTurn(process: Process, work: () => Promise<void>): void {
-    this.#turn = this.#turn
+  #enqueue(process: Process, work: () => Promise<void>): void {
+    this.#workQueue = this.#workQueue
       .then(async () => {
         if (process.alive) await work();
       })
       .catch((error: unknown) => {
         const stack = error instanceof Error ? error.stack : undefined;
-        this.#parts.world.fail(`the daemon of ${this.host}: ${stack ?? errorMessage(error)}`);
+        this.#options.world.fail(`the daemon of ${this.host}: ${stack ?? errorMessage(error)}`);
       });
   }
 }
 
-/** Node ids follow hosts, so that a session's peer is known without a certificate. */
-export function nodeIdOf(host: string): string {
+/**
+ * Derives a node ID from the host, so that a session's peer can be identified without a
+ * certificate.
+ */
+export function nodeIdForHost(host: string): string {
   return `node-${host}`;
 }
 
-function description(host: string, issuerKey: string): NodeDescription {
+function describeNode(host: string, issuerKey: string): NodeDescription {
   return {
     hostname: host,
     os: "linux",

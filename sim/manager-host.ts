@@ -1,4 +1,7 @@
-/** One manager in the simulator: production Raft, driver, store and manager over a simulated disk, clock and network. */
+/**
+ * A manager in the simulator. It runs the production Raft core, driver, store and manager on a
+ * simulated disk, clock and network.
+ */
 import { silentLog } from "../src/lib/log.ts";
 import type { Timeouts } from "../src/lib/timeouts.ts";
 import type { CertificateAuthority } from "../src/manager/ca/authority.ts";
@@ -18,7 +21,7 @@ import type { SimNetwork } from "./network.ts";
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 
-export interface ManagerHostParts {
+export interface ManagerHostOptions {
   readonly world: World;
   readonly network: SimNetwork;
   readonly random: SimRandom;
@@ -30,7 +33,10 @@ export interface ManagerHostParts {
   readonly raftId: PeerId;
   readonly founding: boolean;
   readonly isPowered: (host: string) => boolean;
-  /** Entries between snapshots, and entries kept behind one: small, so that a run sees many. */
+  /**
+   * The number of entries between snapshots, and the number kept after compaction. Both are small
+   * so that a run takes many snapshots.
+   */
   readonly snapshots: { readonly interval: number; readonly keep: number };
   readonly onFatal: (error: Error) => void;
 }
@@ -41,28 +47,28 @@ export interface SimManager {
   readonly raftId: PeerId;
 }
 
-/** No certificates are made in the simulator: nodes join by the rows that a join writes. */
+/** The simulator issues no certificates. Nodes join by writing the same rows as a real join. */
 const noAuthority: CertificateAuthority = {
-  createRoot: () => Promise.reject(new Error("the simulator signs nothing")),
-  sign: () => Promise.reject(new Error("the simulator signs nothing")),
-  crossSign: () => Promise.reject(new Error("the simulator signs nothing")),
-  verifyExternalCa: () => Promise.reject(new Error("the simulator signs nothing")),
+  createRoot: () => Promise.reject(new Error("the simulator does not issue certificates")),
+  sign: () => Promise.reject(new Error("the simulator does not issue certificates")),
+  crossSign: () => Promise.reject(new Error("the simulator does not issue certificates")),
+  verifyExternalCa: () => Promise.reject(new Error("the simulator does not issue certificates")),
   readRoot() {
-    throw new Error("the simulator signs nothing");
+    throw new Error("the simulator does not issue certificates");
   },
 };
 
-/** A manager over what its disk holds; not started. */
-export async function openManager(parts: ManagerHostParts): Promise<SimManager> {
-  const { world, network, disk, process, host, raftId, safety, random, timeouts } = parts;
+/** Creates a manager from the contents of its disk, without starting it. */
+export async function openManager(options: ManagerHostOptions): Promise<SimManager> {
+  const { world, network, disk, process, host, raftId, safety, random, timeouts } = options;
   const clock = world.clock(process);
   const storage = disk.open(process);
   let saved = await storage.load();
-  if (parts.founding && disk.isEmpty) {
+  if (options.founding && disk.isEmpty) {
     saved = bootstrap(raftId);
     await storage.save(saved);
   }
-  const store = observed(createStore(), host, safety);
+  const store = withSafetyChecks(createStore(), host, safety);
   const core = createRaft(
     {
       ...RAFT_DEFAULTS,
@@ -88,8 +94,8 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
     endOfTurn: (work) => {
       world.schedule(world.now(), `${host}:turn`, work, process);
     },
-    snapshotPolicy: () => parts.snapshots,
-    onFatal: parts.onFatal,
+    snapshotPolicy: () => options.snapshots,
+    onFatal: options.onFatal,
   });
   const manager = createManager({
     store,
@@ -101,7 +107,7 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
     authority: noAuthority,
     async probeHost(address) {
       const target = address.replace(/:\d+$/, "");
-      return parts.isPowered(target) && network.isOpen(host, target);
+      return options.isPowered(target) && network.isOpen(host, target);
     },
     dialRelay: (address) =>
       network.connect(process, host, address.replace(/:\d+$/, ""), clusterPaths.relay),
@@ -109,8 +115,8 @@ export async function openManager(parts: ManagerHostParts): Promise<SimManager> 
   return { manager, raft, store, raftId };
 }
 
-/** The store, with a look at each entry after it was applied. */
-function observed(store: Store, host: string, safety: SafetyChecker): Store {
+/** Wraps the store so that the safety checker sees each applied entry. */
+function withSafetyChecks(store: Store, host: string, safety: SafetyChecker): Store {
   return {
     view: () => store.view(),
     apply(index, body) {

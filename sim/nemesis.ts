@@ -1,6 +1,6 @@
 /** Does to a cluster what its mix of faults says, one fault after another, each with an end of its own. */
 import type { Cluster } from "./cluster.ts";
-import { calmTasks } from "./executor.ts";
+import { noTaskChaos } from "./executor.ts";
 import type { Fault } from "./fault-mix.ts";
 import type { Machine } from "./machine.ts";
 import type { SimRandom } from "./random.ts";
@@ -63,8 +63,8 @@ export class Nemesis {
     Object.assign(network.conditions, { lossPerMille: 0, duplicatePerMille: 0, delayMsMax: 2 });
     for (const machine of machines) {
       machine.disk.slowMsMax = 2;
-      machine.executor.chaos = calmTasks;
-      machine.disk.forgive();
+      machine.executor.chaos = noTaskChaos;
+      machine.disk.cancelSyncFailure();
       machine.setClock(0);
       if (machine.process !== null) machine.process.pausedUntil = 0;
       machine.start();
@@ -224,7 +224,7 @@ export class Nemesis {
 
   #leader(): Machine | null {
     const leader = this.#cluster.leader();
-    return leader === null ? null : this.#cluster.machineOf(leader);
+    return leader === null ? null : this.#cluster.getMachine(leader);
   }
 
   #crash(machine: Machine): void {

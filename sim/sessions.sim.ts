@@ -3,16 +3,21 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../src/lib/assert.ts";
 import { Cluster } from "./cluster.ts";
-import { drawMix } from "./fault-mix.ts";
+import { generateMix } from "./fault-mix.ts";
 import type { Machine } from "./machine.ts";
 import { createRandom } from "./random.ts";
 
 async function createSwarm(seed: number, managers = 3) {
   const random = createRandom(seed);
-  const cluster = new Cluster(random, { ...drawMix(random), managers, workers: 6, skewMsMax: 0 });
+  const cluster = new Cluster(random, {
+    ...generateMix(random),
+    managers,
+    workers: 6,
+    skewMsMax: 0,
+  });
   await cluster.setUp();
   const { network, machines } = cluster;
-  const leader = cluster.machineOf(present(cluster.leader(), "a leader"));
+  const leader = cluster.getMachine(present(cluster.leader(), "a leader"));
   const followers = machines.slice(0, managers).filter((machine) => machine !== leader);
   const workers = machines.slice(managers);
   /** Hosts that any manager has seen Down. */
@@ -34,10 +39,10 @@ async function createSwarm(seed: number, managers = 3) {
     const moved = workers.slice(0, 3);
     const others = machines.slice(0, managers).filter((other) => other !== manager);
     for (const worker of moved) for (const other of others) cut(worker, other);
-    await cluster.pass(10_000);
+    await cluster.advance(10_000);
     network.heal();
     // A node that was late has more time for a while.
-    await cluster.pass(40_000);
+    await cluster.advance(40_000);
     expect(moved.map((worker) => connection(worker)?.to)).toEqual(moved.map(() => manager.host));
     down.clear();
     return moved;
@@ -59,7 +64,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
       if (isOutCut) network.cut(host, leader.host);
       if (isInCut) network.cut(leader.host, host);
     }
-    await cluster.pass(20_000);
+    await cluster.advance(20_000);
     expect([...down]).toEqual([]);
     expect(cluster.leader()?.manager.dispatcher()?.sessions()).toHaveLength(9);
   });
@@ -75,7 +80,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     const swarm = await createSwarm(seed);
     const moved = await swarm.moveWorkersTo(swarm.follower);
     fault(swarm);
-    await swarm.cluster.pass(30_000);
+    await swarm.cluster.advance(30_000);
     expect([...swarm.down].filter((host) => host !== swarm.follower.host)).toEqual([]);
     expect(moved.map(({ agent }) => agent?.connected)).toEqual([true, true, true]);
   });
@@ -90,7 +95,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     const moved = await swarm.moveWorkersTo(swarm.follower);
     const before = moved.map((worker) => connection(worker)?.id);
     fault(swarm);
-    await cluster.pass(15_000);
+    await cluster.advance(15_000);
     expect(cluster.leader()?.raftId).not.toBe(leader.raftId);
     for (const [at, worker] of moved.entries()) expect(connection(worker)?.id).toBe(before[at]);
     expect([...down].filter((host) => host !== leader.host)).toEqual([]);
@@ -102,9 +107,9 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
       const swarm = await createSwarm(seed);
       const [worker] = await swarm.moveWorkersTo(swarm[manager]);
       worker?.powerOff();
-      await swarm.cluster.pass(1_800);
+      await swarm.cluster.advance(1_800);
       expect([...swarm.down]).toEqual([]);
-      await swarm.cluster.pass(1_600);
+      await swarm.cluster.advance(1_600);
       expect([...swarm.down]).toEqual([worker?.host]);
     },
   );
@@ -113,7 +118,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     const { cluster, leader, down } = await createSwarm(seed, 1);
     for (const frozenMs of [2_500, 4_000, 20_000]) {
       leader.pause(frozenMs);
-      await cluster.pass(frozenMs + 40_000);
+      await cluster.advance(frozenMs + 40_000);
     }
     expect([...down]).toEqual([]);
   });
@@ -123,9 +128,9 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     const term = leader.manager?.raft.status().term;
     for (const stallMs of [500, 800, 1_200, 1_800, 2_500, 2_500, 2_500, 2_500]) {
       leader.pause(stallMs);
-      await cluster.pass(stallMs + 300);
+      await cluster.advance(stallMs + 300);
     }
-    await cluster.pass(5_000);
+    await cluster.advance(5_000);
     expect(cluster.leader()?.raft.status()).toMatchObject({ id: leader.raftId, term });
     expect([...down]).toEqual([]);
   });
@@ -135,7 +140,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     for (const { disk } of cluster.machines) disk.slowMsMax = 4_000;
     leader.crash();
     expect(await cluster.until(() => cluster.leader() !== null, 45_000)).toBe(true);
-    await cluster.pass(30_000);
+    await cluster.advance(30_000);
     expect([...down].filter((host) => host !== leader.host)).toEqual([]);
   });
 
@@ -145,17 +150,17 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     const outage = async (ms: number): Promise<boolean> => {
       down.clear();
       for (const other of cluster.machines) cut(worker, other);
-      await cluster.pass(ms);
+      await cluster.advance(ms);
       network.heal();
       const wasDown = down.has(worker.host);
       await cluster.until(() => worker.agent?.connected === true, 10_000);
-      await cluster.pass(3_000);
+      await cluster.advance(3_000);
       return wasDown;
     };
     const wasDown: boolean[] = [];
     for (let time = 0; time < 5; time++) wasDown.push(await outage(5_000));
     expect(wasDown).toEqual([true, true, false, false, false]);
-    await cluster.pass(60_000);
+    await cluster.advance(60_000);
     expect(await outage(4_500)).toBe(true);
   });
 });

@@ -1,7 +1,7 @@
 /** One run: a seed and a scenario make a cluster, its faults, its clients, and what came of it. */
-import { converges } from "./checkers/liveness.ts";
+import { waitForConvergence } from "./checkers/liveness.ts";
 import { Cluster } from "./cluster.ts";
-import { drawMix } from "./fault-mix.ts";
+import { generateMix } from "./fault-mix.ts";
 import { type FaultCounts, Nemesis } from "./nemesis.ts";
 import { createRandom } from "./random.ts";
 import type { Scenario } from "./scenarios/scenario.ts";
@@ -43,7 +43,10 @@ export async function runSeed(
   trace: Trace | null = null,
 ): Promise<RunResult> {
   const random = createRandom(seed, scenario.name);
-  const cluster = new Cluster(random.fork("cluster"), scenario.mix(drawMix(random.fork("mix"))));
+  const cluster = new Cluster(
+    random.fork("cluster"),
+    scenario.mix(generateMix(random.fork("mix"))),
+  );
   const { world, safety, network } = cluster;
   world.trace = trace;
   const nemesis = new Nemesis(cluster);
@@ -60,12 +63,12 @@ export async function runSeed(
     await cluster.setUp();
     workload.start();
     nemesis.start();
-    await cluster.pass(cluster.mix.faultMs);
+    await cluster.advance(cluster.mix.faultMs);
     nemesis.heal();
     await workload.settle();
-    convergedMs = await converges(cluster);
+    convergedMs = await waitForConvergence(cluster);
     if (cluster.mix.losesMinority && nemesis.loseMinority() > 0) {
-      convergedMs = Math.max(convergedMs, await converges(cluster));
+      convergedMs = Math.max(convergedMs, await waitForConvergence(cluster));
     }
   } catch (error) {
     violation =

@@ -9,7 +9,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { changed, whyStale } from "../../sim/mutants/change.ts";
+import { applyChange, findStaleReason } from "../../sim/mutants/change.ts";
 import type { Removal, SecurityMutant } from "./mutant.ts";
 
 /** Where the crates are, below the checkout and below a copy's folder. */
@@ -41,9 +41,9 @@ export function without(mutant: SecurityMutant, folder: string): ReadonlyMap<str
   const texts = new Map<string, string>();
   for (const removal of mutant.removals) {
     const before = texts.get(removal.file) ?? source(mutant, removal, folder);
-    const why = whyStale(removal, before);
+    const why = findStaleReason(removal, before);
     if (why !== null) throw stale(mutant, removal, why);
-    texts.set(removal.file, changed(removal, before));
+    texts.set(removal.file, applyChange(removal, before));
   }
   return texts;
 }

@@ -1,4 +1,7 @@
-/** No task is told to stop while a node still leads clients to it, unless that node had its time. */
+/**
+ * Checks that no task is stopped while a node still routes clients to it, unless the time for
+ * removing the backend has expired.
+ */
 import { leavingMsMax } from "../../src/manager/dispatcher/limits.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
@@ -6,15 +9,15 @@ import type { World } from "../world.ts";
 
 export class BackendChecker {
   readonly #world: World;
-  /** The tasks that each node leads to, by node. */
-  readonly #led = new Map<string, ReadonlySet<string>>();
-  /** When each task was to stop. */
+  /** The IDs of the tasks that each node routes traffic to, keyed by node ID. */
+  readonly #routedTasks = new Map<string, ReadonlySet<string>>();
+  /** The time at which the desired state of each task became terminal. */
   readonly #stoppingSince = new Map<string, number>();
-  /** When each node was down last; for ever as long as it is. */
+  /** The last time at which each node was down. It is infinity while the node is still down. */
   readonly #downAt = new Map<string, number>();
-  /** Stops that nobody led to. */
+  /** The number of tasks that were stopped before the time for removing their backend expired. */
   quietStops = 0;
-  /** The node's daemon runs, and a manager hears it. */
+  /** Returns true if the node's daemon is running and has a session with a manager. */
   isConnected: (nodeId: string) => boolean = () => true;
 
   constructor(world: World) {
@@ -37,27 +40,28 @@ export class BackendChecker {
     }
   }
 
-  /** The kernel of the node leads clients to these tasks from now on. */
+  /** Records that the node's kernel now routes clients to these tasks. */
   applied(nodeId: string, taskIds: ReadonlySet<string>): void {
-    this.#led.set(nodeId, taskIds);
+    this.#routedTasks.set(nodeId, taskIds);
   }
 
-  /** The machine lost power. */
-  lost(nodeId: string): void {
-    this.#led.delete(nodeId);
+  /** Records that the node lost power. */
+  lostPower(nodeId: string): void {
+    this.#routedTasks.delete(nodeId);
   }
 
-  /** A node asks the process of this task to end. */
-  stops(taskId: string): void {
+  /** Checks a node's request to stop the process of this task. */
+  checkStop(taskId: string): void {
     const since = this.#stoppingSince.get(taskId);
-    // It leaves for its node's reasons, or every node had its time.
+    // The stop is allowed if the node initiated it, or if the time for removing the backend has
+    // expired.
     if (since === undefined || this.#world.now() - since >= leavingMsMax) return;
     this.quietStops += 1;
-    for (const [nodeId, tasks] of this.#led) {
+    for (const [nodeId, tasks] of this.#routedTasks) {
       const wasDown = (this.#downAt.get(nodeId) ?? -1) >= since;
       if (!tasks.has(taskId) || wasDown || !this.isConnected(nodeId)) continue;
       this.#world.fail(
-        `task ${taskId} is told to stop while node ${nodeId} leads clients to it (${this.#world.now() - since} ms after it was to stop)`,
+        `task ${taskId} is stopped while node ${nodeId} routes clients to it (${this.#world.now() - since} ms after the stop was requested)`,
       );
     }
   }

@@ -1,4 +1,4 @@
-// Goal: every checker finds a violation. Method: tell each what must not happen.
+// Verifies that every checker detects a violation, by feeding it events that break its invariant.
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import {
@@ -17,13 +17,13 @@ import { World } from "../world.ts";
 import { RowChecker } from "./rows.ts";
 import { SafetyChecker } from "./safety.ts";
 
-interface Setting {
+interface Fixture {
   readonly world: World;
   readonly safety: SafetyChecker;
   readonly rows: RowChecker;
   readonly disk: SimDisk;
 }
-function setUp(): Setting {
+function setUp(): Fixture {
   const world = new World();
   const rows = new RowChecker(world);
   const safety = new SafetyChecker(world, rows);
@@ -69,7 +69,7 @@ const attached = (id: string): Task =>
     attachments: [{ networkId: "n", address: "10.0.0.2", prefixLength: 24, mac: "", aliases: [] }],
   });
 
-test.each<[string, (setting: Setting) => void]>([
+test.each<[string, (fixture: Fixture) => void]>([
   [
     "two leaders",
     ({ safety }) => {
@@ -85,7 +85,7 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "went back",
+    "regressed",
     ({ safety, disk }) => {
       safety.saved(disk, save({ term: 2, vote: null, commit: 5 }));
       safety.saved(disk, save({ term: 2, vote: null, commit: 4 }));
@@ -109,7 +109,7 @@ test.each<[string, (setting: Setting) => void]>([
     "is lost",
     ({ safety }) => {
       safety.acknowledge("p", 7);
-      safety.acknowledgedAreThere();
+      safety.checkAcknowledgedWrites();
     },
   ],
   [
@@ -145,14 +145,14 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "is given 10.0.0.2, which task a has",
+    "is allocated 10.0.0.2, which is in use by task a",
     ({ rows }) => {
       const changes = [taskChange(null, attached("a")), taskChange(null, attached("b"))];
       rows.committed(committed(2, true, changes));
     },
   ],
   [
-    "service s is given tcp/80, which service r has",
+    "service s is allocated tcp/80, which is in use by service r",
     ({ rows }) => {
       const port = {
         name: "",
@@ -171,7 +171,7 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "is made for slot s/0/1, where task t has completed",
+    "is created for slot s/0/1, where task t has completed",
     ({ rows }) => {
       const run = task({ jobIteration: 0, status: inState("running") });
       const done = task({ jobIteration: 0, status: inState("complete") });
@@ -190,7 +190,7 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "makes room for web.1, which is not above it",
+    "is preempted for web.1, which does not have a higher priority",
     ({ rows }) => {
       const madeRoomFor = { name: "web.1", priority: 0 };
       const change = taskChange(task({ nodeId: "n" }), task({ nodeId: "n", madeRoomFor }));
@@ -198,7 +198,7 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "makes room for web.1, though n has had room for it since",
+    "is preempted for web.1, although n has had room for it since",
     ({ world, rows }) => {
       const before = task({ nodeId: "n", status: inState("running") });
       const { meta } = before;
@@ -231,16 +231,16 @@ test.each<[string, (setting: Setting) => void]>([
     },
   ],
   [
-    "task t is told to stop while node n leads clients to it",
+    "task t is stopped while node n routes clients to it",
     ({ rows }) => {
       rows.backends.applied("n", new Set(["t"]));
       const change = taskChange(task({}), task({ desired: "shutdown" }));
       rows.committed(committed(2, true, [change]));
-      rows.backends.stops("t");
+      rows.backends.checkStop("t");
     },
   ],
-])("a checker says: %s", async (words, happen) => {
-  const setting = setUp();
-  happen(setting);
-  await expect(setting.world.run(setting.world.after(1))).rejects.toThrow(words);
+])("a checker reports: %s", async (message, trigger) => {
+  const fixture = setUp();
+  trigger(fixture);
+  await expect(fixture.world.run(fixture.world.after(1))).rejects.toThrow(message);
 });

@@ -1,4 +1,7 @@
-/** A slot never has more tasks that are meant to run than the one that serves and the one that takes over from it. */
+/**
+ * Checks that a slot never has more than two tasks that are meant to run: the current task and its
+ * replacement.
+ */
 import { slotKey, type Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
@@ -31,7 +34,7 @@ export class CopiesChecker {
     for (const key of touched) {
       const live = [...(this.#live.get(key) ?? [])];
       if (live.length > copiesMax) {
-        this.#world.fail(`index ${index}: slot ${key} is to run ${live.join(", ")} at once`);
+        this.#world.fail(`index ${index}: slot ${key} has too many live tasks: ${live.join(", ")}`);
       }
     }
   }

@@ -1,4 +1,7 @@
-/** No task leaves the node that has its volume before the wait is over, unless the user rules that node out. */
+/**
+ * Checks that no task leaves the node that holds its volume before the data wait expires, unless
+ * the user drains or pauses that node.
+ */
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
 import type { Node } from "../../src/model/node.ts";
 import type { Task } from "../../src/model/task.ts";
@@ -6,9 +9,12 @@ import { isBefore, isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
 
-interface Home {
+interface DataLocation {
   readonly nodeId: string;
-  /** Nodes that got a task of the slot later. It may have run there before a manager learned of it. */
+  /**
+   * Nodes that were later assigned a task of this slot. The task may have run there before a
+   * manager learned of it.
+   */
   readonly candidates: Set<string>;
 }
 
@@ -22,10 +28,10 @@ interface NodeHistory {
 
 export class DataChecker {
   readonly #world: World;
-  readonly #homes = new Map<string, Home>();
+  readonly #dataLocations = new Map<string, DataLocation>();
   readonly #nodes = new Map<string, NodeHistory>();
   readonly #createdAt = new Map<string, number>();
-  /** Tasks that were placed on the node with their data. */
+  /** The number of tasks that were placed on the node that holds their data. */
   returned = 0;
 
   constructor(world: World) {
@@ -34,7 +40,7 @@ export class DataChecker {
 
   committed(index: number, changes: readonly Change[]): void {
     for (const change of changes) {
-      if (change.table === "nodes" && change.after !== null) this.#node(change.after);
+      if (change.table === "nodes" && change.after !== null) this.#recordNode(change.after);
     }
     for (const change of changes) {
       if (change.table !== "tasks" || change.after === null) continue;
@@ -44,16 +50,17 @@ export class DataChecker {
       if (task.nodeId === null) continue;
       const key = `${task.serviceId}/${task.slot}`;
       if (task.status.state === "running" && !isTerminal(task.desired)) {
-        this.#homes.set(key, { nodeId: task.nodeId, candidates: new Set() });
+        this.#dataLocations.set(key, { nodeId: task.nodeId, candidates: new Set() });
       }
-      const home = this.#homes.get(key);
+      const location = this.#dataLocations.get(key);
       const isPlaced =
         task.status.state === "assigned" && isBefore(before?.status.state ?? "new", "assigned");
-      if (home !== undefined && isPlaced) this.#placed(index, task, task.nodeId, home);
+      if (location !== undefined && isPlaced)
+        this.#checkPlacement(index, task, task.nodeId, location);
     }
   }
 
-  #node(row: Node): void {
+  #recordNode(row: Node): void {
     const now = this.#world.now();
     const history = this.#nodes.get(row.id) ?? { row, silences: [], unavailableUntil: 0 };
     const last = history.silences.at(-1);
@@ -70,16 +77,17 @@ export class DataChecker {
     this.#nodes.set(row.id, history);
   }
 
-  #placed(index: number, task: Task, nodeId: string, home: Home): void {
-    if (nodeId === home.nodeId) {
+  #checkPlacement(index: number, task: Task, nodeId: string, location: DataLocation): void {
+    if (nodeId === location.nodeId) {
       this.returned += 1;
       return;
     }
-    const known = [home.nodeId, ...home.candidates];
-    home.candidates.add(nodeId);
-    if (known.includes(nodeId) || known.some((id) => this.#mayLeave(task, id))) return;
+    const possibleNodeIds = [location.nodeId, ...location.candidates];
+    location.candidates.add(nodeId);
+    if (possibleNodeIds.includes(nodeId) || possibleNodeIds.some((id) => this.#mayLeave(task, id)))
+      return;
     this.#world.fail(
-      `index ${index}: task ${task.id} is placed on ${nodeId} within the wait for ${home.nodeId}, which has its data`,
+      `index ${index}: task ${task.id} is placed on ${nodeId} within the wait for ${location.nodeId}, which has its data`,
     );
   }
 

@@ -6,8 +6,11 @@ import type { World } from "../world.ts";
 
 export class FinishedSlotChecker {
   readonly #world: World;
-  /** The task that was created last in each slot, by the order of the log and not by any field of the rows. */
-  readonly #last = new Map<string, string>();
+  /**
+   * The ID of the most recently created task in each slot. The order comes from the Raft log, not
+   * from a field of the rows.
+   */
+  readonly #lastTaskIds = new Map<string, string>();
   /** The task that finished each slot. */
   readonly #finished = new Map<string, Task>();
 
@@ -22,23 +25,23 @@ export class FinishedSlotChecker {
       // Jobs have their own checker.
       if (task === null || task.jobIteration !== undefined) continue;
       const key = `${task.serviceId}/${slotKey(task)}`;
-      if (before === null) this.#created(index, key, task);
-      else if (this.#last.get(key) !== task.id) continue;
+      if (before === null) this.#checkNewTask(index, key, task);
+      else if (this.#lastTaskIds.get(key) !== task.id) continue;
       else if (after === null || after.desired === "remove") this.#finished.delete(key);
       else if (finishesSlot(before, after)) this.#finished.set(key, after);
     }
   }
 
-  #created(index: number, key: string, task: Task): void {
-    const done = this.#finished.get(key);
+  #checkNewTask(index: number, key: string, task: Task): void {
+    const completedTask = this.#finished.get(key);
     // A move may have been decided before the completion was committed.
-    if (done?.specVersion === task.specVersion && task.replaces === undefined) {
+    if (completedTask?.specVersion === task.specVersion && task.replaces === undefined) {
       this.#world.fail(
-        `index ${index}: task ${task.id} is created in slot ${key}, whose last task ${done.id} completed`,
+        `index ${index}: task ${task.id} is created in slot ${key}, whose last task ${completedTask.id} completed`,
       );
     }
     this.#finished.delete(key);
-    this.#last.set(key, task.id);
+    this.#lastTaskIds.set(key, task.id);
   }
 }
 

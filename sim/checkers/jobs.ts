@@ -1,4 +1,7 @@
-/** Every slot of a job completes once in each run, as far as its node tells: what is known to have completed is not run again. */
+/**
+ * Checks that every slot of a job completes once per run. A slot whose node has reported completion
+ * must not run again.
+ */
 import type { InstantMs } from "../../src/lib/clock.ts";
 import type { Service } from "../../src/model/service.ts";
 import { slotKey, type Task } from "../../src/model/task.ts";
@@ -8,7 +11,10 @@ import type { World } from "../world.ts";
 
 export class JobChecker {
   readonly #world: World;
-  /** By slot of a run: the task that completed while it was wanted, or else one that was not. */
+  /**
+   * The completed task for each slot of a run. A task that was still meant to run (`wanted`) takes
+   * precedence over one that was being stopped.
+   */
   readonly #completed = new Map<string, { readonly id: string; readonly wanted: boolean }>();
 
   constructor(world: World) {
@@ -16,52 +22,58 @@ export class JobChecker {
   }
 
   committed(index: number, changes: readonly Change[]): void {
-    // New tasks of an entry were decided before it, so completions of the same entry come last.
+    // The new tasks in an entry were planned before it was committed, so check them before
+    // recording the entry's completions.
     for (const change of changes) {
-      if (change.table === "tasks" && change.before === null) this.#created(index, change.after);
+      if (change.table === "tasks" && change.before === null)
+        this.#checkNewTask(index, change.after);
     }
     for (const change of changes) {
-      if (change.table === "tasks") this.#ended(index, change.before, change.after);
+      if (change.table === "tasks") this.#checkCompletion(index, change.before, change.after);
     }
   }
 
-  #created(index: number, task: Task | null): void {
-    const done = task === null ? undefined : this.#completed.get(keyOf(task));
+  #checkNewTask(index: number, task: Task | null): void {
+    const done = task === null ? undefined : this.#completed.get(runSlotKey(task));
     if (task?.jobIteration === undefined || done === undefined) return;
     this.#world.fail(
-      `index ${index}: task ${task.id} is made for slot ${keyOf(task)}, where task ${done.id} has completed`,
+      `index ${index}: task ${task.id} is created for slot ${runSlotKey(task)}, where task ${done.id} has completed`,
     );
   }
 
-  #ended(index: number, before: Task | null, now: Task | null): void {
-    if (now?.jobIteration === undefined || now.status.state !== "complete") return;
+  #checkCompletion(index: number, before: Task | null, after: Task | null): void {
+    if (after?.jobIteration === undefined || after.status.state !== "complete") return;
     if (before?.status.state === "complete") return;
-    // A task that was told to stop, because its node was lost, has a successor, which may complete too.
-    const wanted = !isTerminal(before?.desired ?? now.desired);
-    const other = this.#completed.get(keyOf(now));
+    // A task that was stopped because its node was lost has a replacement, which may also complete.
+    const wanted = !isTerminal(before?.desired ?? after.desired);
+    const other = this.#completed.get(runSlotKey(after));
     if (wanted && other?.wanted === true) {
       this.#world.fail(
-        `index ${index}: tasks ${other.id} and ${now.id} both complete slot ${keyOf(now)}`,
+        `index ${index}: tasks ${other.id} and ${after.id} both complete slot ${runSlotKey(after)}`,
       );
     }
-    if (other === undefined || wanted) this.#completed.set(keyOf(now), { id: now.id, wanted });
+    if (other === undefined || wanted)
+      this.#completed.set(runSlotKey(after), { id: after.id, wanted });
   }
 }
 
-function keyOf(task: Task): string {
+function runSlotKey(task: Task): string {
   return `${task.serviceId}/${task.jobIteration}/${slotKey(task)}`;
 }
 
-/** The tasks that the present run of a job still lacks on `nodeIds`, where tasks may run; null when it is over. */
-export function jobMissing(
+/**
+ * Describes what the current run of a job still has to do on the eligible nodes `nodeIds`. Returns
+ * null if the run has finished.
+ */
+export function findJobProblem(
   view: View,
   { id, spec, job }: Service,
   nodeIds: readonly string[],
   now: InstantMs,
 ): string | null {
-  // It has a schedule, and no time of it has come yet.
+  // The job has a schedule, and its first run is not due yet.
   if (job?.startedAt === null) return null;
-  // A task on a node that is down keeps its row until that node says that it has ended.
+  // A task on a down node keeps its row until the node reports that the task has exited.
   const rows = [...view.table("tasks").by("service", id)].filter(
     ({ desired, nodeId }) =>
       desired !== "remove" || view.table("nodes").get(nodeId ?? "")?.state !== "down",
@@ -71,13 +83,14 @@ export function jobMissing(
     ({ jobIteration, desired, status }) =>
       jobIteration === job?.iteration || desired !== "shutdown" || !isTerminal(status.state),
   );
-  // A clock was ahead, and no time runs twice: the last run may be of an earlier spec until that time has come.
+  // A clock was ahead, and a scheduled time never runs twice. Until that time is reached, the last
+  // run may use an earlier spec.
   const times = [job?.scheduledAt, job?.startedAt, ...rows.map(({ status }) => status.appliedAt)];
   if (job?.scheduledAt !== undefined && times.some((at) => (at ?? 0) > now)) return null;
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
     return "tasks of an earlier run are left";
   }
-  // A task that failed and is not to be started again is as it should be.
+  // A failed task also counts as finished if its restart condition is "none".
   const ended = tasks.filter(
     ({ status }) =>
       status.state === "complete" ||

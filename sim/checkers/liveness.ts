@@ -1,91 +1,109 @@
-/** Checks that the cluster recovers once faults are over: a leader, one state, and the machines run exactly what is wanted. */
+/**
+ * Checks that the cluster recovers after the faults stop: it has a leader, all managers have the
+ * same state, and the nodes run exactly the desired tasks.
+ */
 import type { Service } from "../../src/model/service.ts";
 import { slotKey, type Task } from "../../src/model/task.ts";
 import type { View } from "../../src/store/types.ts";
 import type { Cluster } from "../cluster.ts";
-import { jobMissing } from "./jobs.ts";
-import { awaitsOutage, waitingFor } from "./priorities.ts";
+import { findJobProblem } from "./jobs.ts";
+import { findPendingTasks, isBlockedByOutage } from "./priorities.ts";
 
-/** How long the cluster has, in ms; updates with their monitoring and stops with their grace are in it. */
+/**
+ * The time limit for convergence, in ms. It includes the monitoring periods of updates and the
+ * grace periods of stops.
+ */
 const convergeMsMax = 300_000;
-/** How long nothing must be written for the cluster to count as quiet, in ms. */
+/** How long there must be no writes for the cluster to count as idle, in ms. */
 const quietMs = 12_000;
 
-/** Waits until the cluster is as it should be and has been quiet; fails with what is missing. Returns how long it took, in ms. */
-export async function converges(cluster: Cluster): Promise<number> {
+/**
+ * Waits until the cluster has converged and is idle, and returns how long that took, in ms. On
+ * timeout, reports the unmet condition as a violation.
+ */
+export async function waitForConvergence(cluster: Cluster): Promise<number> {
   const { world } = cluster;
   const start = world.now();
   let quietSince = world.now();
   let index = -1;
-  let missing = "";
+  let problem = "";
   while (world.now() - start < convergeMsMax) {
-    await cluster.pass(500);
-    missing = whatIsMissing(cluster) ?? "";
-    const now = cluster.safety.highest;
-    if (missing !== "" || now !== index) quietSince = world.now();
-    index = now;
+    await cluster.advance(500);
+    problem = findProblem(cluster) ?? "";
+    const latestIndex = cluster.safety.highest;
+    if (problem !== "" || latestIndex !== index) quietSince = world.now();
+    index = latestIndex;
     if (world.now() - quietSince >= quietMs) {
       for (const machine of cluster.machines) {
         if (machine.manager !== null) cluster.safety.digest(machine.host, machine.manager.store);
       }
-      cluster.safety.acknowledgedAreThere();
-      await cluster.pass(1);
+      cluster.safety.checkAcknowledgedWrites();
+      await cluster.advance(1);
       return quietSince - start;
     }
   }
   world.fail(
-    `no progress in ${convergeMsMax} ms without faults: ${missing || `writes go on, index ${index}`}`,
+    `no progress in ${convergeMsMax} ms without faults: ${problem || `writes continue at index ${index}`}`,
   );
-  await cluster.pass(1);
+  await cluster.advance(1);
   return convergeMsMax;
 }
 
-/** The first thing that is not yet as it should be; null when all is. */
-function whatIsMissing(cluster: Cluster): string | null {
+/**
+ * Describes the first unmet convergence condition, or returns null if the cluster has converged.
+ */
+function findProblem(cluster: Cluster): string | null {
   const leader = cluster.leader();
-  if (leader === null) return "nobody leads";
+  if (leader === null) return "there is no leader";
   const view = leader.store.view();
   for (const manager of cluster.managers()) {
     const { index } = manager.store.view();
     if (index !== view.index) return `a manager is at index ${index}, the leader at ${view.index}`;
   }
   return (
-    membershipMissing(cluster, view) ??
-    nodesMissing(cluster, view) ??
-    rotationMissing(view) ??
-    tasksMissing(cluster, view)
+    findMembershipProblem(cluster, view) ??
+    findNodeProblem(cluster, view) ??
+    findRotationProblem(view) ??
+    findTaskProblem(cluster, view)
   );
 }
 
-/** Each rotation of the root certificate ends, and nodes that were away have followed it. */
-function rotationMissing(view: View): string | null {
+/**
+ * Checks that any root certificate rotation has finished, and that every ready node has a
+ * certificate from the current root.
+ */
+function findRotationProblem(view: View): string | null {
   const [{ rootCa, nextRoot } = {}] = view.table("clusters").all();
-  if (nextRoot != null) return `the rotation to ${nextRoot.keyDigest} goes on`;
+  if (nextRoot != null) return `the rotation to ${nextRoot.keyDigest} is still in progress`;
   for (const { id, state, description } of view.table("nodes").all()) {
     const isCurrent = description?.certificate?.issuerKey === (rootCa?.keyDigest ?? "");
-    if (state === "ready" && !isCurrent) return `${id} has a certificate of an earlier root`;
+    if (state === "ready" && !isCurrent) return `${id} has a certificate from an earlier root`;
   }
   return null;
 }
 
-/** Raft's membership is what the rows say, and each manager's machine knows. */
-function membershipMissing(cluster: Cluster, view: View): string | null {
+/**
+ * Checks that the Raft membership matches the node rows, and that each node runs in its assigned
+ * role.
+ */
+function findMembershipProblem(cluster: Cluster, view: View): string | null {
   const voters = new Set(cluster.leader()?.raft.status().membership.voters ?? []);
   for (const machine of cluster.machines) {
     const node = view.table("nodes").get(machine.nodeId);
     if (node === undefined) return `node ${machine.nodeId} is gone`;
     if (!machine.powered) continue;
     const wanted = node.spec.role === "manager";
-    if (wanted !== (node.manager !== null)) return `${machine.host} has no role ${node.spec.role}`;
+    if (wanted !== (node.manager !== null))
+      return `${machine.host} has not changed its role to ${node.spec.role}`;
     if ((machine.manager !== null) !== wanted) return `${machine.host} is not a ${node.spec.role}`;
     if (node.manager === null) continue;
-    if (machine.raftId !== node.manager.raftId) return `${machine.host} has another Raft id`;
+    if (machine.raftId !== node.manager.raftId) return `${machine.host} has the wrong Raft ID`;
     if (!voters.has(node.manager.raftId)) return `${machine.host} does not vote`;
   }
   return null;
 }
 
-function nodesMissing(cluster: Cluster, view: View): string | null {
+function findNodeProblem(cluster: Cluster, view: View): string | null {
   for (const machine of cluster.machines) {
     const state = view.table("nodes").get(machine.nodeId)?.state ?? "gone";
     const wanted = machine.powered ? "ready" : "down";
@@ -96,15 +114,17 @@ function nodesMissing(cluster: Cluster, view: View): string | null {
   return null;
 }
 
-/** The machines run exactly what the services want. */
-function tasksMissing(cluster: Cluster, view: View): string | null {
+/** Checks that the nodes run exactly the tasks that the services require. */
+function findTaskProblem(cluster: Cluster, view: View): string | null {
   const running = new Map<string, string>();
   const byService = new Map<string, Task[]>();
   for (const machine of cluster.machines) {
     for (const taskId of machine.executor.running()) {
       const task = view.table("tasks").get(taskId);
-      if (task === undefined) return `${machine.host} runs task ${taskId}, which no row names`;
-      if (task.nodeId !== machine.nodeId) return `${machine.host} runs task ${taskId} of another`;
+      if (task === undefined)
+        return `${machine.host} runs task ${taskId}, which is not in the store`;
+      if (task.nodeId !== machine.nodeId)
+        return `${machine.host} runs task ${taskId}, which belongs to another node`;
       if (task.status.state !== "running" || task.desired !== "running") {
         return `${machine.host} runs task ${taskId}, which is ${task.status.state} and desired ${task.desired}`;
       }
@@ -113,36 +133,38 @@ function tasksMissing(cluster: Cluster, view: View): string | null {
     }
   }
   for (const network of view.table("networks").all()) {
-    if (network.removed) return `network ${network.spec.name} was removed and is still there`;
+    if (network.removed) return `network ${network.spec.name} was removed but still exists`;
   }
   for (const service of view.table("services").by("lacks-endpoint", "yes")) {
-    return `service ${service.spec.name} has not all its ports and addresses`;
+    return `service ${service.spec.name} is missing ports or addresses`;
   }
   for (const service of view.table("services").all()) {
-    const there = (byService.get(service.id) ?? []).filter(
+    const serviceTasks = (byService.get(service.id) ?? []).filter(
       (task) => service.spec.mode.kind !== "global" || !isOnPausedNode(view, task),
     );
-    const missing = serviceMissing(cluster, view, service, there);
-    if (missing !== null) return `service ${service.spec.name}: ${missing}`;
+    const problem = findServiceProblem(cluster, view, service, serviceTasks);
+    if (problem !== null) return `service ${service.spec.name}: ${problem}`;
     byService.delete(service.id);
   }
-  for (const id of byService.keys()) return `tasks of service ${id} run, which is gone`;
+  for (const id of byService.keys()) return `tasks of the removed service ${id} are still running`;
   for (const task of view.table("tasks").all()) {
-    // A task that holds the place of a user's container runs nothing.
+    // A network attachment task for a standalone container has no process.
     if (task.attached !== undefined) continue;
     if (task.status.state !== "running" || running.has(task.id)) continue;
-    const up = cluster.machines.some((one) => one.powered && one.nodeId === task.nodeId);
-    if (up) return `task ${task.id} is said to run on ${task.nodeId}, and does not`;
+    const up = cluster.machines.some(
+      (candidate) => candidate.powered && candidate.nodeId === task.nodeId,
+    );
+    if (up) return `task ${task.id} is reported as running on ${task.nodeId}, but has no process`;
   }
   return null;
 }
 
-/** A paused node keeps what it has of a global service, and needs nothing. */
+/** A paused node keeps its existing task of a global service, but is not required to have one. */
 function isOnPausedNode(view: View, { nodeId }: Task): boolean {
   return view.table("nodes").get(nodeId ?? "")?.spec.availability === "pause";
 }
 
-function serviceMissing(
+function findServiceProblem(
   cluster: Cluster,
   view: View,
   service: Service,
@@ -154,38 +176,44 @@ function serviceMissing(
   );
   const { mode, task } = service.spec;
   if (mode.kind === "replicated-job" || mode.kind === "global-job") {
-    if ([...view.table("tasks").by("service", service.id)].some((one) => awaitsOutage(view, one))) {
+    if (
+      [...view.table("tasks").by("service", service.id)].some((candidate) =>
+        isBlockedByOutage(view, candidate),
+      )
+    ) {
       return null;
     }
-    return jobMissing(
+    return findJobProblem(
       view,
       service,
       eligible.map(({ nodeId }) => nodeId),
       cluster.world.now(),
     );
   }
-  const waiting = waitingFor(view, service);
+  const waiting = findPendingTasks(view, service);
   if (typeof waiting === "string") return waiting;
-  // One that takes over from a running task leaves nothing out while it waits.
-  const missing = new Set(waiting.map(slotKey));
-  for (const task of running) missing.delete(slotKey(task));
-  const places = mode.kind === "global" ? eligible.length : mode.replicas;
-  const wanted = places - missing.size;
+  // A pending replacement does not leave its slot empty while the old task is still running.
+  const emptySlots = new Set(waiting.map(slotKey));
+  for (const task of running) emptySlots.delete(slotKey(task));
+  const slotCount = mode.kind === "global" ? eligible.length : mode.replicas;
+  const wanted = slotCount - emptySlots.size;
   const slots = new Set(running.map(slotKey));
-  if (slots.size !== running.length) return "two tasks of one slot run";
-  if (running.length > wanted) return `${running.length} run, ${wanted} are wanted`;
+  if (slots.size !== running.length) return "two tasks are running in the same slot";
+  if (running.length > wanted) return `${running.length} tasks are running, expected ${wanted}`;
   const condition = task.restart?.condition ?? "any";
   const state = service.updateStatus?.state;
-  // A task that ended and is not to be started again is as it should be.
+  // Too few running tasks is a problem only if the restart condition is "any".
   if (running.length < wanted && condition === "any") {
-    return `${running.length} run, ${wanted} are wanted (update ${state ?? "none"})`;
+    return `${running.length} tasks are running, expected ${wanted} (update ${state ?? "none"})`;
   }
-  // An update goes on when there is room for its tasks.
+  // An update cannot continue until there are resources for its pending tasks.
   if (waiting.length > 0) return null;
   if (state === "updating" || state === "rollback_started") return `its update is ${state}`;
   if (state === "paused" || state === "rollback_paused") return null;
-  // Start-first keeps the old task where the new one failed and is not to be started again.
+  // A start-first update keeps the old task if the new one failed and will not be restarted.
   if (condition !== "any") return null;
-  const old = running.find((one) => JSON.stringify(one.spec) !== JSON.stringify(service.spec.task));
+  const old = running.find(
+    (candidate) => JSON.stringify(candidate.spec) !== JSON.stringify(service.spec.task),
+  );
   return old === undefined ? null : `task ${old.id} runs an older spec (update ${state ?? "none"})`;
 }

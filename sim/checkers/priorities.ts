@@ -1,4 +1,8 @@
-/** Priorities, by the rows alone: who is pushed aside is lower and had to go, and nobody waits where others would make room. */
+/**
+ * Checks preemption using only the rows in the store. A preempted task must have a lower priority,
+ * its preemption must be necessary, and no task may stay pending if preemption could free resources
+ * for it.
+ */
 import type { InstantMs } from "../../src/lib/clock.ts";
 import type { Node } from "../../src/model/node.ts";
 import type { Service } from "../../src/model/service.ts";
@@ -7,7 +11,10 @@ import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change, View } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
 
-/** Longest time between a manager's look at the rows and its write, clocks that differ included, in ms. */
+/**
+ * The maximum time between a manager reading the rows and writing its decision, including clock
+ * skew, in ms.
+ */
 const decisionMsMax = 5_000;
 
 export class PriorityChecker {
@@ -16,10 +23,13 @@ export class PriorityChecker {
   readonly #tasks = new Map<string, Task>();
   readonly #services = new Map<string, Service>();
   /** The lowest and the highest priority that a service ever had. */
-  readonly #ranks = new Map<string, { lowest: number; highest: number }>();
-  /** Since when a node has had room for all that waits with a priority or a higher one, by `node priority`. */
+  readonly #priorityRanges = new Map<string, { lowest: number; highest: number }>();
+  /**
+   * The time since which a node has had enough resources for all pending tasks at or above a
+   * priority. The key is `<node ID> <priority>`.
+   */
   readonly #roomSince = new Map<string, InstantMs>();
-  /** Tasks that made room for others. */
+  /** The number of tasks that were preempted. */
   madeRoom = 0;
 
   constructor(world: World) {
@@ -29,60 +39,71 @@ export class PriorityChecker {
   committed(index: number, changes: readonly Change[]): void {
     for (const change of changes) {
       if (change.table !== "tasks" || change.after?.madeRoomFor === undefined) continue;
-      if (change.before?.madeRoomFor === undefined) this.#stopped(index, change.after);
+      if (change.before?.madeRoomFor === undefined) this.#checkPreemption(index, change.after);
     }
-    for (const change of changes) this.#take(change);
-    const isInUse = [...this.#ranks.values()].some(
+    for (const change of changes) this.#applyChange(change);
+    const isInUse = [...this.#priorityRanges.values()].some(
       ({ lowest, highest }) => lowest !== highest || lowest !== 0,
     );
-    if (isInUse) this.#lookForRoom();
+    if (isInUse) this.#updateRoomSince();
   }
 
-  #take(change: Change): void {
-    if (change.table === "nodes") put(this.#nodes, change.before, change.after);
-    if (change.table === "tasks") put(this.#tasks, change.before, change.after);
+  #applyChange(change: Change): void {
+    if (change.table === "nodes") applyRow(this.#nodes, change.before, change.after);
+    if (change.table === "tasks") applyRow(this.#tasks, change.before, change.after);
     if (change.table !== "services") return;
-    put(this.#services, change.before, change.after);
+    applyRow(this.#services, change.before, change.after);
     if (change.after === null) return;
     const { id } = change.after;
-    const rank = rankOf(change.after);
-    const { lowest, highest } = this.#ranks.get(id) ?? { lowest: rank, highest: rank };
-    this.#ranks.set(id, { lowest: Math.min(lowest, rank), highest: Math.max(highest, rank) });
+    const priority = getPriority(change.after);
+    const { lowest, highest } = this.#priorityRanges.get(id) ?? {
+      lowest: priority,
+      highest: priority,
+    };
+    this.#priorityRanges.set(id, {
+      lowest: Math.min(lowest, priority),
+      highest: Math.max(highest, priority),
+    });
   }
 
-  #stopped(index: number, victim: Task): void {
+  #checkPreemption(index: number, victim: Task): void {
     this.madeRoom += 1;
     const { madeRoomFor, nodeId, meta } = victim;
-    const bad = (what: string): void =>
+    const fail = (reason: string): void =>
       this.#world.fail(
-        `index ${index}: task ${victim.id} makes room for ${madeRoomFor?.name}, ${what}`,
+        `index ${index}: task ${victim.id} is preempted for ${madeRoomFor?.name}, ${reason}`,
       );
     if (madeRoomFor === undefined || nodeId === null) return;
     const { name, priority } = madeRoomFor;
-    if (victim.jobIteration !== undefined) bad("and belongs to a job");
-    if ((this.#ranks.get(victim.serviceId)?.lowest ?? 0) >= priority) bad("which is not above it");
-    // The task of a global service wants this node, any other one whichever has room.
+    if (victim.jobIteration !== undefined) fail("but belongs to a job");
+    if ((this.#priorityRanges.get(victim.serviceId)?.lowest ?? 0) >= priority)
+      fail("which does not have a higher priority");
+    // A task of a global service needs this specific node. Any other task can use any node with
+    // free resources.
     const isGlobal = [...this.#services.values()].some(({ spec }) => spec.name === name);
     for (const other of isGlobal ? [nodeId] : this.#nodes.keys()) {
       const since = this.#roomSince.get(`${other} ${priority}`);
       if (since === undefined || since + decisionMsMax > meta.updatedAt) continue;
-      bad(`though ${other} has had room for it since ${since}`);
+      fail(`although ${other} has had room for it since ${since}`);
     }
   }
 
-  #lookForRoom(): void {
+  #updateRoomSince(): void {
     const now = this.#world.now();
-    const tasks = [...this.#tasks.values()].filter(wantsRoom);
-    const ranks = new Map([...this.#services.values()].map((one) => [one.id, rankOf(one)]));
-    for (const rank of new Set(ranks.values())) {
+    const tasks = [...this.#tasks.values()].filter(needsResources);
+    const priorities = new Map(
+      [...this.#services.values()].map((service) => [service.id, getPriority(service)]),
+    );
+    for (const priority of new Set(priorities.values())) {
       const waiting = tasks.filter(
-        (task) => !holdsRoom(task) && (ranks.get(task.serviceId) ?? 0) >= rank,
+        (task) => !holdsResources(task) && (priorities.get(task.serviceId) ?? 0) >= priority,
       );
-      const wanted = sumOf(waiting);
+      const wanted = sumCpuReservations(waiting);
       for (const node of this.#nodes.values()) {
-        const key = `${node.id} ${rank}`;
-        const held = tasks.filter((task) => task.nodeId === node.id && holdsRoom(task));
-        if (!isOpen(node) || roomOf(node) - sumOf(held) < wanted) this.#roomSince.delete(key);
+        const key = `${node.id} ${priority}`;
+        const held = tasks.filter((task) => task.nodeId === node.id && holdsResources(task));
+        if (!isSchedulable(node) || getCpuCapacity(node) - sumCpuReservations(held) < wanted)
+          this.#roomSince.delete(key);
         else if (!this.#roomSince.has(key)) this.#roomSince.set(key, now);
       }
     }
@@ -90,40 +111,45 @@ export class PriorityChecker {
 }
 
 /**
- * The tasks of a service that wait, once the cluster has come to rest; or why one of them should not: a node has room for it,
- * or would have if tasks of lower services stopped.
+ * Returns the pending tasks of a service after the cluster has settled. Returns a problem
+ * description instead if a node has resources for one of them, or would have after preempting
+ * lower-priority tasks.
  */
-export function waitingFor(view: View, service: Service): readonly Task[] | string {
+export function findPendingTasks(view: View, service: Service): readonly Task[] | string {
   const waiting = [...view.table("tasks").by("service", service.id)].filter(
-    (task) => wantsRoom(task) && task.status.state === "pending",
+    (task) => needsResources(task) && task.status.state === "pending",
   );
-  const rank = rankOf(service);
+  const priority = getPriority(service);
   for (const task of waiting) {
-    if (awaitsOutage(view, task)) continue;
+    if (isBlockedByOutage(view, task)) continue;
     for (const node of view.table("nodes").all()) {
-      if (!isOpen(node) || (task.nodeId ?? node.id) !== node.id) continue;
+      if (!isSchedulable(node) || (task.nodeId ?? node.id) !== node.id) continue;
       const held = [...view.table("tasks").by("node", node.id)].filter((other) => {
-        if (other.id === task.id || !holdsRoom(other) || !wantsRoom(other)) return false;
+        if (other.id === task.id || !holdsResources(other) || !needsResources(other)) return false;
         const owner = view.table("services").get(other.serviceId);
-        // A replacement whose old task still serves makes no other task stop.
-        const yields = task.replaces === undefined && owner !== undefined && rankOf(owner) < rank;
-        return !yields || other.jobIteration !== undefined;
+        // A replacement does not preempt other tasks while its old task is still running.
+        const isPreemptible =
+          task.replaces === undefined && owner !== undefined && getPriority(owner) < priority;
+        return !isPreemptible || other.jobIteration !== undefined;
       });
-      if (sumOf([...held, task]) <= roomOf(node)) {
-        return `task ${task.id} waits, and ${node.id} has room or others that could make some`;
+      if (sumCpuReservations([...held, task]) <= getCpuCapacity(node)) {
+        return `task ${task.id} is pending, but ${node.id} has free resources or preemptible tasks`;
       }
     }
   }
   return waiting;
 }
 
-/** Returns true if the task waits for its data during a mass outage. That wait has no end. */
-export function awaitsOutage(view: View, { status, data }: Task): boolean {
+/**
+ * Returns true if the task is waiting for its data during a mass outage. That wait has no time
+ * limit.
+ */
+export function isBlockedByOutage(view: View, { status, data }: Task): boolean {
   const node = view.table("nodes").get(data?.nodeId ?? "");
   return status.state === "pending" && node?.silence?.isMassOutage === true;
 }
 
-function put<T extends { readonly id: string }>(
+function applyRow<T extends { readonly id: string }>(
   rows: Map<string, T>,
   before: T | null,
   after: T | null,
@@ -132,20 +158,23 @@ function put<T extends { readonly id: string }>(
   else if (before !== null) rows.delete(before.id);
 }
 
-function rankOf({ spec }: Service): number {
+function getPriority({ spec }: Service): number {
   return Number(spec.labels["shoal.priority"] ?? 0);
 }
 
-function isOpen({ state, spec }: Node): boolean {
+function isSchedulable({ state, spec }: Node): boolean {
   return state === "ready" && spec.availability === "active";
 }
 
-/** Meant to run; also one that ended and is about to be replaced. */
-function wantsRoom({ desired, attached }: Task): boolean {
+/**
+ * Returns true if the task is meant to run. This includes a task that has exited and is about to be
+ * replaced.
+ */
+function needsResources({ desired, attached }: Task): boolean {
   return !isTerminal(desired) && attached === undefined;
 }
 
-function holdsRoom({ nodeId, status }: Task): boolean {
+function holdsResources({ nodeId, status }: Task): boolean {
   return (
     nodeId !== null &&
     !isTerminal(status.state) &&
@@ -154,11 +183,11 @@ function holdsRoom({ nodeId, status }: Task): boolean {
   );
 }
 
-function roomOf({ description }: Node): number {
+function getCpuCapacity({ description }: Node): number {
   return description?.resources.nanoCpus ?? 0;
 }
 
-/** Tasks here reserve processors only. */
-function sumOf(tasks: readonly Task[]): number {
+/** Sums the CPU reservations. Simulated tasks reserve no other resources. */
+function sumCpuReservations(tasks: readonly Task[]): number {
   return tasks.reduce((sum, { spec }) => sum + (spec.reservations?.nanoCpus ?? 0), 0);
 }

@@ -1,24 +1,27 @@
-/** Checks the rows as each entry changes them: nothing goes back, nothing is given out twice. */
+/**
+ * Checks the row changes in each log entry: task states never move backward, and no resource is
+ * allocated twice.
+ */
 
 import type { Network } from "../../src/model/network.ts";
 import { isSuspended, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
 import type { Change, Committed } from "../../src/store/types.ts";
 import { epoch, type World } from "../world.ts";
+import { AllocationChecker } from "./allocations.ts";
 import { BackendChecker } from "./backends.ts";
 import { CopiesChecker } from "./copies.ts";
 import { DataChecker } from "./data.ts";
 import { FinishedSlotChecker } from "./finished-slots.ts";
-import { HoldingChecker } from "./holdings.ts";
 import { JobChecker } from "./jobs.ts";
 import { PriorityChecker } from "./priorities.ts";
 import { StopChecker } from "./stops.ts";
 
-/** Follows the one history, each entry once. */
+/** Runs all row checkers once for each committed entry, in log order. */
 export class RowChecker {
   readonly #world: World;
   readonly tasks: Map<string, Task> = new Map();
-  readonly #holdings: HoldingChecker;
+  readonly #allocations: AllocationChecker;
   readonly #jobs: JobChecker;
   readonly #finishedSlots: FinishedSlotChecker;
   readonly #copies: CopiesChecker;
@@ -27,12 +30,12 @@ export class RowChecker {
   readonly stops: StopChecker;
   readonly data: DataChecker;
   readonly #vnis = new Map<number, string>();
-  /** The process of this task runs on this node. */
+  /** Returns the host on which the task's process is running, or null if it is not running. */
   runsOn: (taskId: string) => string | null = () => null;
 
   constructor(world: World) {
     this.#world = world;
-    this.#holdings = new HoldingChecker(world);
+    this.#allocations = new AllocationChecker(world);
     this.#jobs = new JobChecker(world);
     this.#finishedSlots = new FinishedSlotChecker(world);
     this.#copies = new CopiesChecker(world);
@@ -44,7 +47,7 @@ export class RowChecker {
 
   committed({ index, changes }: Committed): void {
     this.#trace(index, changes);
-    this.#holdings.committed(index, changes);
+    this.#allocations.committed(index, changes);
     this.#jobs.committed(index, changes);
     this.#finishedSlots.committed(index, changes);
     this.#copies.committed(index, changes);
@@ -58,8 +61,9 @@ export class RowChecker {
       }
     }
     for (const change of changes) {
-      if (change.table === "tasks") this.#task(index, change.before, change.after);
-      if (change.table === "networks" && change.after !== null) this.#network(index, change.after);
+      if (change.table === "tasks") this.#checkTask(index, change.before, change.after);
+      if (change.table === "networks" && change.after !== null)
+        this.#checkNetwork(index, change.after);
     }
   }
 
@@ -67,40 +71,44 @@ export class RowChecker {
     const { trace } = this.#world;
     if (trace === null) return;
     for (const change of changes) {
-      trace(this.#world.now() - epoch, `index ${index}: ${change.table} ${summaryOf(change)}`);
+      trace(
+        this.#world.now() - epoch,
+        `index ${index}: ${change.table} ${summarizeChange(change)}`,
+      );
     }
   }
 
-  #task(index: number, before: Task | null, now: Task | null): void {
-    const id = (now ?? before)?.id ?? "";
-    const bad = (what: string): void => this.#world.fail(`index ${index}: task ${id} ${what}`);
-    if (now === null) {
+  #checkTask(index: number, before: Task | null, after: Task | null): void {
+    const id = (after ?? before)?.id ?? "";
+    const fail = (reason: string): void => this.#world.fail(`index ${index}: task ${id} ${reason}`);
+    if (after === null) {
       this.tasks.delete(id);
       const host = this.runsOn(id);
-      if (host !== null) bad(`is deleted while it runs on ${host}`);
+      if (host !== null) fail(`is deleted while it runs on ${host}`);
       return;
     }
-    this.tasks.set(id, now);
+    this.tasks.set(id, after);
     if (before !== null) {
-      if (isBefore(now.desired, before.desired) && !isSuspended(before)) {
-        bad(`is desired ${now.desired} after ${before.desired}`);
+      if (isBefore(after.desired, before.desired) && !isSuspended(before)) {
+        fail(`is desired ${after.desired} after ${before.desired}`);
       }
-      if (isBefore(now.status.state, before.status.state)) {
-        bad(`is ${now.status.state} after ${before.status.state}`);
+      if (isBefore(after.status.state, before.status.state)) {
+        fail(`is ${after.status.state} after ${before.status.state}`);
       }
-      if (before.nodeId !== null && now.nodeId !== before.nodeId) {
-        bad(`moves from node ${before.nodeId} to ${now.nodeId}`);
+      if (before.nodeId !== null && after.nodeId !== before.nodeId) {
+        fail(`moves from node ${before.nodeId} to ${after.nodeId}`);
       }
-      if (now.serviceId !== before.serviceId || now.slot !== before.slot) bad("changes its slot");
+      if (after.serviceId !== before.serviceId || after.slot !== before.slot)
+        fail("changes its slot");
     }
-    if (isTerminal(now.status.state)) {
+    if (isTerminal(after.status.state)) {
       const ended = before === null || !isTerminal(before.status.state);
-      const host = ended && now.status.state !== "orphaned" ? this.runsOn(id) : null;
-      if (host !== null) bad(`is ${now.status.state}, but its process runs on ${host}`);
+      const host = ended && after.status.state !== "orphaned" ? this.runsOn(id) : null;
+      if (host !== null) fail(`is ${after.status.state}, but its process runs on ${host}`);
     }
   }
 
-  #network(index: number, network: Network): void {
+  #checkNetwork(index: number, network: Network): void {
     const other = this.#vnis.get(network.vni);
     if (other !== undefined && other !== network.id) {
       this.#world.fail(
@@ -111,8 +119,8 @@ export class RowChecker {
   }
 }
 
-/** Returns the fields of a changed row that explain most violations. */
-function summaryOf(change: Change): string {
+/** Formats the fields of a changed row that are most useful for diagnosing a violation. */
+function summarizeChange(change: Change): string {
   if (change.after === null) return `${change.before?.id} deleted`;
   if (change.table === "nodes") {
     const { id, state, spec, silence } = change.after;
@@ -125,6 +133,6 @@ function summaryOf(change: Change): string {
   if (change.table !== "tasks") return change.after.id;
   const { id, serviceId, slot, nodeId, status, desired, stopReason, suspension, data } =
     change.after;
-  const more = JSON.stringify({ stopReason, suspension, data: data?.nodeId });
-  return `${id} ${serviceId}/${slot} on ${nodeId} ${status.state}, desired ${desired} ${more}`;
+  const details = JSON.stringify({ stopReason, suspension, data: data?.nodeId });
+  return `${id} ${serviceId}/${slot} on ${nodeId} ${status.state}, desired ${desired} ${details}`;
 }

@@ -1,4 +1,7 @@
-/** Checks Raft and the store at every moment from outside the code: one leader a term, one history, nothing acknowledged lost. */
+/**
+ * Checks the safety of Raft and the store by observing them from outside: each term has at most one
+ * leader, all managers apply the same history, and no acknowledged write is lost.
+ */
 import type { Entry, Membership, Message, PeerId, RaftStatus } from "../../src/raft/types.ts";
 import type { Committed, EntryBody, Store } from "../../src/store/types.ts";
 import { decodeBody } from "../../src/wire/codec.ts";
@@ -6,12 +9,15 @@ import type { SaveChange, SimDisk } from "../disk.ts";
 import type { World } from "../world.ts";
 import type { RowChecker } from "./rows.ts";
 
-/** Entries between two comparisons of whole states. */
-const digestEvery = 16;
-/** Memberships whose majorities count when an entry is first applied: a change may fall between its commit and this. */
+/** The number of log entries between two comparisons of state digests. */
+const digestInterval = 16;
+/**
+ * How many recent memberships are accepted for the majority check. The membership may change
+ * between an entry's commit and its first application.
+ */
 const membershipsKept = 6;
 
-interface Saved {
+interface SavedHardState {
   incarnation: number;
   term: number;
   vote: PeerId | null;
@@ -22,30 +28,32 @@ export class SafetyChecker {
   readonly #world: World;
   readonly #rows: RowChecker;
   readonly #leaders = new Map<number, PeerId>();
-  readonly #saved = new Map<SimDisk, Saved>();
-  /** Every entry that any disk ever held, by `index/term`. */
+  readonly #saved = new Map<SimDisk, SavedHardState>();
+  /** Every entry that was ever written to any disk, keyed by `index/term`. */
   readonly #entries = new Map<string, Entry>();
-  readonly #termsOf = new Map<number, readonly number[]>();
+  readonly #termsByIndex = new Map<number, readonly number[]>();
   readonly #history = new Map<number, string>();
   readonly #digests = new Map<number, string>();
   readonly #acknowledged = new Map<string, number>();
   #memberships: Membership[] = [];
-  /** Every index up to this one was applied by somebody. */
+  /** The highest index that any manager has applied. */
   highest = 0;
-  /** Highest index that a client was told of. */
+  /** The highest index that was acknowledged to a client. */
   acknowledgedIndex = 0;
-  /** The disks, with the peer that each belongs to now. */
-  disksOf: () => readonly { readonly raftId: PeerId | null; readonly disk: SimDisk }[] = () => [];
-  /** The memberships that the living managers have applied. */
+  /** Returns each disk with the Raft peer that currently owns it. */
+  getDisks: () => readonly { readonly raftId: PeerId | null; readonly disk: SimDisk }[] = () => [];
+  /** Returns the memberships that the running managers have applied. */
   memberships: () => readonly Membership[] = () => [];
-  statusOf: (raftId: PeerId) => RaftStatus | null = () => null;
+  getStatus: (raftId: PeerId) => RaftStatus | null = () => null;
 
   constructor(world: World, rows: RowChecker) {
     this.#world = world;
     this.#rows = rows;
   }
 
-  /** Election safety and leader completeness, from the first word of a leader. */
+  /**
+   * Checks election safety and leader completeness when a leader sends its first message of a term.
+   */
   sent(message: Message): void {
     if (message.kind !== "append" && message.kind !== "heartbeat" && message.kind !== "snapshot") {
       return;
@@ -57,7 +65,7 @@ export class SafetyChecker {
       return;
     }
     this.#leaders.set(message.term, message.from);
-    const status = this.statusOf(message.from);
+    const status = this.getStatus(message.from);
     if (status !== null && status.lastIndex < this.highest) {
       this.#world.fail(
         `${message.from} leads term ${message.term} with a log up to ${status.lastIndex}, but ${this.highest} is applied elsewhere`,
@@ -65,116 +73,146 @@ export class SafetyChecker {
     }
   }
 
-  /** A save became durable: one vote a term, terms and commits that only rise, logs that match. */
+  /**
+   * Checks a save that became durable: there is one vote per term, the term and commit index never
+   * decrease, and logs match.
+   */
   saved(disk: SimDisk, change: SaveChange): void {
-    const known = this.#saved.get(disk);
+    const recorded = this.#saved.get(disk);
     const before =
-      known?.incarnation === disk.incarnation
-        ? known
+      recorded?.incarnation === disk.incarnation
+        ? recorded
         : { incarnation: disk.incarnation, term: 0, vote: null, commit: 0 };
     this.#saved.set(disk, before);
-    const now = change.hardState;
-    if (now !== null) {
-      if (now.term < before.term || now.commit < before.commit) {
+    const hardState = change.hardState;
+    if (hardState !== null) {
+      if (hardState.term < before.term || hardState.commit < before.commit) {
         this.#world.fail(
-          `a disk went back from term ${before.term}, commit ${before.commit} to ${now.term}, ${now.commit}`,
+          `a disk regressed from term ${before.term}, commit ${before.commit} to ${hardState.term}, ${hardState.commit}`,
         );
       }
-      if (now.term === before.term && before.vote !== null && now.vote !== before.vote) {
-        this.#world.fail(`two votes in term ${now.term}: ${before.vote} and ${now.vote}`);
+      if (
+        hardState.term === before.term &&
+        before.vote !== null &&
+        hardState.vote !== before.vote
+      ) {
+        this.#world.fail(
+          `two votes in term ${hardState.term}: ${before.vote} and ${hardState.vote}`,
+        );
       }
-      Object.assign(before, { term: now.term, vote: now.vote, commit: now.commit });
+      Object.assign(before, {
+        term: hardState.term,
+        vote: hardState.vote,
+        commit: hardState.commit,
+      });
     }
     for (const entry of change.entries) {
       const key = `${entry.index}/${entry.term}`;
       const other = this.#entries.get(key);
       if (other === undefined) {
         this.#entries.set(key, entry);
-        this.#termsOf.set(entry.index, [...(this.#termsOf.get(entry.index) ?? []), entry.term]);
+        this.#termsByIndex.set(entry.index, [
+          ...(this.#termsByIndex.get(entry.index) ?? []),
+          entry.term,
+        ]);
       } else if (other.kind !== entry.kind || !sameBytes(other.data, entry.data)) {
         this.#world.fail(`two different entries ${key}`);
       }
     }
   }
 
-  /** One history: what one manager applied at an index, every other applies there; and state machines are equal. */
+  /**
+   * Checks that all managers apply the same entry at each index, and that their state machines are
+   * equal.
+   */
   applied(host: string, index: number, body: EntryBody, committed: Committed, store: Store): void {
     const results = committed.results.map((result) => (result.ok ? "1" : "0")).join("");
-    if (this.#happened(host, index, `${body.proposalId}/${results}`)) {
-      this.#committedIsDurable(host, index, body.proposalId);
+    if (this.#recordOutcome(host, index, `${body.proposalId}/${results}`)) {
+      this.#checkDurability(host, index, body.proposalId);
       this.#rows.committed(committed);
     }
-    if (index % digestEvery === 0) this.digest(host, store);
+    if (index % digestInterval === 0) this.digest(host, store);
   }
 
   skipped(host: string, index: number): void {
-    this.#happened(host, index, "no rows");
+    this.#recordOutcome(host, index, "no rows");
   }
 
-  /** True when nobody applied this index before. */
-  #happened(host: string, index: number, said: string): boolean {
+  /** Records the outcome of an entry. Returns true if no manager has applied this index before. */
+  #recordOutcome(host: string, index: number, outcome: string): boolean {
     const before = this.#history.get(index);
     if (before !== undefined) {
-      if (before !== said) {
-        this.#world.fail(`index ${index}: ${host} applied ${said}, another manager ${before}`);
+      if (before !== outcome) {
+        this.#world.fail(`index ${index}: ${host} applied ${outcome}, another manager ${before}`);
       }
       return false;
     }
     if (index !== this.highest + 1 && this.highest > 0) {
-      this.#world.fail(`index ${index} is applied by ${host}, ${this.highest + 1} by nobody`);
+      this.#world.fail(
+        `index ${index} is applied by ${host}, but no manager has applied ${this.highest + 1}`,
+      );
     }
     this.highest = index;
-    this.#history.set(index, said);
-    this.#world.note(said);
+    this.#history.set(index, outcome);
+    this.#world.note(outcome);
     return true;
   }
 
-  /** Committed is durable: a majority holds on disk what somebody applies for the first time. */
-  #committedIsDurable(host: string, index: number, proposalId: string): void {
-    // A leader commits by the membership that it has applied; whoever applies may be behind it, or ahead.
+  /** Checks that a majority has an entry on disk when it is first applied. */
+  #checkDurability(host: string, index: number, proposalId: string): void {
+    // A leader commits using the membership that it has applied. The manager that applies the entry
+    // may have an older or newer one.
     for (const membership of this.memberships()) {
-      if (this.#memberships.some((known) => sameMembership(known, membership))) continue;
+      if (this.#memberships.some((recorded) => sameMembership(recorded, membership))) continue;
       this.#memberships = [...this.#memberships, membership].slice(-membershipsKept);
     }
     if (this.#memberships.length === 0) return;
-    const disks = this.disksOf();
-    for (const term of this.#termsOf.get(index) ?? []) {
+    const disks = this.getDisks();
+    for (const term of this.#termsByIndex.get(index) ?? []) {
       const entry = this.#entries.get(`${index}/${term}`);
       if (entry?.kind !== "normal" || decodeBody(entry.data).proposalId !== proposalId) continue;
       const holders = new Set<PeerId>();
       for (const { raftId, disk } of disks) {
         if (raftId !== null && disk.holds(index, term)) holders.add(raftId);
       }
-      const most = (half: readonly PeerId[]): boolean =>
-        half.length === 0 || half.filter((id) => holders.has(id)).length > half.length / 2;
-      if (this.#memberships.some(({ voters, outgoing }) => most(voters) && most(outgoing))) return;
+      const hasMajority = (voterSet: readonly PeerId[]): boolean =>
+        voterSet.length === 0 ||
+        voterSet.filter((id) => holders.has(id)).length > voterSet.length / 2;
+      if (
+        this.#memberships.some(
+          ({ voters, outgoing }) => hasMajority(voters) && hasMajority(outgoing),
+        )
+      )
+        return;
     }
     this.#world.fail(`${host} applies entry ${index}, which no majority has on disk`);
   }
 
-  /** State machines are equal at equal indexes. */
+  /** Checks that state machines are equal at equal indexes. */
   digest(host: string, store: Store): void {
     const { index } = store.view();
     const digest = store.digest();
     const before = this.#digests.get(index);
     if (before === undefined) this.#digests.set(index, digest);
     else if (before !== digest) {
-      this.#world.fail(`index ${index}: the state of ${host} differs from another's`);
+      this.#world.fail(`index ${index}: the state of ${host} differs from that of another manager`);
     }
   }
 
-  /** A client was told that its write is in. */
+  /** Records that a write was acknowledged to a client. */
   acknowledge(proposalId: string, index: number): void {
     this.#acknowledged.set(proposalId, index);
     this.acknowledgedIndex = Math.max(this.acknowledgedIndex, index);
   }
 
-  /** Every acknowledged write is in the one history, where its client was told. */
-  acknowledgedAreThere(): void {
+  /**
+   * Checks that every acknowledged write is in the history at the index that its client received.
+   */
+  checkAcknowledgedWrites(): void {
     for (const [proposalId, index] of this.#acknowledged) {
       if (this.#history.get(index) !== `${proposalId}/1`) {
         this.#world.fail(
-          `the write ${proposalId}, acknowledged at index ${index}, is lost: there is ${this.#history.get(index) ?? "nothing"}`,
+          `the write ${proposalId}, acknowledged at index ${index}, is lost: the history has ${this.#history.get(index) ?? "nothing"}`,
         );
       }
     }

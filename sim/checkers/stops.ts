@@ -1,6 +1,6 @@
 /**
- * A healthy container is stopped only when the user asked for it, or when another runs in its
- * place. After a short silence, the original wins.
+ * Checks that a healthy container is stopped only when the user requested it or a replacement is
+ * running. If its node was silent for less than the grace period, the original task must be kept.
  */
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
 import type { Node } from "../../src/model/node.ts";
@@ -12,27 +12,32 @@ import type { World } from "../world.ts";
 
 const defaultGraceMs = 60_000;
 
-interface Tracked {
+interface TrackedTask {
   row: Task;
-  /** The order in which tasks were created. */
+  /** The log index at which the task was created. */
   readonly index: number;
-  /** A user changed its service or drained its node, which may stop it. */
-  isAskedToStop: boolean;
-  /** The longest silence of its node while it was suspended, in simulated time. */
+  /**
+   * True if the task may be stopped because its service changed, its node was drained, or it was
+   * preempted.
+   */
+  mayBeStopped: boolean;
+  /**
+   * The longest time that the task's node was down while the task was suspended, in simulated time.
+   */
   longestSilenceMs: number;
-  /** The machine lost power while the container ran. */
+  /** The time at which the node lost power while the container was running. */
   lostPowerAt: number | null;
 }
 
 export class StopChecker {
   readonly #world: World;
   readonly #isRunning: (taskId: string) => boolean;
-  readonly #tasks = new Map<string, Tracked>();
+  readonly #tasks = new Map<string, TrackedTask>();
   readonly #services = new Map<string, Service>();
   readonly #nodes = new Map<string, Node>();
   /** The time at which each node was last marked down. */
   readonly #downAt = new Map<string, number>();
-  /** Tasks that continued after their node had been down. */
+  /** The number of tasks that resumed after their node had been down. */
   continued = 0;
 
   constructor(world: World, isRunning: (taskId: string) => boolean) {
@@ -44,26 +49,27 @@ export class StopChecker {
     this.#measureSilences();
     for (const change of changes) {
       if (change.table === "nodes" && change.after !== null)
-        this.#node(change.before, change.after);
-      if (change.table === "services") this.#service(change.before, change.after);
+        this.#recordNode(change.before, change.after);
+      if (change.table === "services") this.#recordService(change.before, change.after);
     }
     const tasks = changes.filter((change) => change.table === "tasks");
     // A replacement may have been running when the stop was decided, and have ended in the same entry.
     const ranBefore = new Set(
-      tasks.flatMap(({ before }) => (before !== null && serves(before) ? before.id : [])),
+      tasks.flatMap(({ before }) => (before !== null && isServing(before) ? before.id : [])),
     );
-    for (const { before, after } of tasks) this.#task(index, before, after);
+    for (const { before, after } of tasks) this.#recordTask(index, before, after);
     for (const { before, after } of tasks) {
       if (before === null || after === null) continue;
-      if (isSuspended(before) && !isTerminal(after.desired)) this.#continues(index, after);
-      if (!isToldToStop(before) && isToldToStop(after)) this.#judge(index, before, ranBefore);
+      if (isSuspended(before) && !isTerminal(after.desired)) this.#checkResume(index, after);
+      if (!isStopRequested(before) && isStopRequested(after))
+        this.#checkStopDecision(index, before, ranBefore);
     }
   }
 
-  /** A node asks a running container to stop. */
-  stops(taskId: string): void {
+  /** Checks a node's request to stop a running container. */
+  checkStop(taskId: string): void {
     const row = this.#tasks.get(taskId)?.row;
-    if (row !== undefined && !isToldToStop(row)) {
+    if (row !== undefined && !isStopRequested(row)) {
       this.#world.fail(`the container of task ${taskId} is stopped, but no manager decided that`);
     }
   }
@@ -84,31 +90,31 @@ export class StopChecker {
     }
   }
 
-  #node(before: Node | null, node: Node): void {
+  #recordNode(before: Node | null, node: Node): void {
     this.#nodes.set(node.id, node);
     if (node.state === "down" && before?.state !== "down") {
       this.#downAt.set(node.id, this.#world.now());
     }
-    if (node.spec.availability === "drain") this.#ask(({ nodeId }) => nodeId === node.id);
+    if (node.spec.availability === "drain") this.#allowStops(({ nodeId }) => nodeId === node.id);
   }
 
-  #service(before: Service | null, service: Service | null): void {
+  #recordService(before: Service | null, service: Service | null): void {
     if (service !== null) this.#services.set(service.id, service);
     if (before === null) return;
     const isChanged =
       service === null ||
       service.job?.iteration !== before.job?.iteration ||
-      replicasOf(service) < replicasOf(before) ||
+      getReplicas(service) < getReplicas(before) ||
       JSON.stringify([service.spec.task, service.spec.ports]) !==
         JSON.stringify([before.spec.task, before.spec.ports]);
-    if (isChanged) this.#ask(({ serviceId }) => serviceId === before.id);
+    if (isChanged) this.#allowStops(({ serviceId }) => serviceId === before.id);
   }
 
-  #ask(concerns: (task: Task) => boolean): void {
-    for (const tracked of this.#tasks.values()) tracked.isAskedToStop ||= concerns(tracked.row);
+  #allowStops(matches: (task: Task) => boolean): void {
+    for (const tracked of this.#tasks.values()) tracked.mayBeStopped ||= matches(tracked.row);
   }
 
-  #task(index: number, before: Task | null, row: Task | null): void {
+  #recordTask(index: number, before: Task | null, row: Task | null): void {
     if (row === null) {
       this.#tasks.delete(before?.id ?? "");
       return;
@@ -116,18 +122,18 @@ export class StopChecker {
     const tracked = this.#tasks.get(row.id) ?? {
       row,
       index,
-      isAskedToStop: false,
+      mayBeStopped: false,
       longestSilenceMs: 0,
       lostPowerAt: null,
     };
     tracked.row = row;
-    tracked.isAskedToStop ||=
+    tracked.mayBeStopped ||=
       row.madeRoomFor !== undefined ||
       this.#nodes.get(row.nodeId ?? "")?.spec.availability === "drain";
     this.#tasks.set(row.id, tracked);
   }
 
-  #continues(index: number, task: Task): void {
+  #checkResume(index: number, task: Task): void {
     this.continued += 1;
     const tracked = this.#tasks.get(task.id);
     if (tracked === undefined) return;
@@ -138,18 +144,18 @@ export class StopChecker {
     }
   }
 
-  #judge(index: number, task: Task, ranBefore: ReadonlySet<string>): void {
+  #checkStopDecision(index: number, task: Task, ranBefore: ReadonlySet<string>): void {
     const tracked = this.#tasks.get(task.id);
     const isHealthy = task.status.state === "running" && this.#isRunning(task.id);
-    if (tracked === undefined || tracked.isAskedToStop || !isHealthy) return;
+    if (tracked === undefined || tracked.mayBeStopped || !isHealthy) return;
     const others = [...this.#tasks.values()].filter(
       ({ row }) =>
         row.id !== task.id && row.serviceId === task.serviceId && slotKey(row) === slotKey(task),
     );
-    const isDone = ({ row }: Tracked): boolean =>
+    const isDone = ({ row }: TrackedTask): boolean =>
       row.jobIteration !== undefined && row.status.state === "complete";
     if (others.some(isDone)) return;
-    const running = others.filter(({ row }) => serves(row) || ranBefore.has(row.id));
+    const running = others.filter(({ row }) => isServing(row) || ranBefore.has(row.id));
     if (running.length === 0) {
       this.#world.fail(
         `index ${index}: healthy task ${task.id} is stopped, and no other runs in its place`,
@@ -166,14 +172,14 @@ export class StopChecker {
   }
 }
 
-function isToldToStop(task: Task): boolean {
+function isStopRequested(task: Task): boolean {
   return isTerminal(task.desired) && !isSuspended(task);
 }
 
-function serves(task: Task | null): boolean {
+function isServing(task: Task | null): boolean {
   return task?.status.state === "running" && !isTerminal(task.desired);
 }
 
-function replicasOf({ spec: { mode } }: Service): number {
+function getReplicas({ spec: { mode } }: Service): number {
   return mode.kind === "replicated" ? mode.replicas : 0;
 }

@@ -1,4 +1,7 @@
-/** Goal: the history checker is exact. How: tricky cases by hand, and thousands of random histories against trying every order. */
+/**
+ * Verifies that the history checker is exact, using handwritten edge cases and thousands of random
+ * histories that are compared with a brute-force search.
+ */
 import { describe, expect, test } from "vitest";
 import { checkHistory, checkLinearizable } from "./check.ts";
 import { type KvOp, kv, type RegisterOp, type RegisterResult, register } from "./models.ts";
@@ -27,7 +30,7 @@ function cas(call: number, returned: number | null, from: number, to: number, sw
 const yes = "linearizable";
 const no = "not-linearizable";
 
-describe("by hand", () => {
+describe("handwritten histories", () => {
   const cases: readonly [string, readonly Op[], Verdict][] = [
     ["nothing happened", [], yes],
     ["a first read finds nothing", [read(1, 2, null)], yes],
@@ -105,7 +108,7 @@ describe("by hand", () => {
     expect(bruteForce(history, register)).toBe(verdict);
   });
 
-  test("the answer that cannot be explained is named", () => {
+  test("reports the response that cannot be linearized", () => {
     const stale = read(5, 6, 1);
     const { stuck } = checkHistory(
       [write(1, 2, 1), write(3, 4, 2), stale, read(7, 8, 2)],
@@ -123,7 +126,7 @@ describe("by hand", () => {
     expect(checkLinearizable([on("a", write(1, 2, 1)), on("a", read(3, 4, null))], kv)).toBe(no);
   });
 
-  test("the limit of work gives unknown, and only the limit", () => {
+  test("returns unknown only when the work limit is exceeded", () => {
     const history = [...Array(12).keys()].map((i) => write(i, 100 + i, i));
     const last = read(200, 201, 99);
     expect(checkLinearizable([...history, last], register, 1_000)).toBe("unknown");
@@ -132,7 +135,7 @@ describe("by hand", () => {
   });
 });
 
-describe("against trying every order", () => {
+describe("comparison with brute force", () => {
   test("20,000 random histories of up to 7 operations", () => {
     const counts = { [yes]: 0, [no]: 0, unknown: 0 };
     const random = generator(20_261_121);
@@ -151,7 +154,7 @@ describe("against trying every order", () => {
 });
 
 describe("long histories", () => {
-  test("a correct register with 8 clients and every tenth outcome unknown, and the same with one stale read", () => {
+  test("checks a correct register with 8 clients and 10% unknown outcomes, and detects one stale read in it", () => {
     const random = generator(7);
     const history: Op[] = [];
     let value: number | null = null;
@@ -159,7 +162,8 @@ describe("long histories", () => {
     for (let time = 1; history.length < 2_000; time += 1) {
       const client = random(8);
       const call = free[client] ?? 0;
-      // The effect happens now; the call came up to 30 before, the answer comes up to 30 after.
+      // The operation takes effect now. Its call is up to 30 time units earlier, and its response
+      // up to 30 later.
       if (call >= time) continue;
       const asked = Math.max(call + 0.1, time - random(30));
       const returned = time + random(30);
@@ -187,7 +191,7 @@ describe("long histories", () => {
   });
 });
 
-/** Tries every order of every subset that has all answered operations. */
+/** Tries every order of every subset that contains all completed operations. */
 function bruteForce<S, O, R>(history: readonly Operation<O, R>[], model: Model<S, O, R>): Verdict {
   const left = new Set(history);
   const tryFrom = (state: S): boolean => {
@@ -207,7 +211,7 @@ function bruteForce<S, O, R>(history: readonly Operation<O, R>[], model: Model<S
   return tryFrom(model.initial) ? yes : no;
 }
 
-/** Small numbers below `n`, from a seed (mulberry32). */
+/** Returns a seeded generator of integers below `n` (mulberry32). */
 function generator(seed: number): (n: number) => number {
   let state = seed;
   return (n) => {
@@ -218,7 +222,10 @@ function generator(seed: number): (n: number) => number {
   };
 }
 
-/** Overlapping operations on few values; half of the histories are made so that mostly the right thing is read. */
+/**
+ * Generates overlapping operations on a few values. In half of the histories, most reads return the
+ * correct value.
+ */
 function randomHistory(random: (n: number) => number): Op[] {
   const count = 1 + random(7);
   const spread = 1 + random(6);

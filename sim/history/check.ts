@@ -1,16 +1,20 @@
 /**
- * Whether a history is linearizable: whether its operations could have taken effect one at a time, each between its
- * call and its answer. Exact; the search of Wing, Gong and Lowe, in Lowe's just-in-time form.
+ * Checks whether a history is linearizable, that is, whether its operations could have taken effect
+ * one at a time, each between its call and its response. The check is exact. It uses Lowe's
+ * just-in-time variant of the Wing and Gong search.
  */
 import { assert } from "../../src/lib/assert.ts";
 import type { CheckResult, Model, Operation, Verdict } from "./types.ts";
 
-/** Model steps after which the search gives up with "unknown": some seconds, some hundred MB. */
+/**
+ * The number of model steps after which the search returns "unknown". That many steps take a few
+ * seconds and a few hundred MB.
+ */
 export const HISTORY_WORK_MAX = 5_000_000;
 
 /**
- * "unknown" only when more than `limit` steps of the model would be needed. Where a call and an answer have the same
- * time, the call counts as earlier: the two operations overlap.
+ * Returns the verdict for a history. It is "unknown" only if the search needs more than `limit`
+ * model steps. A call and a response with the same timestamp are treated as overlapping operations.
  */
 export function checkLinearizable<State, Op, Result>(
   history: readonly Operation<Op, Result>[],
@@ -20,27 +24,30 @@ export function checkLinearizable<State, Op, Result>(
   return checkHistory(history, model, limit).verdict;
 }
 
-/** Like checkLinearizable, and says where the history fails. `limit` is for the whole history. */
+/**
+ * Like checkLinearizable, but also reports where the history fails. `limit` applies to the whole
+ * history.
+ */
 export function checkHistory<State, Op, Result>(
   history: readonly Operation<Op, Result>[],
   model: Model<State, Op, Result>,
   limit: number = HISTORY_WORK_MAX,
 ): CheckResult<Op, Result> {
   assert(limit > 0, "the work limit of a history is positive");
-  const parts = new Map<string, Operation<Op, Result>[]>();
+  const partitions = new Map<string, Operation<Op, Result>[]>();
   for (const operation of history) {
     const { call, return: answered, result } = operation;
-    assert(answered === null || answered >= call, "an answer never comes before its call");
-    assert(answered !== null || result === null, "without an answer there is no result");
-    const part = model.partOf?.(operation.op) ?? "";
-    const known = parts.get(part);
-    if (known === undefined) parts.set(part, [operation]);
-    else known.push(operation);
+    assert(answered === null || answered >= call, "a response never precedes its call");
+    assert(answered !== null || result === null, "an operation without a response has no result");
+    const partition = model.partOf?.(operation.op) ?? "";
+    const existing = partitions.get(partition);
+    if (existing === undefined) partitions.set(partition, [operation]);
+    else existing.push(operation);
   }
   let work = 0;
   let verdict: Verdict = "linearizable";
-  for (const part of parts.values()) {
-    const found = new Search(part, model, limit - work).run();
+  for (const partition of partitions.values()) {
+    const found = new Search(partition, model, limit - work).run();
     work += found.work;
     if (found.verdict === "not-linearizable") return { ...found, work };
     if (found.verdict === "unknown") verdict = "unknown";
@@ -48,36 +55,46 @@ export function checkHistory<State, Op, Result>(
   return { verdict, stuck: null, work };
 }
 
-/** An operation and its bit: in the set of taken effects among the answered ones, or among the unanswered ones. */
+/**
+ * An operation and its bit in one of the candidate's bit sets: `taken` if it has a response, and
+ * `used` if it has none.
+ */
 interface Slot<Op, Result> {
   readonly operation: Operation<Op, Result>;
   readonly bit: bigint;
 }
 
-/** An answer, and what may take effect just before it. */
+/** A response, together with the operations that may take effect just before it. */
 interface Deadline<Op, Result> {
-  /** The operation that is answered: it must have taken effect by now. */
+  /** The operation that receives the response. It must have taken effect by this point. */
   readonly due: Slot<Op, Result>;
-  /** Answered operations that are under way now, the soonest answered first; `due` is the first. */
+  /**
+   * The operations that are in flight at this point and eventually get a response, ordered by
+   * response time. `due` is the first.
+   */
   readonly underWay: readonly Slot<Op, Result>[];
-  /** How many of the unanswered operations have been called. */
+  /** The number of unanswered operations that have been called by this point. */
   readonly unanswered: number;
 }
 
-/** A partial order of effects: everything answered before `at` is in it. */
+/**
+ * A partial linearization. It contains every operation whose response comes before the deadline at
+ * index `at`.
+ */
 interface Candidate<State> {
   readonly at: number;
   readonly state: State;
-  /** Operations under way that took effect. */
+  /** The bit set of in-flight operations that have taken effect. */
   readonly taken: bigint;
-  /** Unanswered operations that took effect. */
+  /** The bit set of unanswered operations that have taken effect. */
   readonly used: bigint;
   readonly usedCount: number;
 }
 
 /**
- * Candidates to look at: those that explain most answers first, and of those the ones that used the fewest unanswered
- * operations, so that they spare the others that used more (see Search).
+ * A priority queue of candidates. Those that explain the most responses come first. Ties go to the
+ * candidate that used the fewest unanswered operations, because trying it first lets Search prune
+ * the others.
  */
 class SearchQueue<State> {
   readonly #stacks: (Candidate<State>[] | undefined)[][] = [];
@@ -85,7 +102,7 @@ class SearchQueue<State> {
   push(candidate: Candidate<State>): void {
     while (this.#stacks.length <= candidate.at) this.#stacks.push([]);
     const byUsed = this.#stacks[candidate.at];
-    assert(byUsed !== undefined, "there is a place for every answer");
+    assert(byUsed !== undefined, "the queue has a stack for every response");
     const stack = byUsed[candidate.usedCount];
     if (stack === undefined) byUsed[candidate.usedCount] = [candidate];
     else stack.push(candidate);
@@ -105,22 +122,32 @@ class SearchQueue<State> {
 }
 
 /**
- * Depth first over candidates. Effects are placed as late as possible: just before the answer that needs them. Five
- * facts keep it small. An answered operation that only reads, and fits, is placed at once, for that never hurts. An
- * unanswered operation is placed only where somebody under way can tell; of equal ones the earliest. A candidate that
- * used more unanswered operations than a failed one, and is otherwise equal, fails too, for they may also never take
- * effect. States that nothing to come tells apart count as one.
+ * A depth-first search over candidates. Each effect is placed as late as possible, just before the
+ * response that needs it. Five rules prune the search:
+ * - A completed read-only operation that matches the state is placed immediately, which is always
+ *   safe.
+ * - An unanswered operation is placed only where an in-flight operation can observe it.
+ * - Among identical unanswered operations, the earliest is placed first.
+ * - A candidate fails if it differs from a failed one only by using more unanswered operations,
+ *   which are optional.
+ * - States that no remaining operation can distinguish are treated as equal.
  */
 class Search<State, Op, Result> {
   readonly #model: Model<State, Op, Result>;
   readonly #limit: number;
   readonly #deadlines: readonly Deadline<Op, Result>[];
   readonly #unanswered: readonly Slot<Op, Result>[];
-  /** For each unanswered operation the bits of the equal ones before it. */
-  readonly #equalBefore: readonly bigint[];
-  /** By key of a state: the last answer whose operation tells it apart from others. */
-  readonly #toldApart = new Map<string | number, number>();
-  /** Candidates that were tried: per answer, taken set and state, the smallest sets of used operations. */
+  /** For each unanswered operation, the bit set of the identical operations that precede it. */
+  readonly #earlierDuplicates: readonly bigint[];
+  /**
+   * For each state key, the index of the last response whose operation distinguishes that state
+   * from others.
+   */
+  readonly #lastDistinguishedAt = new Map<string | number, number>();
+  /**
+   * The visited candidates. For each response, `taken` set and state, this stores the minimal
+   * `used` sets.
+   */
   readonly #tried: Map<string, bigint[]>[] = [];
   #work = 0;
   #furthest = -1;
@@ -136,21 +163,26 @@ class Search<State, Op, Result> {
       .filter((operation) => operation.return === null)
       .sort((a, b) => a.call - b.call)
       .map((operation, index) => ({ operation, bit: 1n << BigInt(index) }));
-    this.#equalBefore = equalBefore(this.#unanswered, model);
-    this.#deadlines = deadlinesOf(history, this.#unanswered);
-    for (const [at, { due }] of this.#deadlines.entries()) this.#noteToldApart(due.operation, at);
-    for (const { operation } of this.#unanswered) this.#noteToldApart(operation, Infinity);
+    this.#earlierDuplicates = findEarlierDuplicates(this.#unanswered, model);
+    this.#deadlines = computeDeadlines(history, this.#unanswered);
+    for (const [at, { due }] of this.#deadlines.entries())
+      this.#recordDistinguishedState(due.operation, at);
+    for (const { operation } of this.#unanswered)
+      this.#recordDistinguishedState(operation, Infinity);
   }
 
-  #noteToldApart({ op, result }: Operation<Op, Result>, at: number): void {
-    const key = this.#model.tellsApart(op, result);
-    if (key !== null) this.#toldApart.set(key, at);
+  #recordDistinguishedState({ op, result }: Operation<Op, Result>, at: number): void {
+    const key = this.#model.distinguishedState(op, result);
+    if (key !== null) this.#lastDistinguishedAt.set(key, at);
   }
 
-  /** Equal for states that nothing from the answer `at` on tells apart. */
-  #keyOf(state: State, at: number): string | number {
-    const key = this.#model.keyOf(state);
-    return (this.#toldApart.get(key) ?? -1) >= at ? key : notToldApart;
+  /**
+   * Returns a key that is shared by all states that no operation from response `at` onward can
+   * distinguish.
+   */
+  #stateKey(state: State, at: number): string | number {
+    const key = this.#model.stateKey(state);
+    return (this.#lastDistinguishedAt.get(key) ?? -1) >= at ? key : indistinguishableKey;
   }
 
   run(): CheckResult<Op, Result> {
@@ -158,7 +190,7 @@ class Search<State, Op, Result> {
     open.push({ at: 0, state: this.#model.initial, taken: 0n, used: 0n, usedCount: 0 });
     for (let next = open.pop(); next !== undefined; next = open.pop()) {
       if (this.#work > this.#limit) return { verdict: "unknown", stuck: null, work: this.#work };
-      const candidate = this.#settled(next);
+      const candidate = this.#settle(next);
       if (candidate.at === this.#deadlines.length) {
         return { verdict: "linearizable", stuck: null, work: this.#work };
       }
@@ -166,17 +198,20 @@ class Search<State, Op, Result> {
       if (this.#isNew(candidate)) this.#expand(candidate, open);
     }
     const stuck = this.#deadlines[this.#furthest]?.due.operation ?? null;
-    assert(stuck !== null, "a history that fails has an answer that fails");
+    assert(stuck !== null, "a non-linearizable history has a failing response");
     return { verdict: "not-linearizable", stuck, work: this.#work };
   }
 
-  /** Places the reads that fit, and passes the answers whose operations took effect. */
-  #settled({ at, state, taken, used, usedCount }: Candidate<State>): Candidate<State> {
+  /**
+   * Places the reads that match the state, and advances past the responses whose operations have
+   * taken effect.
+   */
+  #settle({ at, state, taken, used, usedCount }: Candidate<State>): Candidate<State> {
     for (;;) {
       const deadline = this.#deadlines[at];
       if (deadline === undefined) break;
       for (const { operation, bit } of deadline.underWay) {
-        if ((taken & bit) !== 0n || !this.#model.readsOnly(operation.op, operation.result))
+        if ((taken & bit) !== 0n || !this.#model.isReadOnly(operation.op, operation.result))
           continue;
         if (this.#step(state, operation) !== undefined) taken |= bit;
       }
@@ -193,7 +228,7 @@ class Search<State, Op, Result> {
       tried = new Map();
       this.#tried[at] = tried;
     }
-    const key = `${taken.toString(36)} ${this.#keyOf(state, at)}`;
+    const key = `${taken.toString(36)} ${this.#stateKey(state, at)}`;
     const sets = tried.get(key);
     if (sets === undefined) {
       tried.set(key, [used]);
@@ -204,33 +239,37 @@ class Search<State, Op, Result> {
     return true;
   }
 
-  /** Pushes what may take effect next; the most promising last, since it is popped first. */
+  /**
+   * Pushes a candidate for each operation that may take effect next. The most promising is pushed
+   * last, so that it is popped first.
+   */
   #expand({ at, state, taken, used, usedCount }: Candidate<State>, open: SearchQueue<State>): void {
     const deadline = this.#deadlines[at];
-    assert(deadline !== undefined, "there is an answer to explain");
-    const before = this.#model.keyOf(state);
-    const watched = this.#watched(deadline, taken, used);
+    assert(deadline !== undefined, "the candidate has a remaining response");
+    const before = this.#model.stateKey(state);
+    const observable = this.#observableStates(deadline, taken, used);
     for (let index = deadline.unanswered - 1; index >= 0; index -= 1) {
       const slot = this.#unanswered[index];
-      const equal = this.#equalBefore[index];
+      const equal = this.#earlierDuplicates[index];
       assert(slot !== undefined && equal !== undefined, "called operations are known");
       if ((used & slot.bit) !== 0n || (used & equal) !== equal) continue;
       const after = this.#step(state, slot.operation);
       if (after === undefined) continue;
-      const key = this.#model.keyOf(after);
-      if (key === before || !(watched.has(key) || watched.has(before))) continue;
+      const key = this.#model.stateKey(after);
+      if (key === before || !(observable.has(key) || observable.has(before))) continue;
       open.push({ at, state: after, taken, used: used | slot.bit, usedCount: usedCount + 1 });
     }
     for (let index = deadline.underWay.length - 1; index >= 0; index -= 1) {
       const slot = deadline.underWay[index];
-      assert(slot !== undefined, "an index within what is under way");
+      assert(slot !== undefined, "the index refers to an in-flight operation");
       if ((taken & slot.bit) !== 0n) continue;
-      // A read that did not fit when this candidate was settled does not fit now.
+      // A read that did not match the state in `#settle` cannot match it now.
       const { op, result } = slot.operation;
-      if (this.#model.readsOnly(op, result)) continue;
+      if (this.#model.isReadOnly(op, result)) continue;
       const after = this.#step(state, slot.operation);
       if (after === undefined) continue;
-      // The operation that is due is passed with it: so its candidate is the first to be looked at.
+      // Placing the due operation also advances past its response, so that candidate is examined
+      // first.
       open.push({
         at: at + (index === 0 ? 1 : 0),
         state: after,
@@ -241,11 +280,18 @@ class Search<State, Op, Result> {
     }
   }
 
-  /** Keys of the states that somebody who may act now tells apart: only for them an unanswered operation need act now. */
-  #watched(deadline: Deadline<Op, Result>, taken: bigint, used: bigint): Set<string | number> {
+  /**
+   * Returns the keys of the states that an operation in flight can distinguish. An unanswered
+   * operation needs to be placed now only if it enters or leaves one of them.
+   */
+  #observableStates(
+    deadline: Deadline<Op, Result>,
+    taken: bigint,
+    used: bigint,
+  ): Set<string | number> {
     const keys = new Set<string | number>();
     const note = ({ op, result }: Operation<Op, Result>): void => {
-      const key = this.#model.tellsApart(op, result);
+      const key = this.#model.distinguishedState(op, result);
       if (key !== null) keys.add(key);
     };
     if (deadline.unanswered === 0) return keys;
@@ -262,18 +308,20 @@ class Search<State, Op, Result> {
   }
 }
 
-/** The key that all states share which nothing tells apart; no model's key. */
-const notToldApart = "\u0000";
+/** The key shared by all indistinguishable states. No model produces this key. */
+const indistinguishableKey = "\u0000";
 
-/** The answers in order of time, each with what is under way when it comes. */
-function deadlinesOf<Op, Result>(
+/**
+ * Returns the responses in time order, each with the operations that are in flight when it arrives.
+ */
+function computeDeadlines<Op, Result>(
   history: readonly Operation<Op, Result>[],
   unanswered: readonly Slot<Op, Result>[],
 ): Deadline<Op, Result>[] {
   const answered = history.filter((operation) => operation.return !== null);
   const byCall = [...answered].sort((a, b) => a.call - b.call);
   const byReturn = [...answered].sort((a, b) => Number(a.return) - Number(b.return));
-  /** Under way, in order of their answers. */
+  /** The in-flight operations, ordered by response time. */
   let underWay: Slot<Op, Result>[] = [];
   let takenBits = 0n;
   let called = 0;
@@ -295,7 +343,7 @@ function deadlinesOf<Op, Result>(
       waiting = unanswered[unansweredCalled];
     }
     const due = underWay.find((slot) => slot.operation === operation);
-    assert(due !== undefined, "what is answered was called");
+    assert(due !== undefined, "every response has a call");
     underWay = [due, ...underWay.filter((slot) => slot !== due)];
     const deadline = { due, underWay, unanswered: unansweredCalled };
     underWay = underWay.slice(1);
@@ -304,18 +352,18 @@ function deadlinesOf<Op, Result>(
   });
 }
 
-/** The lowest bit that is not in `bits`. */
+/** Returns the lowest bit that is not set in `bits`. */
 function lowestFree(bits: bigint): bigint {
   return ~bits & (bits + 1n);
 }
 
-function equalBefore<State, Op, Result>(
+function findEarlierDuplicates<State, Op, Result>(
   unanswered: readonly Slot<Op, Result>[],
   model: Model<State, Op, Result>,
 ): bigint[] {
   const seen = new Map<string, bigint>();
   return unanswered.map(({ operation, bit }) => {
-    const key = model.opKeyOf(operation.op);
+    const key = model.operationKey(operation.op);
     const before = seen.get(key) ?? 0n;
     seen.set(key, before | bit);
     return before;

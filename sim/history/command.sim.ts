@@ -1,4 +1,7 @@
-/** Goal: the command line says a verdict on each file, and goes on after a bad one. How: small files in a directory of their own. */
+/**
+ * Verifies that the command prints a verdict for each file and continues after an invalid one. The
+ * tests use small files in a temporary directory.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -59,27 +62,27 @@ function stale(): string {
   );
 }
 
-test("all linearizable: 0", () => {
+test("exits with 0 if all histories are linearizable", () => {
   expect(checkHistories([good(), file("empty.log")])).toBe(0);
   expect(out).toBe(`${folder}/good.log linearizable\n${folder}/empty.log linearizable\n`);
 });
 
-test("one that is not: 1, and on demand the answer that cannot be", () => {
+test("exits with 1 for a non-linearizable history, and --explain shows the failing response", () => {
   expect(checkHistories(["--explain", good(), stale()])).toBe(1);
   expect(out).toContain(
-    `${folder}/stale.log not linearizable\n  no order of the operations explains the answer of line 4 (asked in line 3)\n`,
+    `${folder}/stale.log not linearizable\n  no order of the operations explains the response on line 4 (invoked on line 3)\n`,
   );
 });
 
-test("one that cannot be read: 2, with file and line, and the others are checked", () => {
+test("exits with 2 for an unreadable history, reports the file and line, and checks the others", () => {
   const bad = file("bad.log", [0, "invoke", "write", "x"]);
   expect(checkHistories([bad, join(folder, "none.log"), stale()])).toBe(2);
-  expect(err).toContain(`${bad}: line 1: what is written is a whole number, not "x"`);
+  expect(err).toContain(`${bad}: line 1: the written value must be an integer, not "x"`);
   expect(err).toContain("none.log");
   expect(out).toBe(`${folder}/stale.log not linearizable\n`);
 });
 
-test("more work than the limit allows: unknown, 1", () => {
+test("reports unknown and exits with 1 if the work limit is exceeded", () => {
   const writes = Array.from({ length: 14 }, (_, i) => [i, "invoke", "write", String(i)] as const);
   const answers = Array.from({ length: 14 }, (_, i) => [i, "ok", "write", String(i)] as const);
   const hard = file(
@@ -93,12 +96,15 @@ test("more work than the limit allows: unknown, 1", () => {
   expect(out).toBe(`${hard} unknown\n`);
 });
 
-test.each([[[]], [["--limit", "0", "x"]], [["--nonsense"]]])("%j: 2 and a reason", (args) => {
-  expect(checkHistories(args)).toBe(2);
-  expect(err).toMatch(/^check-history: /);
-});
+test.each([[[]], [["--limit", "0", "x"]], [["--nonsense"]]])(
+  "%j exits with 2 and prints the reason",
+  (args) => {
+    expect(checkHistories(args)).toBe(2);
+    expect(err).toMatch(/^check-history: /);
+  },
+);
 
-test("--help explains: 0", () => {
+test("--help prints the usage and exits with 0", () => {
   expect(checkHistories(["--help"])).toBe(0);
   expect(out).toContain("Usage: script/check-history");
 });

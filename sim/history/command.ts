@@ -11,7 +11,7 @@ const usage = `Usage: script/check-history [--limit N] [--explain] FILE...
 Reads histories of one register (the format of etcd's Jepsen logs: read, write, cas) and prints for each
   FILE linearizable | not linearizable | unknown
   --limit N   give up on a history after N steps of work and call it unknown (default ${HISTORY_WORK_MAX})
-  --explain   say for a history that is not linearizable which answer cannot be explained
+  --explain   for a non-linearizable history, print the response that cannot be explained
 Exit code: 0 when all are linearizable, 1 when one is not or is unknown, 2 when one could not be read.
 `;
 
@@ -21,7 +21,7 @@ interface Options {
   readonly explain: boolean;
 }
 
-function optionsOf(args: readonly string[]): Options | null {
+function parseOptions(args: readonly string[]): Options | null {
   const { values, positionals } = parseArgs({
     args: [...args],
     allowPositionals: true,
@@ -34,13 +34,14 @@ function optionsOf(args: readonly string[]): Options | null {
   if (values.help) return null;
   const limit = Number(values.limit);
   if (!/^\d+$/.test(values.limit) || !Number.isSafeInteger(limit) || limit === 0) {
-    throw new Error(`--limit takes a positive whole number, not ${values.limit}`);
+    throw new Error(`--limit must be a positive integer, not ${values.limit}`);
   }
-  if (positionals.length === 0) throw new Error("name at least one history; --help says more");
+  if (positionals.length === 0)
+    throw new Error("at least one history file is required; see --help");
   return { files: positionals, limit, explain: values.explain };
 }
 
-/** Prints the verdict on a file; answers the exit code that it asks for. */
+/** Prints the verdict for a file and returns the corresponding exit code. */
 function checkFile(file: string, { limit, explain }: Options): number {
   let history: RegisterOperation[];
   try {
@@ -53,17 +54,17 @@ function checkFile(file: string, { limit, explain }: Options): number {
   process.stdout.write(`${file} ${verdict.replace("-", " ")}\n`);
   if (explain && stuck !== null) {
     process.stdout.write(
-      `  no order of the operations explains the answer of line ${stuck.return} (asked in line ${stuck.call})\n`,
+      `  no order of the operations explains the response on line ${stuck.return} (invoked on line ${stuck.call})\n`,
     );
   }
   return verdict === "linearizable" ? 0 : 1;
 }
 
-/** Does what the command line says; answers the exit code. */
+/** Runs the command and returns its exit code. */
 export function checkHistories(args: readonly string[]): number {
   let options: Options | null;
   try {
-    options = optionsOf(args);
+    options = parseOptions(args);
   } catch (error) {
     process.stderr.write(`check-history: ${errorMessage(error)}\n`);
     return 2;

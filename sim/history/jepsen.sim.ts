@@ -1,4 +1,7 @@
-/** Goal: logs of Jepsen are read as they are meant, and a bad one is refused with its line. How: tables, a round trip, the ten given logs. */
+/**
+ * Verifies that Jepsen logs are parsed correctly and that errors include the line number. Uses
+ * table tests, a round trip and the ten sample logs.
+ */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -18,8 +21,8 @@ function log(...lines: readonly string[]): string {
     .join("");
 }
 
-describe("reading", () => {
-  test("questions and answers become operations, timed by lines", () => {
+describe("parsing", () => {
+  test("converts invocations and responses to operations, with line numbers as timestamps", () => {
     const text = log(
       "0 :invoke :write 3",
       "1 :invoke :cas [3 4]",
@@ -59,7 +62,7 @@ describe("reading", () => {
     expect(parseHistory(text)).toEqual([expected]);
   });
 
-  test("a process may go on after an unknown outcome", () => {
+  test("a process may continue after an unknown outcome", () => {
     const text = log(
       "0 :invoke :write 3",
       "0 :info :write :timed-out",
@@ -69,7 +72,7 @@ describe("reading", () => {
     expect(checkLinearizable(parseHistory(text), register)).toBe("linearizable");
   });
 
-  test("what certainly failed is left out", () => {
+  test("omits operations that definitely failed", () => {
     expect(
       parseHistory(
         log("0 :invoke :write 3", "0 :fail :write 3", "1 :invoke :read nil", "1 :fail :read nil"),
@@ -77,14 +80,14 @@ describe("reading", () => {
     ).toEqual([]);
   });
 
-  test("carriage returns, empty files and lines of others do not disturb", () => {
+  test("accepts carriage returns, empty files and unrelated log lines", () => {
     expect(parseHistory("")).toEqual([]);
     const text = `INFO  jepsen.core - Worker 0 starting\nINFO  jepsen.util - 5 workers started\n${log(":nemesis :info :start nil", "0 :invoke :write 3", "0 :ok :write 3")}`;
     expect(parseHistory(text.replaceAll("\n", "\r\n"))).toHaveLength(1);
   });
 });
 
-describe("refusing", () => {
+describe("invalid input", () => {
   test.each([
     [log("0 :invoke :write x"), 'line 1: what is written is a whole number, not "x"'],
     [
@@ -118,7 +121,7 @@ describe("refusing", () => {
   });
 });
 
-test("what is written is read back", () => {
+test("a formatted history can be parsed again", () => {
   const text = log(
     "0 :invoke :write 3",
     "1 :invoke :read nil",
@@ -134,7 +137,7 @@ test("what is written is read back", () => {
   expect(formatHistory(parseHistory(text))).toBe(text);
 });
 
-describe("the given logs", () => {
+describe("the sample logs", () => {
   const there = existsSync(join(folder, "EXPECTED.txt"));
   test.skipIf(!there)(
     `have their verdicts${there ? "" : ` [SKIPPED: ${folder} is missing; set SHOAL_SHARED]`}`,

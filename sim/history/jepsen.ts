@@ -1,4 +1,6 @@
-/** Histories as text: the log of a Jepsen run against one register of etcd, read and written. */
+/**
+ * Parses and formats histories in the log format of a Jepsen run against a single etcd register.
+ */
 import { ShoalError } from "../../src/lib/errors.ts";
 import type { RegisterOp, RegisterResult } from "./models.ts";
 import type { Operation } from "./types.ts";
@@ -6,31 +8,34 @@ import type { Operation } from "./types.ts";
 export type RegisterOperation = Operation<RegisterOp, RegisterResult>;
 
 /**
- * The operations in a log; their times are the numbers of its lines. A line is
- * `INFO  jepsen.util - PROCESS<tab>:TYPE<tab>:FUNCTION<tab>VALUE`; what other parts of Jepsen log is passed over.
- * - `:invoke` asks: `:read nil`, `:write 3`, `:cas [3 4]` (write 4 if it holds 3);
- * - `:ok` answers; `:fail :cas [3 4]` answers that the register did not hold 3;
- * - `:info`, and whatever `:timed-out` is the value of, ends with an unknown outcome: it may take effect any time
- *   later, or never. So does an operation without an end;
- * - `:fail` of others, or with another reason, says that the operation certainly did not take effect: it is left out.
- * Throws a ShoalError "invalid" with line and value when a line of the log makes no sense.
+ * Parses the operations in a log, using line numbers as timestamps. Each line has the form `INFO
+ * jepsen.util - PROCESS<tab>:TYPE<tab>:FUNCTION<tab>VALUE`. Lines from other parts of Jepsen are
+ * ignored.
+ * - `:invoke` starts an operation: `:read nil`, `:write 3`, or `:cas [3 4]` (write 4 if the
+ *   register holds 3).
+ * - `:ok` completes it. `:fail :cas [3 4]` means that the register did not hold 3.
+ * - `:info`, the value `:timed-out`, or a missing response means an unknown outcome: the operation
+ *   may take effect at any later time, or never.
+ * - Any other `:fail` means that the operation definitely did not take effect, so it is omitted.
+ *
+ * Throws an "invalid" ShoalError with the line number and value if a line is malformed.
  */
 export function parseHistory(text: string): RegisterOperation[] {
   const operations: (RegisterOperation | null)[] = [];
   const open = new Map<number, Invocation>();
-  let content = false;
+  let hasContent = false;
   for (const [index, raw] of text.split("\n").entries()) {
     const line = index + 1;
     const lineText = raw.replace(/\r$/, "");
-    if (lineText.trim() !== "") content = true;
+    if (lineText.trim() !== "") hasContent = true;
     const event = parseLine(lineText, line);
     if (event === null) continue;
     if (event.type === "invoke") {
       const before = open.get(event.process);
       if (before !== undefined) {
-        throw bad(
+        throw lineError(
           line,
-          `process ${event.process} asks again, but its question of line ${before.line} has no answer`,
+          `process ${event.process} invokes an operation, but its invocation on line ${before.line} has no response`,
         );
       }
       const op = parseOp(event);
@@ -38,42 +43,56 @@ export function parseHistory(text: string): RegisterOperation[] {
       operations.push({ process: event.process, call: line, return: null, op, result: null });
       continue;
     }
-    const asked = open.get(event.process);
-    if (asked === undefined) {
-      throw bad(line, `:${event.type} for process ${event.process}, which has asked nothing`);
+    const invocation = open.get(event.process);
+    if (invocation === undefined) {
+      throw lineError(
+        line,
+        `:${event.type} for process ${event.process}, which has no pending invocation`,
+      );
     }
     open.delete(event.process);
-    operations[asked.at] = answered(asked, event);
+    operations[invocation.at] = completeOperation(invocation, event);
   }
-  if (content && operations.length === 0) {
+  if (hasContent && operations.length === 0) {
     throw new ShoalError(
       "invalid",
-      "it holds no operation; each is a line like `INFO  jepsen.util - 0<tab>:invoke<tab>:write<tab>3`",
+      "the file contains no operations; expected lines like `INFO  jepsen.util - 0<tab>:invoke<tab>:write<tab>3`",
     );
   }
   return operations.filter((operation) => operation !== null);
 }
 
-/** The text of a history that parseHistory reads back. Values must be whole numbers. Operations of one process must not overlap. */
+/**
+ * Formats a history so that parseHistory can read it. Values must be integers, and the operations
+ * of one process must not overlap.
+ */
 export function formatHistory(history: readonly RegisterOperation[]): string {
   const events = history.flatMap((operation) => {
     const { process, call, op, result } = operation;
-    const asked = { time: call, end: 0, text: formatLine(process, "invoke", op.kind, textOf(op)) };
+    const invocation = {
+      time: call,
+      end: 0,
+      text: formatLine(process, "invoke", op.kind, formatOpValue(op)),
+    };
     if (operation.return === null) {
       return [
-        asked,
+        invocation,
         { time: Infinity, end: 1, text: formatLine(process, "info", op.kind, ":timed-out") },
       ];
     }
     const type = result?.kind === "cas" && !result.swapped ? "fail" : "ok";
     const value =
-      result?.kind === "read" ? (result.value === null ? "nil" : String(result.value)) : textOf(op);
+      result?.kind === "read"
+        ? result.value === null
+          ? "nil"
+          : String(result.value)
+        : formatOpValue(op);
     return [
-      asked,
+      invocation,
       { time: operation.return, end: 1, text: formatLine(process, type, op.kind, value) },
     ];
   });
-  // Questions before answers of the same time: the two operations overlap.
+  // At equal times, sort invocations before responses so that the operations overlap.
   events.sort((a, b) => (a.time === b.time ? a.end - b.end : a.time - b.time));
   return events.map(({ text }) => `${text}\n`).join("");
 }
@@ -93,30 +112,30 @@ interface Invocation {
 
 const prefix = /^.*?\bjepsen\.util\b\s*[-:]\s+/;
 
-/** The event of a line, or null when it is none. */
+/** Parses the event on a line. Returns null if the line is not an event. */
 function parseLine(text: string, line: number): Event | null {
-  const marked = prefix.test(text);
+  const hasPrefix = prefix.test(text);
   const content = text.replace(prefix, "");
-  if (!marked && !/\t:(invoke|ok|fail|info)\b/.test(text)) return null;
-  if (!marked && !/^\d+\t/.test(content)) {
-    throw bad(
+  if (!hasPrefix && !/\t:(invoke|ok|fail|info)\b/.test(text)) return null;
+  if (!hasPrefix && !/^\d+\t/.test(content)) {
+    throw lineError(
       line,
-      `${shown(text)} looks like an operation, but does not begin with INFO  jepsen.util - PROCESS`,
+      `${quoteValue(text)} looks like an operation, but does not begin with INFO  jepsen.util - PROCESS`,
     );
   }
-  // The nemesis's lines are no operations, and prose has no tabs.
+  // Skip nemesis events and free-form log text, which has no tabs.
   if (content.startsWith(":nemesis")) return null;
   if (!content.includes("\t") && !/^\S+\s+:/.test(content)) return null;
   const [, process, type, kind, value] =
     /^(\S+)\s+:(\S+)\s+:(\S+)\s+(\S.*?)\s*$/.exec(content) ?? [];
   if (process === undefined || type === undefined || kind === undefined || value === undefined) {
-    throw bad(line, `${shown(content)} is not PROCESS :TYPE :FUNCTION VALUE`);
+    throw lineError(line, `${quoteValue(content)} is not PROCESS :TYPE :FUNCTION VALUE`);
   }
   if (type !== "invoke" && type !== "ok" && type !== "fail" && type !== "info") {
-    throw bad(line, `:${type} is not :invoke, :ok, :fail or :info`);
+    throw lineError(line, `:${type} is not :invoke, :ok, :fail or :info`);
   }
   if (kind !== "read" && kind !== "write" && kind !== "cas") {
-    throw bad(line, `:${kind} is not :read, :write or :cas`);
+    throw lineError(line, `:${kind} is not :read, :write or :cas`);
   }
   return { line, process: parseNumber(process, line, "a process"), type, kind, value };
 }
@@ -124,19 +143,23 @@ function parseLine(text: string, line: number): Event | null {
 function parseOp({ kind, value, line }: Event): RegisterOp {
   switch (kind) {
     case "read":
-      if (value !== "nil") throw bad(line, `a read is asked with nil, not ${shown(value)}`);
+      if (value !== "nil")
+        throw lineError(line, `a read must be invoked with nil, not ${quoteValue(value)}`);
       return { kind };
     case "write":
-      return { kind, value: parseNumber(value, line, "what is written") };
+      return { kind, value: parseNumber(value, line, "the written value") };
     case "cas": {
       const [, from, to] = /^\[\s*(\S+)[\s,]+(\S+)\s*\]$/.exec(value) ?? [];
       if (from === undefined || to === undefined) {
-        throw bad(line, `${shown(value)} is not what a cas takes: [OLD NEW]`);
+        throw lineError(
+          line,
+          `${quoteValue(value)} is not a valid cas argument; expected [OLD NEW]`,
+        );
       }
       return {
         kind,
-        from: parseNumber(from, line, "what a cas expects"),
-        to: parseNumber(to, line, "what a cas writes"),
+        from: parseNumber(from, line, "the expected value of a cas"),
+        to: parseNumber(to, line, "the new value of a cas"),
       };
     }
     default:
@@ -144,32 +167,41 @@ function parseOp({ kind, value, line }: Event): RegisterOp {
   }
 }
 
-/** The operation with its end; null when it certainly did not take effect. */
-function answered(asked: Invocation, event: Event): RegisterOperation | null {
+/**
+ * Combines an invocation with its response. Returns null if the operation definitely did not take
+ * effect.
+ */
+function completeOperation(invocation: Invocation, event: Event): RegisterOperation | null {
   const { line, process, type, kind, value } = event;
-  const { op } = asked;
+  const { op } = invocation;
   if (kind !== op.kind) {
-    throw bad(
+    throw lineError(
       line,
-      `:${type} :${kind} answers the :${op.kind} that process ${process} asked in line ${asked.line}`,
+      `:${type} :${kind} does not match the :${op.kind} that process ${process} invoked on line ${invocation.line}`,
     );
   }
-  const unknown: RegisterOperation = { process, call: asked.line, return: null, op, result: null };
+  const unknown: RegisterOperation = {
+    process,
+    call: invocation.line,
+    return: null,
+    op,
+    result: null,
+  };
   if (type === "info" || value === ":timed-out") {
-    if (type === "ok") throw bad(line, ":ok cannot be :timed-out");
+    if (type === "ok") throw lineError(line, ":ok cannot be :timed-out");
     return unknown;
   }
   if (type === "fail" && (kind !== "cas" || value.startsWith(":"))) return null;
   const end = { ...unknown, return: line };
   if (kind === "read") {
-    const read = value === "nil" ? null : parseNumber(value, line, "what was read");
+    const read = value === "nil" ? null : parseNumber(value, line, "the read value");
     return { ...end, result: { kind, value: read } };
   }
-  const repeated = textOf(parseOp(event));
-  if (repeated !== textOf(op)) {
-    throw bad(
+  const repeated = formatOpValue(parseOp(event));
+  if (repeated !== formatOpValue(op)) {
+    throw lineError(
       line,
-      `${shown(value)} answers ${textOf(op)}, which process ${process} asked in line ${asked.line}`,
+      `${quoteValue(value)} does not match ${formatOpValue(op)}, which process ${process} invoked on line ${invocation.line}`,
     );
   }
   return {
@@ -178,7 +210,7 @@ function answered(asked: Invocation, event: Event): RegisterOperation | null {
   };
 }
 
-function textOf(op: RegisterOp): string {
+function formatOpValue(op: RegisterOp): string {
   switch (op.kind) {
     case "read":
       return "nil";
@@ -195,20 +227,22 @@ function formatLine(process: number, type: string, kind: string, value: string):
   return `INFO  jepsen.util - ${process}\t:${type}\t:${kind}\t${value}`;
 }
 
-function parseNumber(text: string, line: number, what: string): number {
+function parseNumber(text: string, line: number, description: string): number {
   const value = Number(text);
   if (!/^-?\d+$/.test(text) || !Number.isSafeInteger(value)) {
-    throw bad(line, `${what} is a whole number, not ${shown(text)}`);
+    throw lineError(line, `${description} must be an integer, not ${quoteValue(text)}`);
   }
   return value;
 }
 
-/** At most so many characters of a bad value are shown. */
-const shownMax = 80;
-function shown(text: string): string {
-  return JSON.stringify(text.length > shownMax ? `${text.slice(0, shownMax)}…` : text);
+/** The maximum number of characters of an invalid value to include in an error. */
+const quotedLengthMax = 80;
+function quoteValue(text: string): string {
+  return JSON.stringify(
+    text.length > quotedLengthMax ? `${text.slice(0, quotedLengthMax)}…` : text,
+  );
 }
 
-function bad(line: number, why: string): ShoalError {
-  return new ShoalError("invalid", `line ${line}: ${why}`);
+function lineError(line: number, reason: string): ShoalError {
+  return new ShoalError("invalid", `line ${line}: ${reason}`);
 }

@@ -1,4 +1,4 @@
-/** Sequential objects whose histories are checked: a register, and a table of registers. */
+/** Sequential models for the history checker: a register and a table of registers. */
 import type { Model } from "./types.ts";
 
 export type Value = number | string;
@@ -10,24 +10,24 @@ export type RegisterOp =
   | { readonly kind: "cas"; readonly from: Value | null; readonly to: Value };
 
 export type RegisterResult =
-  /** Null: the register holds nothing. */
+  /** `value` is null if the register is empty. */
   | { readonly kind: "read"; readonly value: Value | null }
   | { readonly kind: "write" }
-  /** False: it held something else than `from`. */
+  /** `swapped` is false if the register held a value other than `from`. */
   | { readonly kind: "cas"; readonly swapped: boolean };
 
-/** One register that holds nothing at first. */
+/** A single register that is initially empty. */
 export const register: Model<Value | null, RegisterOp, RegisterResult> = {
   initial: null,
   step: stepRegister,
-  readsOnly: (op, result) =>
+  isReadOnly: (op, result) =>
     op.kind === "read" || (op.kind === "cas" && result?.kind === "cas" && !result.swapped),
-  keyOf: keyOfValue,
-  tellsApart: (op, result) => {
+  stateKey: keyOfValue,
+  distinguishedState: (op, result) => {
     if (op.kind === "cas") return keyOfValue(op.from);
     return op.kind === "read" && result?.kind === "read" ? keyOfValue(result.value) : null;
   },
-  opKeyOf: keyOfRegisterOp,
+  operationKey: keyOfRegisterOp,
 };
 
 export type KvOp = RegisterOp & { readonly key: string };
@@ -35,7 +35,7 @@ export type KvOp = RegisterOp & { readonly key: string };
 /** One register for each key, checked key by key. */
 export const kv: Model<Value | null, KvOp, RegisterResult> = {
   ...register,
-  opKeyOf: (op) => `${op.key} ${keyOfRegisterOp(op)}`,
+  operationKey: (op) => `${op.key} ${keyOfRegisterOp(op)}`,
   partOf: (op) => op.key,
 };
 
@@ -44,7 +44,7 @@ function stepRegister(
   op: RegisterOp,
   result: RegisterResult | null,
 ): Value | null | undefined {
-  // An answer of another kind than its question is never right.
+  // A result must be of the same kind as its operation.
   if (result !== null && result.kind !== op.kind) return undefined;
   switch (op.kind) {
     case "read":
@@ -61,7 +61,7 @@ function stepRegister(
   }
 }
 
-/** 3 and "3" are different values. */
+/** Uses JSON so that 3 and "3" get different keys. */
 function keyOfValue(value: Value | null): string {
   return JSON.stringify(value);
 }

@@ -1,38 +1,48 @@
-/** A history of operations as clients saw them: the types of the linearizability checker. */
+/**
+ * Types for the linearizability checker, which checks a history of operations as observed by
+ * clients.
+ */
 
 /** One operation of a client. */
 export interface Operation<Op, Result> {
-  /** The client that asked; only for people who read the history. */
+  /** The client that invoked the operation. It is informational, and the checker ignores it. */
   readonly process: number;
-  /** When it was asked, in any unit that only grows. */
+  /** The invocation time, in any monotonic unit. */
   readonly call: number;
-  /** When it was answered, in the same unit; null: never, so it takes effect at any time from `call` on, or never. */
+  /**
+   * The response time, in the same unit. Null means that there was no response, so the operation
+   * may take effect at any time after `call`, or never.
+   */
   readonly return: number | null;
   readonly op: Op;
-  /** The answer; null when `return` is null. */
+  /** The response, or null if `return` is null. */
   readonly result: Result | null;
 }
 
-/** A sequential object: what its operations answer when they come one after another. */
+/** A sequential specification, which defines the results of operations that run one at a time. */
 export interface Model<State, Op, Result> {
   readonly initial: State;
   /**
-   * The state after `op`, or undefined when `op` cannot answer `result` in `state`. With `result` null the answer is
-   * unknown, and any is allowed.
+   * Returns the state after `op`, or undefined if `op` cannot return `result` in `state`. A null
+   * `result` is unknown and matches any result.
    */
   step(state: State, op: Op, result: Result | null): State | undefined;
-  /** Whether an `op` that answers `result` leaves every state as it is. */
-  readsOnly(op: Op, result: Result | null): boolean;
-  /** Equal states, and no others, have equal keys. */
-  keyOf(state: State): string | number;
+  /** Returns true if `op` never changes the state when it returns `result`. */
+  isReadOnly(op: Op, result: Result | null): boolean;
+  /** Returns a key that uniquely identifies the state. */
+  stateKey(state: State): string | number;
   /**
-   * The key of the only state in which `op` with `result` (null: any) does not do what it does in all other states, or
-   * null: it does the same in all. States that no operation to come tells apart are then as good as equal.
+   * Returns the key of the only state in which `op` with `result` behaves differently from all
+   * other states, or null if it behaves the same in every state. A null `result` matches any
+   * result. The search merges states that no remaining operation distinguishes.
    */
-  tellsApart(op: Op, result: Result | null): string | number | null;
-  /** Equal operations, and no others, have equal keys. */
-  opKeyOf(op: Op): string;
-  /** The object that `op` is about: objects are checked one by one, since a history is linearizable when each is. Absent: there is one. */
+  distinguishedState(op: Op, result: Result | null): string | number | null;
+  /** Returns a key that is equal only for identical operations. */
+  operationKey(op: Op): string;
+  /**
+   * Returns the object that `op` acts on. Objects are checked separately, because a history is
+   * linearizable if the history of each object is. Omit this method if there is only one object.
+   */
   partOf?(op: Op): string;
 }
 
@@ -40,8 +50,11 @@ export type Verdict = "linearizable" | "not-linearizable" | "unknown";
 
 export interface CheckResult<Op, Result> {
   readonly verdict: Verdict;
-  /** Not linearizable: the first answer up to which no order of the operations explains the answers. Else null. */
+  /**
+   * The first operation whose response no ordering can explain, or null unless the verdict is
+   * "not-linearizable".
+   */
   readonly stuck: Operation<Op, Result> | null;
-  /** Steps of the model that were tried. */
+  /** The number of model steps that were tried. */
   readonly work: number;
 }

@@ -1,19 +1,22 @@
-/** One change of a source by its text, which must be there exactly once: so no change goes stale unnoticed. */
+/**
+ * Applies a text replacement to a source file. The text must occur exactly once, so that stale
+ * replacements are detected.
+ */
 
-/** A change of a source text. */
+/** A replacement in a source file. */
 export interface Change {
   readonly find: string;
   readonly replace: string;
 }
 
-/** Why a change no longer fits `text`; null when it does. */
-export function whyStale({ find, replace }: Change, text: string): string | null {
-  const places = text.split(find).length - 1;
-  if (places !== 1) return `its text is there ${places} times: ${find.trim()}`;
+/** Returns the reason why a change no longer applies to `text`, or null if it applies. */
+export function findStaleReason({ find, replace }: Change, text: string): string | null {
+  const occurrences = text.split(find).length - 1;
+  if (occurrences !== 1) return `its text occurs ${occurrences} times: ${find.trim()}`;
   return find === replace ? "it changes nothing" : null;
 }
 
-/** `text` with a change that fits it. */
-export function changed({ find, replace }: Change, text: string): string {
+/** Returns `text` with the change applied. */
+export function applyChange({ find, replace }: Change, text: string): string {
   return text.replace(find, () => replace);
 }

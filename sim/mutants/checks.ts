@@ -1,21 +1,30 @@
-/** Whether the simulator or etcd's transcripts catch what is wrong with a copy, each in a process of its own with a time limit. */
+/**
+ * Checks whether the simulator or etcd's test transcripts detect the bug in a mutated copy. Each
+ * check runs in its own process with a timeout.
+ */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 
-/** The result of a check of one copy. */
+/** The result of checking one copy. */
 export type Verdict =
   | { readonly kind: "clean"; readonly seeds: number | null }
   | {
       readonly kind: "caught";
       readonly by: "simulator" | "conformance";
-      /** Seeds until it was caught, that one counted, when they began with 1; null: no seeds were needed. */
+      /**
+       * The first failing seed, which equals the number of seeds run if they start at 1. Null if
+       * the check uses no seeds.
+       */
       readonly seeds: number | null;
       readonly said: string;
     }
-  /** The check itself did not come to an end, or not to a verdict. */
+  /** The check timed out or exited without a verdict. */
   | { readonly kind: "broken"; readonly said: string };
 
-/** Runs the seeds `from` to `through` of a scenario in the copy `folder`, up to the first that fails. */
+/**
+ * Runs the seeds `from` to `through` of a scenario in the copy at `folder`, and stops at the first
+ * failure.
+ */
 export async function simulate(
   folder: string,
   from: number,
@@ -24,36 +33,40 @@ export async function simulate(
   scenario = "raft",
 ): Promise<Verdict> {
   const seeds = ["--from", String(from), "--seeds", String(through - from + 1), "--stop-at-first"];
-  const ended = await run(folder, ["sim/run.js", "--scenario", scenario, ...seeds], limitMs);
-  const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(ended.out);
+  const result = await run(folder, ["sim/run.js", "--scenario", scenario, ...seeds], limitMs);
+  const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(result.out);
   if (found !== null) {
     const said = found[2] ?? "";
     return { kind: "caught", by: "simulator", seeds: Number(found[1]), said };
   }
-  if (ended.code === 0) return { kind: "clean", seeds: through };
-  return { kind: "broken", said: ended.why };
+  if (result.code === 0) return { kind: "clean", seeds: through };
+  return { kind: "broken", said: result.exitReason };
 }
 
-/** Runs the transcripts of quorums, of changes of membership and of whole cores (levels 1 and 2) in the copy. */
-export async function conform(folder: string, data: string, limitMs: number): Promise<Verdict> {
+/** Runs the quorum, membership change and interaction transcripts (levels 1 and 2) in the copy. */
+export async function runConformance(
+  folder: string,
+  data: string,
+  limitMs: number,
+): Promise<Verdict> {
   const sets = ["quorum", "confchange", "interaction"].flatMap((set) => ["--set", set]);
   const args = ["conformance/run.js", "raft", ...sets];
-  const ended = await run(folder, args, limitMs, { SHOAL_SHARED: data });
-  if (ended.code === 0) return { kind: "clean", seeds: null };
+  const result = await run(folder, args, limitMs, { SHOAL_SHARED: data });
+  if (result.code === 0) return { kind: "clean", seeds: null };
   const failed = /^ {2}(\S+): (\d+)\/(\d+)$/gm;
-  for (const [, file, passed, all] of ended.out.matchAll(failed)) {
+  for (const [, file, passed, all] of result.out.matchAll(failed)) {
     if (passed === all) continue;
     const said = `${file}: ${passed} of ${all} commands pass`;
     return { kind: "caught", by: "conformance", seeds: null, said };
   }
-  return { kind: "broken", said: ended.why };
+  return { kind: "broken", said: result.exitReason };
 }
 
-interface Ended {
+interface ProcessResult {
   readonly code: number | null;
   readonly out: string;
-  /** Its last words, for one that ended neither well nor with a verdict. */
-  readonly why: string;
+  /** Describes how the process exited. It is used if the process failed without a verdict. */
+  readonly exitReason: string;
 }
 
 function run(
@@ -61,7 +74,7 @@ function run(
   args: readonly string[],
   limitMs: number,
   environment: Readonly<Record<string, string>> = {},
-): Promise<Ended> {
+): Promise<ProcessResult> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, ["--max-semi-space-size=32", ...args], {
       cwd: folder,
@@ -76,23 +89,23 @@ function run(
     child.stderr.on("data", (chunk: Buffer) => {
       errors += chunk.toString();
     });
-    let late = false;
-    const limit = setTimeout(() => {
-      late = true;
+    let timedOut = false;
+    const timer = setTimeout(() => {
+      timedOut = true;
       child.kill("SIGKILL");
     }, limitMs);
     child.on("error", reject);
     child.on("close", (code) => {
-      clearTimeout(limit);
-      const last =
+      clearTimeout(timer);
+      const errorLine =
         errors
           .trim()
           .split("\n")
           .find((line) => /Error/.test(line)) ?? errors.trim();
-      const why = late
-        ? `it had not ended after ${Math.round(limitMs / 1_000)} s (${out.trim().split("\n").at(-1)})`
-        : `${join(folder, args[0] ?? "")} ended with ${code}: ${last}`;
-      resolve({ code, out, why });
+      const why = timedOut
+        ? `timed out after ${Math.round(limitMs / 1_000)} s (${out.trim().split("\n").at(-1)})`
+        : `${join(folder, args[0] ?? "")} exited with code ${code}: ${errorLine}`;
+      resolve({ code, out, exitReason: why });
     });
   });
 }

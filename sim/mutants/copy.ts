@@ -1,20 +1,26 @@
-/** Copies of the simulator and the conformance runs with everything that they import, as JavaScript: whole, or with one mutant. */
+/**
+ * Creates JavaScript copies of the simulator, the conformance runner and all their imports, either
+ * unmodified or with one mutant applied.
+ */
 import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, normalize } from "node:path";
 import ts from "typescript";
-import { changed, whyStale } from "./change.ts";
+import { applyChange, findStaleReason } from "./change.ts";
 import type { Mutant } from "./mutants.ts";
 
 const entryPoints = ["sim/run.ts", "conformance/run.ts"];
 
 export interface Copy {
   readonly folder: string;
-  /** The sources as they were copied, by their path below the checkout. */
+  /** The copied sources, keyed by their path relative to the checkout. */
   readonly sources: ReadonlyMap<string, string>;
 }
 
-/** Compiles what the runs import of the checkout `root` into `folder`, without checking types. */
-export function copyOf(root: string, folder: string): Copy {
+/**
+ * Compiles the entry points and their imports from the checkout `root` into `folder`, without type
+ * checking.
+ */
+export function createCopy(root: string, folder: string): Copy {
   const sources = new Map<string, string>();
   const queue = [...entryPoints];
   for (let file = queue.pop(); file !== undefined; file = queue.pop()) {
@@ -31,28 +37,34 @@ export function copyOf(root: string, folder: string): Copy {
   return { folder, sources };
 }
 
-/** A copy of `whole` in `folder` with `mutant` in it. Throws when it no longer fits the source. */
-export function copyWith(whole: Copy, mutant: Mutant, folder: string): void {
-  const text = mutated(mutant, whole.sources.get(mutant.file));
-  cpSync(whole.folder, folder, { recursive: true, verbatimSymlinks: true });
+/**
+ * Copies `original` to `folder` and applies `mutant`. Throws if the mutant no longer matches the
+ * source.
+ */
+export function createMutatedCopy(original: Copy, mutant: Mutant, folder: string): void {
+  const text = applyMutant(mutant, original.sources.get(mutant.file));
+  cpSync(original.folder, folder, { recursive: true, verbatimSymlinks: true });
   compile(folder, mutant.file, text);
 }
 
-/** Removes a copy, which may be half made. */
+/** Removes a copy, which may be incomplete. */
 export function removeCopy(folder: string): void {
   rmSync(folder, { recursive: true, force: true });
 }
 
-/** `text`, the source of `mutant.file`, with the mutation in it. Throws unless what is to be changed is there exactly once. */
-export function mutated(mutant: Mutant, text: string | undefined): string {
-  const stale = (why: string): Error =>
+/**
+ * Applies the mutant to `text`, the source of `mutant.file`. Throws unless the text to replace
+ * occurs exactly once.
+ */
+export function applyMutant(mutant: Mutant, text: string | undefined): string {
+  const staleError = (reason: string): Error =>
     new Error(
-      `the mutant ${mutant.name} no longer fits ${mutant.file}: ${why}. Bring sim/mutants/mutants.ts up to date.`,
+      `the mutant ${mutant.name} no longer matches ${mutant.file}: ${reason}. Update sim/mutants/mutants.ts.`,
     );
-  if (text === undefined) throw stale("the simulator does not import that file");
-  const why = whyStale(mutant, text);
-  if (why !== null) throw stale(why);
-  return changed(mutant, text);
+  if (text === undefined) throw staleError("the simulator does not import that file");
+  const why = findStaleReason(mutant, text);
+  if (why !== null) throw staleError(why);
+  return applyChange(mutant, text);
 }
 
 function compile(folder: string, file: string, text: string): void {

@@ -1,15 +1,19 @@
-// Goal: the mutants fit the source, and our checks bite. Method: a handful of mutants, each caught within its first seeds; script/mutants tries all of them.
+// Verifies that all mutants match the source, and that a sample of them is caught within the first
+// seeds. script/mutants runs all of them.
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { simulate } from "./checks.ts";
-import { type Copy, copyOf, copyWith, mutated, removeCopy } from "./copy.ts";
+import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { silenceMutants } from "./silence-mutants.ts";
 import { markdown, sumUp } from "./table.ts";
 
-/** Caught in the first seeds, one of each kind: a vote, a commit, a snapshot, a read, a disk. */
+/**
+ * Mutants that are caught in the first seeds, one each for votes, commits, log conflicts, reads and
+ * the disk.
+ */
 const handful = [
   "vote-before-save",
   "leader-counts-itself-early",
@@ -23,44 +27,47 @@ const silenceSeedsMax = 40;
 const silenceLimitMs = 180_000;
 
 let base = "";
-let whole: Copy;
+let original: Copy;
 beforeAll(() => {
   base = mkdtempSync(join(tmpdir(), "shoal-mutants-"));
-  whole = copyOf(process.cwd(), join(base, "whole"));
+  original = createCopy(process.cwd(), join(base, "whole"));
 }, limitMs);
 afterAll(() => removeCopy(base));
 
-test("every mutant fits the source, under a name of its own", () => {
+test("every mutant matches the source and has a unique name", () => {
   expect(mutants.length).toBeGreaterThanOrEqual(24);
   expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
   for (const mutant of mutants)
-    expect(() => mutated(mutant, whole.sources.get(mutant.file))).not.toThrow();
+    expect(() => applyMutant(mutant, original.sources.get(mutant.file))).not.toThrow();
 });
 
-test("every pitfall has a mutant, but for those that the simulator's own state machine answers for", () => {
+test("every pitfall has a mutant, except those that concern the simulator's own state machine", () => {
   const covered = new Set(mutants.map(({ pitfall }) => pitfall));
   const absent = Array.from({ length: 22 }, (_, at) => String(at + 1)).filter(
     (n) => !covered.has(n),
   );
-  // Client retries and what is applied: sessions and state hashes are the simulator's (sim/raft/registers.ts).
+  // These cover client retries and applied state. Sessions and state hashes belong to the simulator
+  // (sim/raft/registers.ts).
   expect(absent).toEqual(["16", "17"]);
 });
 
 test.each([
-  ["there twice", "a b a", "its text is there 2 times"],
-  ["not there", "b", "its text is there 0 times"],
-  ["in a file that is not there", undefined, "does not import"],
-])("a mutant whose text is %s stops the tool", (_, text, why) => {
-  expect(() => mutated(made({ find: "a", replace: "c" }), text)).toThrow(why);
+  ["present twice", "a b a", "its text occurs 2 times"],
+  ["missing", "b", "its text occurs 0 times"],
+  ["in a missing file", undefined, "does not import"],
+])("rejects a mutant whose text is %s", (_, text, reason) => {
+  expect(() => applyMutant(createMutant({ find: "a", replace: "c" }), text)).toThrow(reason);
 });
 
-test("a mutant that changes nothing stops the tool", () => {
-  expect(() => mutated(made({ find: "a", replace: "a" }), "a")).toThrow("changes nothing");
-  expect(mutated(made({ find: "a", replace: "$&c" }), "ab")).toBe("$&cb");
+test("rejects a mutant that changes nothing", () => {
+  expect(() => applyMutant(createMutant({ find: "a", replace: "a" }), "a")).toThrow(
+    "changes nothing",
+  );
+  expect(applyMutant(createMutant({ find: "a", replace: "$&c" }), "ab")).toBe("$&cb");
 });
 
-test("the table says what caught a mutant, and what nothing caught", () => {
-  const mutant = made({});
+test("the table shows which check caught each mutant, and which mutants survived", () => {
+  const mutant = createMutant({});
   const caught = { kind: "caught", by: "simulator", seeds: 3, said: "a | b" } as const;
   const outcomes = [
     { mutant, verdict: caught },
@@ -71,17 +78,17 @@ test("the table says what caught a mutant, and what nothing caught", () => {
   expect(sumUp(outcomes)).toContain("1 of 2 mutants caught");
 });
 
-test("a copy of the source as it is, is clean", { timeout: limitMs }, async () => {
-  // Few seeds: sim/raft/seeds.sim.ts runs them all on the source itself.
+test("an unmodified copy passes the checks", { timeout: limitMs }, async () => {
+  // A few seeds are enough, because sim/raft/seeds.sim.ts runs all of them on the original source.
   const seeds = 2;
-  expect(await simulate(whole.folder, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
+  expect(await simulate(original.folder, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
 });
 
 test.each(handful)("%s is caught", { timeout: limitMs }, async (name) => {
   const mutant = mutants.find((one) => one.name === name);
   expect(mutant).toBeDefined();
   const folder = join(base, name);
-  copyWith(whole, mutant as Mutant, folder);
+  createMutatedCopy(original, mutant as Mutant, folder);
   expect(await simulate(folder, 1, seedsMax, limitMs)).toMatchObject({
     kind: "caught",
     by: "simulator",
@@ -90,7 +97,7 @@ test.each(handful)("%s is caught", { timeout: limitMs }, async (name) => {
 
 test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);
-  copyWith(whole, mutant, folder);
+  createMutatedCopy(original, mutant, folder);
   const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "silence");
   expect(verdict).toMatchObject({
     kind: "caught",
@@ -98,7 +105,7 @@ test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async 
   });
 });
 
-function made(parts: Partial<Mutant>): Mutant {
+function createMutant(parts: Partial<Mutant>): Mutant {
   const all = { name: "one", pitfall: "1", what: "wrong", file: "f.ts", find: "a", replace: "b" };
   return { ...all, ...parts };
 }

@@ -1,20 +1,29 @@
 /**
- * The mutants: mistakes that Raft implementations have really made, each as one change of a line of our source.
- * The simulator or etcd's transcripts must catch every one; script/mutants checks that.
+ * Mutants that reproduce bugs from real Raft implementations, each as a small change to our source.
+ * script/mutants checks that the simulator or etcd's test transcripts catch every one.
  */
 
-/** One mistake. `find` must be in `file` exactly once, or the tool fails: so no mutant goes stale unnoticed. */
+/**
+ * One injected bug. `find` must occur exactly once in `file`, or the tool fails, so that stale
+ * mutants are detected.
+ */
 export interface Mutant {
   readonly name: string;
-  /** The rule that it violates: a pitfall of docs/design/raft.md by number, or a section of the Raft paper. */
+  /**
+   * The rule that the mutant violates: the number of a pitfall in docs/design/raft.md, or a section
+   * of the Raft paper.
+   */
   readonly pitfall: string;
-  /** The bug, as one sentence without its full stop. */
+  /** A one-sentence description of the bug, without a final period. */
   readonly what: string;
-  /** Below the checkout. */
+  /** The path relative to the checkout. */
   readonly file: string;
   readonly find: string;
   readonly replace: string;
-  /** Only etcd's transcripts can tell: the clusters of the simulator get over it, slower than they should. */
+  /**
+   * Set if only etcd's transcripts detect the bug. Simulated clusters still recover, only more
+   * slowly.
+   */
   readonly only?: "conformance";
 }
 
@@ -22,7 +31,7 @@ const elections: readonly Mutant[] = [
   {
     name: "vote-before-save",
     pitfall: "2",
-    what: "a vote is told before it is durable",
+    what: "a vote is sent before it is durable",
     file: "src/raft/election.ts",
     find: "if (granted || commitTerm === null) sendAfterAppend(r, reply);",
     replace: "if (granted || commitTerm === null) send(r, reply);",
@@ -30,7 +39,7 @@ const elections: readonly Mutant[] = [
   {
     name: "vote-requests-before-save",
     pitfall: "2",
-    what: "a candidate asks for votes before its own term and vote are durable",
+    what: "a candidate requests votes before its own term and vote are durable",
     file: "src/raft/election.ts",
     find: "else sendAfterAppend(r, request);",
     replace: "else send(r, request);",
@@ -38,7 +47,7 @@ const elections: readonly Mutant[] = [
   {
     name: "vote-not-recorded",
     pitfall: "2",
-    what: "a peer forgets for whom it voted, and votes again in the same term",
+    what: "a peer forgets its vote and votes again in the same term",
     file: "src/raft/election.ts",
     find: "    r.vote = request.from;\n",
     replace: "",
@@ -46,7 +55,7 @@ const elections: readonly Mutant[] = [
   {
     name: "vote-for-anybody",
     pitfall: "Raft 5.2",
-    what: "a vote is given though another one was given in this term",
+    what: "a second vote is granted in the same term",
     file: "src/raft/election.ts",
     find: "(r.vote === null && r.leader === null) ||",
     replace: "r.leader === null ||",
@@ -54,7 +63,7 @@ const elections: readonly Mutant[] = [
   {
     name: "term-not-persisted",
     pitfall: "2",
-    what: "a new term is not written before anybody hears of it",
+    what: "a new term is not persisted before it is sent to peers",
     file: "src/raft/core.ts",
     find: "      hardState.term !== previous.term ||\n",
     replace: "",
@@ -62,7 +71,7 @@ const elections: readonly Mutant[] = [
   {
     name: "log-not-compared",
     pitfall: "Raft 5.4.1",
-    what: "a vote is given to any candidate with a log as long, whatever the term of its last entry",
+    what: "a vote is granted based on log length alone, ignoring the term of the last entry",
     file: "src/raft/log.ts",
     find: "return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);",
     replace: "return index >= this.lastIndex;",
@@ -70,7 +79,7 @@ const elections: readonly Mutant[] = [
   {
     name: "log-length-not-compared",
     pitfall: "Raft 5.4.1",
-    what: "a vote is given to a candidate with a shorter log of the same last term",
+    what: "a vote is granted to a candidate with the same last term but a shorter log",
     file: "src/raft/log.ts",
     find: "return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);",
     replace: "return term >= this.lastTerm;",
@@ -78,7 +87,7 @@ const elections: readonly Mutant[] = [
   {
     name: "half-elects",
     pitfall: "Raft 5.2",
-    what: "half of an even number of voters is taken for a majority of votes",
+    what: "half of an even number of voters counts as a majority in an election",
     file: "src/raft/quorum.ts",
     find: "const needed = Math.floor(voters.length / 2) + 1;",
     replace: "const needed = Math.ceil(voters.length / 2);",
@@ -86,7 +95,7 @@ const elections: readonly Mutant[] = [
   {
     name: "old-votes-counted",
     pitfall: "15",
-    what: "delayed votes of an earlier term count in the election of this one",
+    what: "delayed votes from an earlier term count in the current election",
     file: "src/raft/step.ts",
     find: "    if (message.term < r.term) {\n",
     replace: '    if (message.term < r.term && message.kind !== "vote-reply") {\n',
@@ -94,7 +103,7 @@ const elections: readonly Mutant[] = [
   {
     name: "old-appends-taken",
     pitfall: "15",
-    what: "a delayed append of a deposed leader is taken like one of the leader",
+    what: "a delayed append from a deposed leader is accepted",
     file: "src/raft/step.ts",
     find: "    if (message.term < r.term) {\n",
     replace: '    if (message.term < r.term && message.kind !== "append") {\n',
@@ -102,7 +111,7 @@ const elections: readonly Mutant[] = [
   {
     name: "pre-votes-counted-as-votes",
     pitfall: "9",
-    what: "what was granted in the pre-vote still counts in the vote that follows",
+    what: "granted pre-votes also count in the following election",
     file: "src/raft/state.ts",
     find: "  r.votes = new Map();\n",
     replace: "",
@@ -110,7 +119,7 @@ const elections: readonly Mutant[] = [
   {
     name: "pre-vote-raises-term",
     pitfall: "9",
-    what: "a request for a pre-vote raises the term of whoever hears it",
+    what: "a pre-vote request raises the term of the receiver",
     file: "src/raft/step.ts",
     find: 'if (message.kind === "vote") enterLaterTerm(r, message, null);',
     replace: "enterLaterTerm(r, message, null);",
@@ -118,7 +127,7 @@ const elections: readonly Mutant[] = [
   {
     name: "leader-does-not-stick",
     pitfall: "9",
-    what: "a peer that hears its leader votes for whoever asks with a later term",
+    what: "a peer with an active leader votes for any candidate with a higher term",
     file: "src/raft/election.ts",
     find: "return r.leader !== null && r.electionElapsed < r.config.electionTicks;",
     replace: "return false;",
@@ -126,7 +135,7 @@ const elections: readonly Mutant[] = [
   {
     name: "earlier-term-not-told",
     pitfall: "9",
-    what: "a leader of an earlier term is not told that it is over (canonical/raft #279)",
+    what: "a stale leader is not notified of the newer term (canonical/raft #279)",
     file: "src/raft/step.ts",
     find: "if (!checkQuorum && !preVote) return;",
     replace: "if (checkQuorum || preVote) return;",
@@ -134,7 +143,7 @@ const elections: readonly Mutant[] = [
   {
     name: "quorum-not-checked",
     pitfall: "10",
-    what: "a leader that hears of no quorum goes on leading those that it still reaches",
+    what: "a leader that has lost contact with the quorum does not step down",
     file: "src/raft/tick.ts",
     find: "if (!quorumActive(r)) {",
     replace: "if (!quorumActive(r) && r.term < 0) {",
@@ -145,7 +154,7 @@ const replication: readonly Mutant[] = [
   {
     name: "commits-earlier-terms",
     pitfall: "1",
-    what: "entries of earlier terms are committed by counting (Figure 8)",
+    what: "entries of earlier terms are committed by counting replicas (Figure 8)",
     file: "src/raft/replication.ts",
     find: "if (index <= r.log.committed || r.log.term(index) !== r.term) return false;",
     replace: "if (index <= r.log.committed) return false;",
@@ -153,7 +162,7 @@ const replication: readonly Mutant[] = [
   {
     name: "half-commits",
     pitfall: "Raft 5.3",
-    what: "what half of an even number of voters has is committed",
+    what: "an entry is committed when only half of an even number of voters have it",
     file: "src/raft/quorum.ts",
     find: "const committed = indexes[Math.floor(voters.length / 2)];",
     replace: "const committed = indexes[Math.floor((voters.length - 1) / 2)];",
@@ -178,7 +187,7 @@ const replication: readonly Mutant[] = [
   {
     name: "applied-before-durable",
     pitfall: "14",
-    what: "committed entries are applied before the own disk has them",
+    what: "committed entries are applied before they are on the local disk",
     file: "src/raft/log.ts",
     find: "return durableOnly ? Math.min(this.#committed, this.#durable) : this.#committed;",
     replace: "return this.#committed;",
@@ -186,7 +195,7 @@ const replication: readonly Mutant[] = [
   {
     name: "append-without-check",
     pitfall: "Raft 5.3",
-    what: "entries are appended behind an entry of another term",
+    what: "entries are appended although the term of the previous entry does not match",
     file: "src/raft/log.ts",
     find: "if (!this.matches(prevIndex, prevTerm)) return null;",
     replace: "if (prevIndex > this.lastIndex) return null;",
@@ -194,7 +203,7 @@ const replication: readonly Mutant[] = [
   {
     name: "conflict-kept",
     pitfall: "Raft 5.3",
-    what: "an entry that conflicts with the leader's stays in the log",
+    what: "an entry that conflicts with the leader's log stays in the log",
     file: "src/raft/log.ts",
     find: "entries.findIndex((entry) => !this.matches(entry.index, entry.term));",
     replace: "entries.findIndex((entry) => this.term(entry.index) === null);",
@@ -202,7 +211,7 @@ const replication: readonly Mutant[] = [
   {
     name: "old-append-truncates",
     pitfall: "15",
-    what: "an old or doubled append cuts off what came after it",
+    what: "a stale or duplicate append truncates later entries",
     file: "src/raft/log.ts",
     find: "if (conflict >= 0) this.append(entries.slice(conflict));",
     replace: "this.append(entries);",
@@ -210,7 +219,7 @@ const replication: readonly Mutant[] = [
   {
     name: "commits-beyond-the-append",
     pitfall: "Raft 5.3",
-    what: "a follower believes a commit index beyond the entries that the append vouches for",
+    what: "a follower accepts a commit index beyond the last entry of the append",
     file: "src/raft/log.ts",
     find: "this.commitThrough(Math.min(commit, last));",
     replace: "this.commitThrough(commit);",
@@ -218,7 +227,7 @@ const replication: readonly Mutant[] = [
   {
     name: "heartbeat-commits-too-much",
     pitfall: "Raft 5.3",
-    what: "a heartbeat tells a commit index beyond what the follower is known to have",
+    what: "a heartbeat carries a commit index beyond the follower's match index",
     file: "src/raft/replication.ts",
     find: "const commit = Math.min(peer.match, r.log.committed);",
     replace: "const commit = r.log.committed;",
@@ -226,7 +235,7 @@ const replication: readonly Mutant[] = [
   {
     name: "held-back-counts",
     pitfall: "14",
-    what: "a peer that entries are deferred for counts as if it had them",
+    what: "deferred entries count as replicated to the peer",
     file: "src/raft/quorum-first.ts",
     find: "    peer.deferred = !sendsNow && lacksEntries && isSteady(peer);\n",
     replace:
@@ -243,7 +252,7 @@ const replication: readonly Mutant[] = [
   {
     name: "one-save-vouches-for-the-next",
     pitfall: "13",
-    what: "what waits for several saves is told when the first of them is durable",
+    what: "messages that depend on several saves are sent when only the first save is durable",
     file: "src/manager/raft-driver.ts",
     find: "if (first === undefined || !first.durable) break;",
     replace: "if (first === undefined) break;",
@@ -251,7 +260,7 @@ const replication: readonly Mutant[] = [
   {
     name: "window-never-opens",
     pitfall: "19",
-    what: "acknowledged appends never leave the window of what is under way",
+    what: "acknowledged appends never leave the in-flight window",
     file: "src/raft/leader.ts",
     find: "} else peer.inflights.freeThrough(reply.index);",
     replace: "}",
@@ -259,7 +268,7 @@ const replication: readonly Mutant[] = [
   {
     name: "window-without-limit",
     pitfall: "19",
-    what: "appends to a peer that does not answer are sent without limit",
+    what: "appends to an unresponsive peer are sent without limit",
     file: "src/raft/progress.ts",
     find: "return this.count >= this.#messagesMax || this.#bytes >= this.#bytesMax;",
     replace: "return false;",
@@ -268,7 +277,7 @@ const replication: readonly Mutant[] = [
   {
     name: "hint-ignored",
     pitfall: "Raft 5.3",
-    what: "a leader whose append was refused goes back one entry at a time, whatever the follower says",
+    what: "a leader whose append was rejected ignores the follower's hint and retries one entry at a time",
     file: "src/raft/progress.ts",
     find: "this.next = Math.max(Math.min(refused, hint + 1), this.match + 1);",
     replace: "this.next = Math.max(refused, this.match + 1);",
@@ -288,7 +297,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "old-snapshot-installed",
     pitfall: "11",
-    what: "a snapshot older than what is committed replaces the log (camunda #6092)",
+    what: "a snapshot older than the commit index replaces the log (camunda #6092)",
     file: "src/raft/follower.ts",
     find: "if (snapshot.index <= r.log.committed) return false;",
     replace: "",
@@ -296,7 +305,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "snapshot-drops-suffix",
     pitfall: "11",
-    what: "a snapshot whose last entry is in the log drops the entries behind it",
+    what: "a snapshot whose last entry is in the log drops the entries after it",
     file: "src/raft/follower.ts",
     find: "if (r.log.matches(snapshot.index, snapshot.term)) {",
     replace: "if (r.log.matches(snapshot.index, snapshot.term) && r.term < 0) {",
@@ -304,7 +313,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "snapshot-without-membership",
     pitfall: "11",
-    what: "the membership in a snapshot is not put into effect",
+    what: "the membership in a snapshot is not applied",
     file: "src/raft/follower.ts",
     find: "  r.membership = snapshot.membership;\n",
     replace: "",
@@ -312,7 +321,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "lost-snapshot-not-heard-of",
     pitfall: "11",
-    what: "a peer whose snapshot was lost on the way is left to wait for it",
+    what: "a peer whose snapshot was lost in transit waits for it forever",
     file: "src/raft/core.ts",
     find: "if (peer !== undefined) endSnapshot(peer, ok);",
     replace: "if (peer !== undefined && ok) endSnapshot(peer, ok);",
@@ -320,7 +329,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "two-snapshots-close-together",
     pitfall: "11",
-    what: "the end of one snapshot's installation is taken for that of the next one (etcd #18055)",
+    what: "installing one snapshot also marks the next one as installed (etcd #18055)",
     file: "src/raft/log.ts",
     find: "if (this.#pendingSnapshot === null || this.#pendingSnapshot.index !== index) return;",
     replace: "if (this.#pendingSnapshot === null) return;",
@@ -328,7 +337,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "second-change-while-one-is-pending",
     pitfall: "7",
-    what: "a change of membership is proposed while another one is not applied",
+    what: "a membership change is proposed before the previous one is applied",
     file: "src/raft/leader.ts",
     find: 'if (r.membershipPendingIndex > r.log.applied) return "membership-pending";',
     replace: "",
@@ -336,7 +345,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "change-counts-when-appended",
     pitfall: "8",
-    what: "a change of membership is in effect when it is appended, and stays so when its entry is replaced",
+    what: "a membership change takes effect when it is appended, and is not reverted when its entry is replaced",
     file: "src/raft/core.ts",
     find: "    const entries = r.log.nextUnstable();\n",
     replace:
@@ -345,7 +354,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "joint-commits-by-one-half",
     pitfall: "7",
-    what: "in a joint membership the incoming half commits alone",
+    what: "in a joint membership the incoming voters alone can commit",
     file: "src/raft/quorum.ts",
     find: "    majorityCommitted(membership.outgoing, matched),\n",
     replace: "",
@@ -353,7 +362,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "joint-elects-by-one-half",
     pitfall: "7",
-    what: "in a joint membership the incoming half elects alone",
+    what: "in a joint membership the incoming voters alone can elect a leader",
     file: "src/raft/quorum.ts",
     find: "if (incoming === outgoing) return incoming;",
     replace: "return incoming;",
@@ -369,7 +378,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "learner-counts",
     pitfall: "22",
-    what: "a learner is counted in the quorum that commits",
+    what: "a learner is counted in the commit quorum",
     file: "src/raft/replication.ts",
     find: "const index = jointCommitted(r.membership, (id)",
     replace:
@@ -378,7 +387,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "removed-leader-stays",
     pitfall: "9",
-    what: "a leader that was removed goes on leading",
+    what: "a removed leader does not step down",
     file: "src/raft/apply-conf-change.ts",
     find: "if (r.config.stepDownOnRemoval) becomeFollower(r, r.term, null);",
     replace: "",
@@ -386,7 +395,7 @@ const snapshotsAndMembers: readonly Mutant[] = [
   {
     name: "transfer-never-given-up",
     pitfall: "18",
-    what: "a transfer of leadership to a peer that is gone blocks proposals for ever",
+    what: "a leadership transfer to an unreachable peer blocks proposals forever",
     file: "src/raft/tick.ts",
     find: "    r.transferee = null;\n",
     replace: "",
@@ -397,7 +406,7 @@ const reads: readonly Mutant[] = [
   {
     name: "read-before-own-commit",
     pitfall: "12",
-    what: "a new leader answers reads before it has committed an entry of its term",
+    what: "a new leader serves reads before it has committed an entry of its term",
     file: "src/raft/leader.ts",
     find: "  if (!r.committedInTerm()) {\n",
     replace: "  if (!r.committedInTerm() && r.term < 0) {\n",
@@ -405,7 +414,7 @@ const reads: readonly Mutant[] = [
   {
     name: "read-without-quorum",
     pitfall: "12",
-    what: "one answer confirms a round of reads",
+    what: "a single acknowledgment confirms a round of reads",
     file: "src/raft/read-index.ts",
     find: "if (isQuorum(round.acknowledged)) confirmed = position + 1;",
     replace: "confirmed = position + 1;",
@@ -413,7 +422,7 @@ const reads: readonly Mutant[] = [
   {
     name: "read-before-applied",
     pitfall: "12",
-    what: "a confirmed read is answered before its index is applied",
+    what: "a confirmed read is served before its index is applied",
     file: "src/manager/raft-driver.ts",
     find: "if (read.index <= this.#applied) done.push(read.readId);",
     replace: "if (read.index >= 0) done.push(read.readId);",
@@ -421,7 +430,7 @@ const reads: readonly Mutant[] = [
   {
     name: "lease-without-promise",
     pitfall: "12",
-    what: "a peer whose answers renew a lease votes for others before that lease is over",
+    what: "a peer that renewed the leader's lease votes for another candidate before the lease expires",
     file: "src/raft/election.ts",
     find: "? r.leaderSilentTicks < r.config.electionTicks\n",
     replace: "? r.leaderSilentTicks < 0\n",
@@ -429,7 +438,7 @@ const reads: readonly Mutant[] = [
   {
     name: "lease-outlives-transfer",
     pitfall: "12",
-    what: "a leader that has handed over still answers reads by its lease",
+    what: "a leader that has transferred leadership still serves reads under its lease",
     file: "src/raft/leader.ts",
     find: "  r.lease?.forfeit();\n",
     replace: "",
@@ -437,7 +446,7 @@ const reads: readonly Mutant[] = [
   {
     name: "lease-too-long",
     pitfall: "21",
-    what: "a lease is longer than those who gave it keep from voting",
+    what: "a lease outlasts the period in which the followers refuse to vote",
     file: "src/raft/election.ts",
     find: "new Lease((electionTicks - leaseMarginTicks) * leaseClock.tickMs)",
     replace: "new Lease(2 * electionTicks * leaseClock.tickMs)",
@@ -448,7 +457,7 @@ const storage: readonly Mutant[] = [
   {
     name: "sent-before-saved",
     pitfall: "2",
-    what: "the driver sends what must wait for the disk at once",
+    what: "the driver immediately sends messages that must wait for the disk",
     file: "src/manager/raft-driver.ts",
     find: "if (!answersFirst) this.#notices.send(ready.messages);",
     replace:
@@ -457,7 +466,7 @@ const storage: readonly Mutant[] = [
   {
     name: "saved-without-sync",
     pitfall: "2",
-    what: "a record of the log is written and not synced (robustmq #2039)",
+    what: "a log record is written but not synced (robustmq #2039)",
     file: "src/io/raft-log/segmented-log.ts",
     find: "    await this.#file.sync(mayBlock);\n",
     replace: "",
@@ -465,7 +474,7 @@ const storage: readonly Mutant[] = [
   {
     name: "saved-in-place-without-sync",
     pitfall: "2",
-    what: "a record of the log that is saved in place is written and not synced",
+    what: "a log record that is saved in place is written but not synced",
     file: "src/io/raft-log/segmented-log.ts",
     find: "      this.#file.syncNow();\n",
     replace: "",
@@ -473,7 +482,7 @@ const storage: readonly Mutant[] = [
   {
     name: "promises-not-written",
     pitfall: "2",
-    what: "a save of term and vote alone is put off like one of the commit index",
+    what: "a save of only the term and vote is deferred like a save of only the commit index",
     file: "src/io/raft-log/sync/group.ts",
     find: "termOrVoteChanged ||= next.term !== current.term || next.vote !== current.vote;",
     replace: "",
@@ -481,7 +490,7 @@ const storage: readonly Mutant[] = [
   {
     name: "failed-sync-ignored",
     pitfall: "3",
-    what: "a failed sync is taken for a good one",
+    what: "a failed sync is treated as successful",
     file: "src/io/raft-log/segmented-log.ts",
     find: "    await this.#file.sync(mayBlock);\n",
     replace: "    await this.#file.sync(mayBlock).catch(() => {});\n",
@@ -489,7 +498,7 @@ const storage: readonly Mutant[] = [
   {
     name: "failed-sync-tried-again",
     pitfall: "3",
-    what: "a failed sync is tried again, and the second one succeeds falsely (rostam #94)",
+    what: "a failed sync is retried, and the retry falsely reports success (rostam #94)",
     file: "src/io/raft-log/segmented-log.ts",
     find: "    await this.#file.sync(mayBlock);\n",
     replace: "    await this.#file.sync(mayBlock).catch(() => this.#file.sync());\n",
@@ -497,7 +506,7 @@ const storage: readonly Mutant[] = [
   {
     name: "page-cache-believed",
     pitfall: "3",
-    what: "after a failed sync and a restart, what is in the page cache is taken for durable",
+    what: "after a failed sync and a restart, data in the page cache is treated as durable",
     file: "src/io/raft-log/raft-log.ts",
     find: "if (found.writeAt > from) file.write(read.subarray(from, found.writeAt), from);",
     replace: "",
@@ -505,7 +514,7 @@ const storage: readonly Mutant[] = [
   {
     name: "checksum-not-checked",
     pitfall: "4",
-    what: "a record is read without looking at its checksum",
+    what: "a record is read without verifying its checksum",
     file: "src/io/raft-log/format.ts",
     find: "if (head.getUint32(8, true) !== recordChecksum(whole)) return null;",
     replace: "",
@@ -513,7 +522,7 @@ const storage: readonly Mutant[] = [
   {
     name: "damage-cut",
     pitfall: "4",
-    what: "damage before good records is cut off like a torn tail",
+    what: "corruption before valid records is truncated like a torn tail",
     file: "src/io/raft-log/recovery.ts",
     find: "    if (later !== null) {\n",
     replace: "    if (later !== null && later < 0) {\n",
@@ -521,7 +530,7 @@ const storage: readonly Mutant[] = [
   {
     name: "torn-header-refused",
     pitfall: "4",
-    what: "a segment whose first write was torn is taken for damage, and the manager never starts again",
+    what: "a segment whose first write was torn is treated as corrupt, and the manager never starts again",
     file: "src/io/raft-log/recovery.ts",
     find: "if (!isUnwritten || !last || (first && number !== 1)) {",
     replace: "if (isUnwritten || !last || (first && number !== 1)) {",
@@ -529,7 +538,7 @@ const storage: readonly Mutant[] = [
   {
     name: "full-disk-loses-snapshot",
     pitfall: "5",
-    what: "a snapshot for which the disk had no room is taken for written",
+    what: "a snapshot that failed on a full disk is treated as written",
     file: "src/io/raft-log/segmented-log.ts",
     find: 'if (!isFull(error)) throw this.#fail("writing a snapshot of the raft log", error);',
     replace: "if (isFull(error)) return null;",
@@ -537,7 +546,7 @@ const storage: readonly Mutant[] = [
   {
     name: "segment-name-not-synced",
     pitfall: "6",
-    what: "the directory is not synced after a new segment got its name",
+    what: "the directory is not synced after a new segment is renamed",
     file: "src/io/raft-log/segmented-log.ts",
     find: "    await this.#disk.rename(SPARE_NAME, name);\n    await this.#disk.syncDirectory();\n",
     replace: "    await this.#disk.rename(SPARE_NAME, name);\n",
@@ -545,7 +554,7 @@ const storage: readonly Mutant[] = [
   {
     name: "snapshot-name-not-synced",
     pitfall: "6",
-    what: "the directory is not synced after a snapshot got its name",
+    what: "the directory is not synced after a snapshot is renamed",
     file: "src/io/raft-log/segmented-log.ts",
     find: ".tmp`, name);\n    await this.#disk.syncDirectory();\n",
     replace: ".tmp`, name);\n",
@@ -569,7 +578,7 @@ const storage: readonly Mutant[] = [
   {
     name: "group-loses-entries",
     pitfall: "14",
-    what: "of saves that become one record only the last one's entries are written",
+    what: "when saves are merged into one record, only the entries of the last save are written",
     file: "src/io/raft-log/sync/group.ts",
     find: "return [...kept, ...entries];",
     replace: "return entries;",
@@ -577,7 +586,7 @@ const storage: readonly Mutant[] = [
   {
     name: "stale-bytes-of-a-vote",
     pitfall: "20",
-    what: "a remembered buffer is not renewed, and another vote is written than was given",
+    what: "a cached buffer is not refreshed, so the wrong vote is written",
     file: "src/io/raft-log/format.ts",
     find: "if (lastVote?.vote !== vote) lastVote",
     replace: "if (lastVote?.bytes.length !== vote.length) lastVote",

@@ -3,8 +3,8 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { conform, simulate, type Verdict } from "./checks.ts";
-import { type Copy, copyOf, copyWith, mutated, removeCopy } from "./copy.ts";
+import { runConformance, simulate, type Verdict } from "./checks.ts";
+import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { caughtLine, markdown, type Outcome, sumUp } from "./table.ts";
 
@@ -79,11 +79,11 @@ async function attempt(whole: Copy, mutant: Mutant, options: Options): Promise<V
   const folder = `${whole.folder}-${mutant.name}`;
   const { only } = mutant;
   try {
-    copyWith(whole, mutant, folder);
+    createMutatedCopy(whole, mutant, folder);
     const first = Math.min(firstSeeds, options.seeds);
     const checks: (() => Promise<Verdict>)[] = [];
     if (only === undefined) checks.push(() => simulate(folder, 1, first, limitMs));
-    if (!options.quick) checks.push(() => conform(folder, dataFolder(), limitMs));
+    if (!options.quick) checks.push(() => runConformance(folder, dataFolder(), limitMs));
     if (only === undefined && options.seeds > first) {
       checks.push(() => simulate(folder, first + 1, options.seeds, limitMs));
     }
@@ -105,7 +105,7 @@ function dataFolder(): string {
 /** Runs the unchanged source first: a checker that refuses it, too, would catch every mutant and prove nothing. */
 async function provesClean(whole: Copy, quick: boolean): Promise<boolean> {
   const runs = [simulate(whole.folder, 1, cleanSeeds, limitMs)];
-  if (!quick) runs.push(conform(whole.folder, dataFolder(), limitMs));
+  if (!quick) runs.push(runConformance(whole.folder, dataFolder(), limitMs));
   for (const verdict of await Promise.all(runs)) {
     if (verdict.kind === "clean") continue;
     say(`without a change: ${verdict.said}`);
@@ -124,8 +124,8 @@ async function main(options: Options): Promise<number> {
   }
   const base = mkdtempSync(join(tmpdir(), "shoal-mutants-"));
   try {
-    const whole = copyOf(process.cwd(), join(base, "whole"));
-    for (const mutant of options.mutants) mutated(mutant, whole.sources.get(mutant.file));
+    const whole = createCopy(process.cwd(), join(base, "whole"));
+    for (const mutant of options.mutants) applyMutant(mutant, whole.sources.get(mutant.file));
     if (!(await provesClean(whole, options.quick))) return 1;
     const outcomes: Outcome[] = [];
     const waiting = [...options.mutants];

@@ -1,5 +1,5 @@
 /** Every scenario by name; full-chaos is what runs when none is named. */
-import { calmTasks } from "../executor.ts";
+import { noTaskChaos } from "../executor.ts";
 import type { FaultMix } from "../fault-mix.ts";
 import type { Scenario } from "./scenario.ts";
 
@@ -37,7 +37,7 @@ export const scenarios: readonly Scenario[] = [
       faults: ["clock-jump", "clock-jump", "clock-jump", "crash-leader"],
       everyMs: 2_000,
       faultMs: 40_000,
-      tasks: { ...calmTasks, exitPerMille: 900 },
+      tasks: { ...noTaskChaos, exitPerMille: 900 },
     }),
   ),
   scenario("rolling-restart", "every daemon is restarted, one after the other", (drawn) => ({
@@ -141,7 +141,7 @@ export const scenarios: readonly Scenario[] = [
     workers: 0,
     clients: 1,
     thinkMs: 3_000,
-    tasks: calmTasks,
+    tasks: noTaskChaos,
     faultMs: 120_000,
     everyMs: Math.max(drawn.everyMs, 1_000),
   })),

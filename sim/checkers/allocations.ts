@@ -1,4 +1,4 @@
-/** Addresses and published ports have one holder each, whatever leaders gave them out. */
+/** Checks that each address and published port has only one owner, even across leader changes. */
 import type { Node } from "../../src/model/node.ts";
 import { portKey } from "../../src/model/port.ts";
 import type { Service } from "../../src/model/service.ts";
@@ -7,7 +7,7 @@ import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
 import type { World } from "../world.ts";
 
-export class HoldingChecker {
+export class AllocationChecker {
   readonly #world: World;
   readonly #holders = new Map<string, string>();
   #ingressId = "";
@@ -16,7 +16,10 @@ export class HoldingChecker {
     this.#world = world;
   }
 
-  /** Frees come first: an address may change hands within one entry. */
+  /**
+   * Processes releases before allocations, because an address may change its owner within one log
+   * entry.
+   */
   committed(index: number, changes: readonly Change[]): void {
     for (const change of changes) {
       if (change.table === "networks" && change.after?.spec.ingress) {
@@ -24,31 +27,36 @@ export class HoldingChecker {
       }
     }
     for (const change of changes) {
-      const { holder, keys } = this.#held(change, "before");
+      const { holder, keys } = this.#listAllocations(change, "before");
       for (const key of keys) if (this.#holders.get(key) === holder) this.#holders.delete(key);
     }
     for (const change of changes) {
-      const { holder, keys } = this.#held(change, "after");
+      const { holder, keys } = this.#listAllocations(change, "after");
       for (const key of keys) {
         const other = this.#holders.get(key);
-        const what = key.slice(key.indexOf(" ") + 1);
+        const resource = key.slice(key.indexOf(" ") + 1);
         if (other !== undefined && other !== holder) {
-          this.#world.fail(`index ${index}: ${holder} is given ${what}, which ${other} has`);
+          this.#world.fail(
+            `index ${index}: ${holder} is allocated ${resource}, which is in use by ${other}`,
+          );
         }
         this.#holders.set(key, holder);
       }
     }
   }
 
-  #held(change: Change, side: "before" | "after"): { holder: string; keys: readonly string[] } {
+  #listAllocations(
+    change: Change,
+    side: "before" | "after",
+  ): { holder: string; keys: readonly string[] } {
     const row = change[side];
     const holder = `${change.table.replace(/s$/, "")} ${row?.id ?? ""}`;
     if (row === null) return { holder, keys: [] };
     switch (change.table) {
       case "tasks":
-        return { holder, keys: ofTask(row as Task) };
+        return { holder, keys: listTaskAllocations(row as Task) };
       case "services":
-        return { holder, keys: ofService(row as Service) };
+        return { holder, keys: listServiceAllocations(row as Service) };
       case "nodes": {
         const { ingressAddress } = row as Node;
         return { holder, keys: ingressAddress ? [`${this.#ingressId} ${ingressAddress}`] : [] };
@@ -59,12 +67,12 @@ export class HoldingChecker {
   }
 }
 
-function ofTask({ status, attachments }: Task): readonly string[] {
+function listTaskAllocations({ status, attachments }: Task): readonly string[] {
   if (isTerminal(status.state)) return [];
   return attachments.map(({ networkId, address }) => `${networkId} ${address}`);
 }
 
-function ofService({ endpoint }: Service): readonly string[] {
+function listServiceAllocations({ endpoint }: Service): readonly string[] {
   const ports = endpoint?.ports.filter(({ mode }) => mode === "ingress") ?? [];
   const addresses = endpoint?.virtualAddresses ?? [];
   return [
