@@ -5,7 +5,7 @@
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 import { Browser } from "../cluster-tests/lib/browser.ts";
-import { largeWorld, serveDashboard } from "../src/dashboard/testing/serve.ts";
+import { largeClusterState, serveDashboard } from "../src/dashboard/testing/serve.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 
 const { values } = parseArgs({
@@ -41,7 +41,7 @@ function median(numbers: readonly number[]): number {
   return [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] ?? Number.NaN;
 }
 
-const world = largeWorld(Number(values.nodes), Number(values.tasks));
+const world = largeClusterState(Number(values.nodes), Number(values.tasks));
 const dashboard = await serveDashboard({
   world,
   ...(values.page !== undefined && { folders: [values.page] }),

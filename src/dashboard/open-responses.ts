@@ -34,6 +34,7 @@ export class OpenResponses {
 
   #check(response: ServerResponse, session: Session): void {
     const cluster = this.#store.current();
-    if (cluster === null || this.#signIns.sessionOf(cluster, session) === null) response.destroy();
+    if (cluster === null || this.#signIns.verifySession(cluster, session) === null)
+      response.destroy();
   }
 }

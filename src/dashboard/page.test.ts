@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../../cluster-tests/lib/browser.ts";
 import { ids } from "../api/testing/fake-state.ts";
-import { largeWorld, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
+import { largeClusterState, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
 const isBuilt = existsSync("dist/src/dashboard/page/main.js");
@@ -83,7 +83,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
   });
 
   test("shows 200 nodes and 5,000 tasks, including on a phone", async () => {
-    const large = await serveDashboard({ world: largeWorld(200, 5000) });
+    const large = await serveDashboard({ world: largeClusterState(200, 5000) });
     try {
       await browser.goto(await large.link());
       await browser.untilShown("w197");
@@ -108,7 +108,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
   });
 
   test("fails over to another manager when the current one is lost", async () => {
-    const world = largeWorld(5, 20);
+    const world = largeClusterState(5, 20);
     world.swarm = {
       ...world.swarm,
       managers: [

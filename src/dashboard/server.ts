@@ -1,6 +1,6 @@
 /**
- * The dashboard's server: a sign-in, the page with its files, a stream of what changes in the cluster, and the part of the
- * Engine API that the page uses.
+ * The dashboard's HTTP server. It handles sign-in and serves the page, a stream of cluster changes,
+ * and the subset of the Engine API that the page uses.
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -37,31 +37,31 @@ import { type Credentials, type Session, type SignInStore, SignIns, sessionMs } 
 export interface DashboardOptions {
   readonly host: string;
   readonly port: number;
-  /** PEM texts; null: plain HTTP. */
+  /** The PEM certificate and key, or null for plain HTTP. */
   readonly tls: { readonly cert: string; readonly key: string } | null;
   readonly backend: Backend;
   readonly signIns: SignInStore;
-  /** Caps the connections of the server before it listens. */
+  /** Applies the connection limit to the server before it listens. */
   readonly limitConnections: (server: Server) => void;
-  /** The entry of the Engine API, which applies the access rules to every signed-in request. */
+  /** The Engine API's entry point, which applies the access rules to every signed-in request. */
   readonly engineApi: {
     handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
     admit(caller: Caller, operation: Operation): Promise<void>;
   };
-  /** Runs `parseStackRequest` of stack-plan.ts off the event loop, until `signal` is aborted. */
+  /** Runs `parseStackRequest` (stack-plan.ts) off the event loop. Aborting `signal` cancels it. */
   readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
-  /** Folders with the page's files; the first that has one counts. */
+  /** The directories that are searched, in order, for the page's files. */
   readonly folders: readonly string[];
   readonly clock: Clock;
   readonly log: Log;
 }
 export interface Dashboard {
-  /** A link that signs one browser in, once. Throws where this node is no manager. */
+  /** Returns a single-use sign-in link. Throws if this node is not a manager. */
   link(): Promise<string>;
   close(): Promise<void>;
 }
 
-const types: Readonly<Record<string, string>> = {
+const contentTypes: Readonly<Record<string, string>> = {
   html: "text/html; charset=utf-8",
   css: "text/css; charset=utf-8",
   js: "text/javascript; charset=utf-8",
@@ -69,14 +69,18 @@ const types: Readonly<Record<string, string>> = {
   svg: "image/svg+xml",
 };
 
-/** Opens the dashboard. Throws ShoalError("unavailable") when the address cannot be had. */
+/**
+ * Starts the dashboard server. Throws ShoalError("unavailable") if it cannot listen on the address.
+ */
 export async function openDashboard(options: DashboardOptions): Promise<Dashboard> {
   const { host, port, tls, log } = options;
-  const site = new Site(options);
-  const answer: RequestListener = (request, response) => {
-    site.answer(request, response).catch((error: unknown) => refuse(response, error, log));
+  const handler = new DashboardHandler(options);
+  const handleRequest: RequestListener = (request, response) => {
+    handler
+      .handleRequest(request, response)
+      .catch((error: unknown) => sendError(response, error, log));
   };
-  const server = tls === null ? createServer(answer) : createTlsServer(tls, answer);
+  const server = tls === null ? createServer(handleRequest) : createTlsServer(tls, handleRequest);
   options.limitConnections(server);
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
@@ -93,18 +97,18 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
     server.listen({ host, port });
   });
   return {
-    link: () => site.link(),
+    link: () => handler.link(),
     async close() {
-      site.close();
+      handler.close();
       server.closeAllConnections();
       await new Promise((resolve) => server.close(resolve));
     },
   };
 }
 
-function refuse(response: ServerResponse, error: unknown, log: Log): void {
+function sendError(response: ServerResponse, error: unknown, log: Log): void {
   const isKnown = error instanceof ShoalError;
-  if (!isKnown) log.error({ error }, "a request to the dashboard met a bug");
+  if (!isKnown) log.error({ error }, "unexpected error while handling a dashboard request");
   if (response.headersSent) return void response.destroy();
   response.writeHead(isKnown ? httpStatusForCode(error.code) : 500, {
     "content-type": "application/json",
@@ -112,22 +116,22 @@ function refuse(response: ServerResponse, error: unknown, log: Log): void {
   response.end(JSON.stringify({ message: errorMessage(error) }));
 }
 
-class Site {
+class DashboardHandler {
   readonly #options: DashboardOptions;
   readonly #signIns: SignIns;
-  readonly #open: OpenResponses;
+  readonly #openResponses: OpenResponses;
   readonly #feed: Feed;
   readonly #viewers = new Set<ServerResponse>();
 
   constructor(options: DashboardOptions) {
     this.#options = options;
     this.#signIns = new SignIns(options.signIns, options.clock);
-    this.#open = new OpenResponses(options.signIns, this.#signIns, options.clock);
+    this.#openResponses = new OpenResponses(options.signIns, this.#signIns, options.clock);
     this.#feed = new Feed(options.backend, options.clock);
   }
 
   close(): void {
-    this.#open.close();
+    this.#openResponses.close();
     for (const viewer of this.#viewers) viewer.end();
   }
 
@@ -135,25 +139,25 @@ class Site {
     const { host, backend, signIns } = this.#options;
     const { nodeId, nodeAddress } = backend.system.swarm();
     const text = this.#signIns.link(await signIns.read(), nodeId);
-    const shown = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
-    return `${this.#origin(shown)}/#${text}`;
+    const linkHost = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
+    return `${this.#origin(linkHost)}/#${text}`;
   }
 
-  async answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const [path = "/"] = (request.url ?? "/").split("?");
     const method = request.method ?? "GET";
     response.setHeader("x-content-type-options", "nosniff");
     response.setHeader("referrer-policy", "no-referrer");
-    // With TLS the browser checks the name against the certificate.
+    // With TLS, the browser already verifies the host name against the certificate.
     if (this.#options.tls === null) requireAllowedHost(request, [this.#options.host, hostname()]);
     if (method === "GET" && !path.startsWith("/api/") && path !== "/stream") {
-      return await this.#file(path, response);
+      return await this.#serveFile(path, response);
     }
     requireSameOrigin(request, method);
-    if (method === "POST" && path === "/sign-in") return await this.#enter(request, response);
-    const session = await this.#signIns.require(this.#credentialsOf(request));
-    if (method === "POST" && path === "/sign-out") return await this.#leave(session, response);
-    if (!this.#open.add(response, session)) return;
+    if (method === "POST" && path === "/sign-in") return await this.#signIn(request, response);
+    const session = await this.#signIns.require(this.#readCredentials(request));
+    if (method === "POST" && path === "/sign-out") return await this.#signOut(session, response);
+    if (!this.#openResponses.add(response, session)) return;
     const { engineApi } = this.#options;
     const address = request.socket.remoteAddress ?? "";
     const caller: Caller = { kind: "dashboard", signInId: session.id, address };
@@ -161,7 +165,7 @@ class Site {
       const closed = new AbortController();
       response.once("close", () => closed.abort());
       await engineApi.admit(caller, { action: "simulate", resource: "stack" });
-      const body = await smallBody(request, stackBytesMax);
+      const body = await readLimitedBody(request, stackBytesMax);
       const plan = await this.#options.planStack(body, closed.signal);
       if (response.writableEnded || response.destroyed) return;
       response.writeHead(200, { "content-type": "application/json" });
@@ -184,14 +188,14 @@ class Site {
     return `${tls === null ? "http" : "https"}://${host.includes(":") ? `[${host}]` : host}:${port}`;
   }
 
-  /** Browsers keep one jar for all ports of a host. */
+  /** The name includes the port, because browsers share cookies across all ports of a host. */
   #cookieName(): string {
     return `shoal-${this.#options.port}`;
   }
 
-  #credentialsOf({ headers }: IncomingMessage): Credentials {
+  #readCredentials({ headers }: IncomingMessage): Credentials {
     const prefix = `${this.#cookieName()}=`;
-    const cookie = (headers.cookie ?? "").split(/; */).find((one) => one.startsWith(prefix));
+    const cookie = (headers.cookie ?? "").split(/; */).find((entry) => entry.startsWith(prefix));
     return {
       cookie: cookie?.slice(prefix.length) ?? "",
       token: String(headers[tokenHeader] ?? ""),
@@ -206,46 +210,49 @@ class Site {
     );
   }
 
-  async #enter(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #signIn(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { backend, log } = this.#options;
-    const link = await smallBody(request, signInBytesMax);
+    const link = await readLimitedBody(request, signInBytesMax);
     // An open page renews its session with an empty link.
     const session = await (link === ""
-      ? this.#signIns.renew(this.#credentialsOf(request))
-      : this.#signIns.enter(link, backend.system.swarm().nodeId));
+      ? this.#signIns.renew(this.#readCredentials(request))
+      : this.#signIns.redeemLink(link, backend.system.swarm().nodeId));
     if (link !== "") log.info({ address: request.socket.remoteAddress }, "dashboard sign-in");
     this.#setCookie(response, session.cookie, sessionMs / 1000);
     response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
   }
 
-  async #leave(session: Session, response: ServerResponse): Promise<void> {
+  async #signOut(session: Session, response: ServerResponse): Promise<void> {
     await this.#signIns.signOut(session);
     this.#options.log.info({ address: response.socket?.remoteAddress }, "dashboard sign-out");
     this.#setCookie(response, "", 0);
     response.writeHead(204).end();
   }
 
-  async #file(path: string, response: ServerResponse): Promise<void> {
-    // In a checkout the page is not bundled, and it imports the modules of src/deploy.
+  async #serveFile(path: string, response: ServerResponse): Promise<void> {
+    // In a source checkout, the page is not bundled and imports modules from src/deploy.
     const name = path === "/" ? "index.html" : path.replace(/^\/(deploy\/)?/, "");
-    const type = types[name.split(".").at(-1) ?? ""];
+    const type = contentTypes[name.split(".").at(-1) ?? ""];
     if (!/^[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
       throw failure("not-found", `the dashboard has no file ${path}`);
     }
-    const content = await this.#read(name);
+    const content = await this.#readPageFile(name);
     response.writeHead(200, {
       "content-type": type,
       "cache-control": "no-cache",
-      "content-security-policy": this.#policy(content),
+      "content-security-policy": this.#contentSecurityPolicy(content),
     });
     response.end(content);
   }
 
-  /** The page loads nothing from anywhere else; it may ask other managers whether they answer. */
-  #policy(content: Buffer): string {
+  /**
+   * Returns the Content Security Policy. The page may load only its own resources, and may connect
+   * to other managers to check whether they are reachable.
+   */
+  #contentSecurityPolicy(content: Buffer): string {
     const [, map = ""] = /<script type="importmap">(.*?)<\/script>/s.exec(content.toString()) ?? [];
     const hash = createHash("sha256").update(map).digest("base64");
-    const managers = this.#others().map(({ address }) => this.#origin(address));
+    const managers = this.#otherManagers().map(({ address }) => this.#origin(address));
     return [
       "default-src 'none'",
       `script-src 'self' 'sha256-${hash}'`,
@@ -256,15 +263,15 @@ class Site {
     ].join("; ");
   }
 
-  async #read(name: string): Promise<Buffer> {
-    for (const folder of this.#options.folders) {
-      const content = await readFile(join(folder, name)).catch(() => null);
+  async #readPageFile(name: string): Promise<Buffer> {
+    for (const directory of this.#options.folders) {
+      const content = await readFile(join(directory, name)).catch(() => null);
       if (content !== null) return content;
     }
     throw failure("not-found", `the dashboard has no file ${name}`);
   }
 
-  #others(): readonly { readonly nodeId: string; readonly address: string }[] {
+  #otherManagers(): readonly { readonly nodeId: string; readonly address: string }[] {
     const { managers, nodeId } = this.#options.backend.system.swarm();
     return managers
       .filter((manager) => manager.nodeId !== nodeId)
@@ -273,65 +280,71 @@ class Site {
 
   #stream(request: IncomingMessage, response: ServerResponse, session: Session): void {
     if (this.#viewers.size >= viewersMax) {
-      throw failure("unavailable", `${viewersMax} browsers watch already; close one`);
+      throw failure(
+        "unavailable",
+        `the limit of ${viewersMax} connected browsers is reached; close another dashboard tab`,
+      );
     }
     const { clock } = this.#options;
     this.#viewers.add(response);
-    const isPacked = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
+    const acceptsGzip = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
     response.writeHead(200, {
       "content-type": "text/event-stream",
       "cache-control": "no-store",
-      ...(isPacked && { "content-encoding": "gzip" }),
+      ...(acceptsGzip && { "content-encoding": "gzip" }),
     });
-    if (isPacked) response.write(gzipHead);
+    if (acceptsGzip) response.write(gzipHead);
     const send = (message: Message) => {
       if (response.writableLength > unsentBytesMax) response.destroy();
-      else response.write(isPacked ? message.deflated : message.text);
+      else response.write(acceptsGzip ? message.deflated : message.text);
     };
     const every = (ms: number, work: () => void) => {
-      let forget = () => {};
+      let cancel = () => {};
       const next = () => {
         work();
-        forget = clock.wakeAt(after(clock.now(), ms), next);
+        cancel = clock.wakeAt(after(clock.now(), ms), next);
       };
       next();
-      return () => forget();
+      return () => cancel();
     };
-    const links = () => {
+    const sendLinks = () => {
       const message = { kind: "managers", links: this.#failoverLinks(session) };
       send(new Message(`data: ${JSON.stringify(message)}\n\n`));
     };
-    const ends = [
+    const cleanups = [
       this.#feed.watch(send),
       every(keepAliveEveryMs, () => send(new Message(": \n\n"))),
-      every(linksEveryMs, links),
+      every(linksEveryMs, sendLinks),
     ];
     response.once("close", () => {
       this.#viewers.delete(response);
-      for (const end of ends) end();
+      for (const cleanup of cleanups) cleanup();
     });
   }
 
-  /** Sign-in links to the other managers, for a page that loses this one. They serve it at the same port. */
+  /**
+   * Returns sign-in links that the page uses to fail over to the other managers. They are assumed
+   * to use the same dashboard port.
+   */
   #failoverLinks(session: Session): readonly string[] {
     const cluster = this.#options.signIns.current();
-    if (cluster === null || this.#signIns.sessionOf(cluster, session) === null) return [];
-    return this.#others().map(
+    if (cluster === null || this.#signIns.verifySession(cluster, session) === null) return [];
+    return this.#otherManagers().map(
       ({ nodeId, address }) =>
         `${this.#origin(address)}/#${this.#signIns.link(cluster, nodeId, session.id)}`,
     );
   }
 }
 
-async function smallBody(request: IncomingMessage, bytesMax: number): Promise<string> {
-  const pieces: Buffer[] = [];
+async function readLimitedBody(request: IncomingMessage, bytesMax: number): Promise<string> {
+  const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const piece of request as AsyncIterable<Buffer>) {
-    bytes += piece.length;
+  for await (const chunk of request as AsyncIterable<Buffer>) {
+    bytes += chunk.length;
     if (bytes > bytesMax) {
-      throw failure("invalid", `the request has more than ${bytesMax} bytes`);
+      throw failure("invalid", `the request body exceeds ${bytesMax} bytes`);
     }
-    pieces.push(piece);
+    chunks.push(chunk);
   }
-  return Buffer.concat(pieces).toString("utf8");
+  return Buffer.concat(chunks).toString("utf8");
 }

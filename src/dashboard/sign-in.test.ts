@@ -1,4 +1,7 @@
-/** Goal: links and sessions are valid only for their purpose, their manager and their time. How: SignIns over a fake cluster row and a manual clock. */
+/**
+ * Checks that links and sessions are valid only for their purpose, their manager and their
+ * lifetime. The tests use SignIns with a fake cluster row and a manual clock.
+ */
 import { EventEmitter } from "node:events";
 import type { ServerResponse } from "node:http";
 import { expect, test } from "vitest";
@@ -29,32 +32,32 @@ function setUp() {
 }
 const refused = { code: "unauthorized" };
 
-test("a link works once, on its own manager, until it expires", async () => {
+test("a link works once, only on the manager it was issued for, and only until it expires", async () => {
   const { cluster, store, clock, advance, signIns } = setUp();
   const [link, late] = [signIns.link(cluster, "m1"), signIns.link(cluster, "m1")];
-  await expect(signIns.enter(link, "m2")).rejects.toMatchObject(refused);
-  await signIns.enter(link, "m1");
-  await expect(new SignIns(store, clock).enter(link, "m1")).rejects.toMatchObject(refused);
+  await expect(signIns.redeemLink(link, "m2")).rejects.toMatchObject(refused);
+  await signIns.redeemLink(link, "m1");
+  await expect(new SignIns(store, clock).redeemLink(link, "m1")).rejects.toMatchObject(refused);
   advance(linkMs);
-  await expect(signIns.enter(late, "m1")).rejects.toMatchObject(refused);
+  await expect(signIns.redeemLink(late, "m1")).rejects.toMatchObject(refused);
 });
 
-test("a session needs its own cookie and its own token", async () => {
+test("a session requires both its cookie and its token", async () => {
   const { cluster, signIns } = setUp();
-  const session = await signIns.enter(signIns.link(cluster, "m1"), "m1");
-  const other = await signIns.enter(signIns.link(cluster, "m1"), "m1");
-  expect(signIns.sessionOf(cluster, session)).toEqual(session);
+  const session = await signIns.redeemLink(signIns.link(cluster, "m1"), "m1");
+  const other = await signIns.redeemLink(signIns.link(cluster, "m1"), "m1");
+  expect(signIns.verifySession(cluster, session)).toEqual(session);
   const longer = session.cookie.replace(`.${session.until}.`, `.${session.until + 1}.`);
   for (const wrong of ["", ".", "ä.ö.ü.ß", longer, other.cookie, other.token]) {
-    expect(signIns.sessionOf(cluster, { ...session, cookie: wrong })).toBeNull();
-    expect(signIns.sessionOf(cluster, { ...session, token: wrong })).toBeNull();
+    expect(signIns.verifySession(cluster, { ...session, cookie: wrong })).toBeNull();
+    expect(signIns.verifySession(cluster, { ...session, token: wrong })).toBeNull();
   }
-  await expect(signIns.enter(session.cookie, "m1")).rejects.toMatchObject(refused);
+  await expect(signIns.redeemLink(session.cookie, "m1")).rejects.toMatchObject(refused);
 });
 
-test("a session and its streams end when it expires, and a renewed session goes on", async () => {
+test("an expired session closes its streams, and a renewed session stays valid", async () => {
   const { cluster, store, clock, advance, signIns } = setUp();
-  const session = await signIns.enter(signIns.link(cluster, "m1"), "m1");
+  const session = await signIns.redeemLink(signIns.link(cluster, "m1"), "m1");
   const stream = Object.assign(new EventEmitter(), {
     destroyed: false,
     destroy: () => Object.assign(stream, { destroyed: true }),
@@ -69,16 +72,16 @@ test("a session and its streams end when it expires, and a renewed session goes 
   expect(await signIns.require(renewed)).toMatchObject({ id: session.id });
 });
 
-test("signing out ends the session's failover links and renewed cookies, and no other session", async () => {
+test("signing out revokes the session's failover links and renewed cookies, but not other sessions", async () => {
   const { cluster, advance, signIns } = setUp();
-  const session = await signIns.enter(signIns.link(cluster, "m1"), "m1");
-  const other = await signIns.enter(signIns.link(cluster, "m1"), "m1");
+  const session = await signIns.redeemLink(signIns.link(cluster, "m1"), "m1");
+  const other = await signIns.redeemLink(signIns.link(cluster, "m1"), "m1");
   advance(1);
   const renewed = await signIns.renew(session);
   const failover = signIns.link(cluster, "m2", session.id);
   await signIns.signOut(session);
   await expect(signIns.require(renewed)).rejects.toMatchObject(refused);
-  await expect(signIns.enter(failover, "m2")).rejects.toMatchObject(refused);
+  await expect(signIns.redeemLink(failover, "m2")).rejects.toMatchObject(refused);
   expect(await signIns.require(other)).toEqual(other);
 });
 

@@ -1,8 +1,9 @@
 /**
- * Sign-in links and sessions. They are signed texts, so every manager can verify them.
+ * Sign-in links and sessions. They are signed strings, so every manager can verify them.
  *
- * A session has two parts. The cookie is hidden from scripts, but browsers send it to every port of the host. The token
- * is kept in the storage of the page's origin and sent as a header. Neither opens anything without the other.
+ * A session consists of a cookie and a token, and every request needs both. The cookie is hidden
+ * from scripts, but browsers send it to every port of the host. The token is kept in the page's
+ * localStorage and sent as a header.
  */
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import type { Clock } from "../lib/clock.ts";
@@ -16,22 +17,30 @@ import {
   withUsedLink,
 } from "../model/sign-ins.ts";
 
-/** How long a link that `shoal dashboard` prints can be used. */
+/** The lifetime of a link that `shoal dashboard` prints. */
 export const linkMs: number = 10 * 60_000;
 /** How long a session lasts unless the page renews it. */
 export const sessionMs: number = 12 * 3_600_000;
-/** Used links and sign-outs are remembered this much longer, because the managers' clocks can differ. */
+/**
+ * The extra time for which used links and sign-outs are remembered, to allow for clock skew between
+ * managers.
+ */
 const clockMarginMs = 10 * 60_000;
 
-/** The cluster row, which holds the signing key and the record of sign-ins. */
+/** Access to the cluster row, which holds the signing key and the sign-in record. */
 export interface SignInStore {
-  /** The row as this manager has it now. Null if the node is not a manager. */
+  /** Returns this manager's local copy of the row, or null if the node is not a manager. */
   current(): Cluster | null;
-  /** The row with everything that is committed. Rejects if the node is not a manager or has no quorum. */
+  /**
+   * Returns the row including all committed changes. Rejects if the node is not a manager or has no
+   * quorum.
+   */
   read(): Promise<Cluster>;
-  /** Commits the record that `decide` returns. It is called again after a conflicting write. */
+  /**
+   * Commits the record that `decide` returns. `decide` is called again after a conflicting write.
+   */
   update(decide: (cluster: Cluster) => SignInRecord): Promise<void>;
-  /** Reports every change of current(). Returns a function that unsubscribes. */
+  /** Calls `observe` whenever current() changes. Returns a function that unsubscribes. */
   watch(observe: () => void): () => void;
 }
 
@@ -40,7 +49,9 @@ export interface Credentials {
   readonly token: string;
 }
 export interface Session extends Credentials {
-  /** Stays the same when the session is renewed or moves to another manager. */
+  /**
+   * The session ID, which stays the same when the session is renewed or moves to another manager.
+   */
   readonly id: string;
   readonly until: number;
 }
@@ -54,61 +65,73 @@ export class SignIns {
     this.#clock = clock;
   }
 
-  /** A text that signs one browser in at the manager `nodeId`. Passing `sessionId` continues that session there. */
+  /**
+   * Creates a single-use link token for the manager `nodeId`. Passing `sessionId` continues that
+   * session on that manager.
+   */
   link(cluster: Cluster, nodeId: string, sessionId: string = randomId()): string {
-    const words = ["link", this.#clock.now() + linkMs, randomId(), sessionId];
-    return signed(`${keyOf(cluster)} ${nodeId}`, words);
+    const fields = ["link", this.#clock.now() + linkMs, randomId(), sessionId];
+    return signFields(`${signingKey(cluster)} ${nodeId}`, fields);
   }
 
-  /** Exchanges a link for a session, once. */
-  async enter(link: string, nodeId: string): Promise<Session> {
+  /** Exchanges a link token for a session. Each token can be used once. */
+  async redeemLink(link: string, nodeId: string): Promise<Session> {
     let session: Session | undefined;
     await this.#store.update((cluster) => {
       const now = this.#clock.now();
       const record = cluster.signIns ?? noSignIns;
-      // A link from a manager of an earlier release names no session.
-      const [kind, until, id = "", sessionId = id] = verified(`${keyOf(cluster)} ${nodeId}`, link);
+      // Links that were issued by earlier releases contain no session ID.
+      const [kind, until, id = "", sessionId = id] = verifyFields(
+        `${signingKey(cluster)} ${nodeId}`,
+        link,
+      );
       const isUsed = record.usedLinks.some((used) => used.id === id);
       if (kind !== "link" || !(Number(until) > now) || isUsed || isSignedOut(cluster, sessionId)) {
         throw failure(
           "unauthorized",
-          "this sign-in link was used before or has expired: run `shoal dashboard` for a new one",
+          "this sign-in link has already been used or has expired: run `shoal dashboard` for a new one",
         );
       }
       session = this.#issue(cluster, sessionId);
-      return withUsedLink(record, { id, until: Number(until) + clockMarginMs }, now) ?? tooMany();
+      return (
+        withUsedLink(record, { id, until: Number(until) + clockMarginMs }, now) ??
+        throwTooManySignIns()
+      );
     });
     if (session === undefined) throw notSignedIn();
     return session;
   }
 
-  /** Returns the session of these credentials. Rejects with ShoalError("unauthorized") if they have none. */
+  /**
+   * Returns the session for the credentials. Rejects with ShoalError("unauthorized") if they are
+   * not valid.
+   */
   async require(credentials: Credentials): Promise<Session> {
     if (credentials.cookie === "" || credentials.token === "") throw notSignedIn();
-    const session = this.sessionOf(await this.#store.read(), credentials);
+    const session = this.verifySession(await this.#store.read(), credentials);
     if (session === null) throw notSignedIn();
     return session;
   }
 
-  sessionOf(cluster: Cluster, { cookie, token }: Credentials): Session | null {
-    const [kind, until, id = ""] = verified(keyOf(cluster), cookie);
+  verifySession(cluster: Cluster, { cookie, token }: Credentials): Session | null {
+    const [kind, until, id = ""] = verifyFields(signingKey(cluster), cookie);
     const isValid =
       kind === "cookie" &&
       Number(until) > this.#clock.now() &&
-      isEqual(token, tokenOf(cluster, id)) &&
+      isEqual(token, sessionToken(cluster, id)) &&
       !isSignedOut(cluster, id);
     return isValid ? { id, until: Number(until), cookie, token } : null;
   }
 
-  /** Returns the same session with a later end. */
+  /** Returns the same session with a later expiry time. */
   async renew(credentials: Credentials): Promise<Session> {
     const cluster = await this.#store.read();
-    const session = this.sessionOf(cluster, credentials);
+    const session = this.verifySession(cluster, credentials);
     if (session === null) throw notSignedIn();
     return this.#issue(cluster, session.id);
   }
 
-  /** Ends the session on all managers, together with the failover links that it was given. */
+  /** Revokes the session and its failover links on all managers. */
   async signOut({ id }: Session): Promise<void> {
     await this.#store.update(({ signIns = noSignIns }) => {
       const now = this.#clock.now();
@@ -118,43 +141,46 @@ export class SignIns {
 
   #issue(cluster: Cluster, id: string): Session {
     const until = this.#clock.now() + sessionMs;
-    const cookie = signed(keyOf(cluster), ["cookie", until, id]);
-    return { id, until, cookie, token: tokenOf(cluster, id) };
+    const cookie = signFields(signingKey(cluster), ["cookie", until, id]);
+    return { id, until, cookie, token: sessionToken(cluster, id) };
   }
 }
 
-/** In generation 0 the key is that of earlier releases, so failover links work in a swarm that is being upgraded. */
-function keyOf({ joinTokens, signIns = noSignIns }: Cluster): string {
+/**
+ * Returns the signing key. Generation 0 uses the same key as earlier releases, so that failover
+ * links work during an upgrade.
+ */
+function signingKey({ joinTokens, signIns = noSignIns }: Cluster): string {
   const { generation } = signIns;
   return generation === 0 ? joinTokens.manager : `${joinTokens.manager}/${generation}`;
 }
 
-function tokenOf(cluster: Cluster, sessionId: string): string {
-  return signature(keyOf(cluster), `token.${sessionId}`);
+function sessionToken(cluster: Cluster, sessionId: string): string {
+  return signature(signingKey(cluster), `token.${sessionId}`);
 }
 
 function isSignedOut({ signIns = noSignIns }: Cluster, sessionId: string): boolean {
   return signIns.signedOut.some(({ id }) => id === sessionId);
 }
 
-function signed(key: string, words: readonly (string | number)[]): string {
-  const text = words.join(".");
+function signFields(key: string, fields: readonly (string | number)[]): string {
+  const text = fields.join(".");
   return `${text}.${signature(key, text)}`;
 }
 
-/** The words of a signed text. Empty if the signature is wrong. */
-function verified(key: string, text: string): readonly string[] {
-  const words = text.split(".");
-  const given = words.pop() ?? "";
-  return isEqual(given, signature(key, words.join("."))) ? words : [];
+/** Returns the fields of a signed string, or an empty list if the signature is invalid. */
+function verifyFields(key: string, text: string): readonly string[] {
+  const fields = text.split(".");
+  const actual = fields.pop() ?? "";
+  return isEqual(actual, signature(key, fields.join("."))) ? fields : [];
 }
 
 function signature(key: string, text: string): string {
   return createHmac("sha256", `shoal dashboard ${key}`).update(text).digest("base64url");
 }
 
-function isEqual(given: string, expected: string): boolean {
-  const [a, b] = [Buffer.from(given), Buffer.from(expected)];
+function isEqual(actual: string, expected: string): boolean {
+  const [a, b] = [Buffer.from(actual), Buffer.from(expected)];
   return a.length === b.length && timingSafeEqual(a, b);
 }
 
@@ -169,7 +195,7 @@ function notSignedIn(): ShoalError {
   );
 }
 
-function tooMany(): never {
+function throwTooManySignIns(): never {
   throw failure(
     "unavailable",
     `the limit of ${signInEntriesMax} sign-ins in 20 minutes is reached; try again later`,

@@ -1,4 +1,7 @@
-/** Goal: a stack file means in the page what it means to docker. How: files as people write them, down to specs that the API reads. */
+/**
+ * Checks that the dashboard interprets stack files like Docker. The tests convert realistic stack
+ * files to specs and check that the API accepts them.
+ */
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { readServiceSpec } from "../api/convert/service-spec.ts";
@@ -13,7 +16,7 @@ const files = {
 };
 const plan = (text: string) => parseStack({ name: "shop", text, files }, stackConverters);
 
-test("the demo's stack: its parts, and specs that the API takes", () => {
+test("converts the demo stack to objects and specs that the API accepts", () => {
   const { stack, ignored } = plan(demo);
   expect(stack.networks.map(({ name }) => name)).toEqual(["shop_front"]);
   expect(stack.files.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
@@ -56,7 +59,7 @@ test("the demo's stack: its parts, and specs that the API takes", () => {
   });
 });
 
-test("the other ways to write things", () => {
+test("accepts alternative syntax", () => {
   const { stack, ignored } = plan(`
 services:
   a:
@@ -107,7 +110,7 @@ secrets:
   });
 });
 
-describe("what is wrong is named", () => {
+describe("error messages", () => {
   const service = (more: string) => `services:\n  web:\n    image: nginx\n    ${more}\n`;
   test.each([
     ["services: {}", "services: the file has none"],
@@ -163,7 +166,7 @@ test("the stack file is the upload that defines services", () => {
   expect(() => upload({ "a.txt": stack })).toThrow("choose a stack file");
 });
 
-test("specs that mean the same are the same, whatever is written out", () => {
+test("equivalent specs compare as equal, whether or not defaults are explicit", () => {
   expect(normalizeSpec({ b: 1, a: { c: null, d: [] }, e: false })).toEqual(
     normalizeSpec({ e: null, b: 1 }),
   );

@@ -6,9 +6,9 @@ import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { type DesiredStack, toDesiredStack } from "../specs/stack/desired-stack.ts";
 import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
-import { isDict, type Part } from "../specs/stack/part.ts";
 import { stackOf } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
+import { isDict, type YamlNode } from "../specs/stack/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
 export interface StackSource {
@@ -28,12 +28,12 @@ export interface ParsedStack {
   readonly stack: DesiredStack;
   /** The service specs with their defaults, so that a preview shows only real differences. */
   readonly normalizedServices: readonly ServiceSpecJson[];
-  /** The keys that a swarm does not use, and that Docker ignores too. */
+  /** The keys that swarm mode does not support. Docker ignores them too. */
   readonly ignored: readonly string[];
   readonly warnings: readonly string[];
 }
 
-/** Returns the parsed stack for the body of the page's request, as JSON. Throws "invalid". */
+/** Parses the page's request body and returns the parsed stack as JSON. Throws "invalid". */
 export function parseStackRequest(body: string, converters: StackConverters): string {
   const source = readSource(body);
   if (source.text.length > stackTextLengthMax) {
@@ -57,12 +57,13 @@ export function readSource(body: string): StackSource {
   } catch (error) {
     throw failure("invalid", `reading the stack: ${errorMessage(error)}`, error);
   }
-  throw failure("invalid", "reading the stack: it needs a name, a text and files");
+  throw failure("invalid", "reading the stack: the request must contain name, text and files");
 }
 
 /** Returns the text of the only YAML upload, or of the only one that defines services. */
 function findStackFile(files: StackSource["files"]): string {
-  // The file arrives as bytes, because the browser would decode any file as UTF-8.
+  // Files are uploaded as raw bytes, because the browser would otherwise decode every file as
+  // UTF-8.
   const uploads = Object.entries(files)
     .filter(([name]) => /\.ya?ml$/.test(name))
     .map(([name, data]) => ({ name, bytes: Buffer.from(data, "base64") }));
@@ -78,21 +79,27 @@ function findStackFile(files: StackSource["files"]): string {
   return decodeYaml(stackFile.bytes, stackFile.name);
 }
 
-/** Throws "invalid" with the key that is wrong. */
+/** Parses a stack file. Throws "invalid" with the offending key. */
 export function parseStack(
   { name, text, files }: StackSource,
   { readYaml, normalizeSpec }: StackConverters,
 ): ParsedStack {
   if (!/^[a-zA-Z0-9][\w-]*$/.test(name)) {
-    throw failure("invalid", "the stack needs a name of letters, digits, - and _");
+    throw failure(
+      "invalid",
+      "the stack name must start with a letter or digit and contain only letters, digits, - and _",
+    );
   }
   const yamlWarnings: string[] = [];
   const document = readYaml(text, (message) => yamlWarnings.push(message));
   const { file, ignored, warnings } = readStack([document], null, (path) => {
-    throw failure("invalid", `env_file ${path}: write the variables under environment`);
+    throw failure(
+      "invalid",
+      `env_file ${path} is not supported in the dashboard; set the variables under environment`,
+    );
   });
   if (Object.keys(file.services).length === 0) {
-    throw failure("invalid", "services: the file has none");
+    throw failure("invalid", "services: the stack file defines no services");
   }
   const definition = stackOf(name, { file, path: requireAbsolutePath });
   const stack = toDesiredStack(name, definition, createUploadReader(files));
@@ -115,33 +122,33 @@ function checkLength({ networks, files, services }: DesiredStack): void {
   for (const object of [...networks, ...files, ...services]) {
     length += JSON.stringify(object).length;
     if (length <= stackPlanLengthMax) continue;
-    throw failure(
-      "invalid",
-      `the objects of the stack have more than ${stackPlanLengthMax} characters of JSON`,
-    );
+    throw failure("invalid", `the stack's objects exceed ${stackPlanLengthMax} characters of JSON`);
   }
 }
 
 function requireAbsolutePath(path: string): string {
   if (path.startsWith("/")) return path;
-  throw failure("invalid", `${path}: a path on the nodes begins with /`);
+  throw failure("invalid", `${path}: host paths must be absolute`);
 }
 
-/** Returns a function that finds the upload for a path. It refuses two paths with the same file name. */
+/**
+ * Returns a function that finds the upload for a path. It rejects two different paths with the same
+ * file name.
+ */
 function createUploadReader(files: StackSource["files"]) {
   const pathsByName = new Map<string, string>();
-  return (path: string, definition: Part): string => {
+  return (path: string, definition: YamlNode): string => {
     const normalized = path.replace(/^(\.\/)+/, "");
     const name = normalized.split("/").at(-1) ?? "";
     const other = pathsByName.get(name) ?? normalized;
     if (other !== normalized) {
-      throw definition.wrong(
-        `: a browser cannot tell ${normalized} from ${other}, because their file names are equal; rename one, or deploy with \`docker stack deploy\``,
+      throw definition.invalid(
+        `: a browser cannot distinguish ${normalized} from ${other}, because they have the same file name; rename one, or deploy with \`docker stack deploy\``,
       );
     }
     pathsByName.set(name, normalized);
     const data = Object.hasOwn(files, name) ? files[name] : undefined;
     if (data !== undefined) return data;
-    throw definition.wrong(`: choose the file ${path} together with the stack file`);
+    throw definition.invalid(`: choose the file ${path} together with the stack file`);
   };
 }

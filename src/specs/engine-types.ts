@@ -1,4 +1,4 @@
-/** The parts of the Engine API's JSON that the commands read; the daemon may leave any optional one away. */
+/** The parts of the Engine API's JSON that the CLI uses. The daemon may omit any optional field. */
 
 export interface Version {
   readonly Index: number;
@@ -102,7 +102,9 @@ export interface ServiceSpecJson {
   Name?: string;
   Labels: Record<string, string> | null;
   TaskTemplate: TaskTemplateJson;
-  /** The older place of the task's networks; it counts where the task has none. */
+  /**
+   * The deprecated location of the task's networks. It applies only if the task template has none.
+   */
   Networks?: TaskTemplateJson["Networks"];
   Mode: ServiceModeJson;
   UpdateConfig?: UpdateConfigJson;
@@ -216,7 +218,7 @@ export interface NetworkCheckJson {
   readonly Node: string;
   readonly Peer: string | null;
   readonly Check: string;
-  /** Null: nothing is wrong. */
+  /** The problem that was found, or null if the check passed. */
   readonly Problem: string | null;
   readonly Advice: string | null;
 }

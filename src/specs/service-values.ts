@@ -1,17 +1,23 @@
-/** Values of service flags that have a grammar of their own: mounts, networks, ports, preferences, hosts, ulimits. */
+/**
+ * Parses service flag values that have their own syntax: mounts, networks, ports, placement
+ * preferences, hosts and ulimits.
+ */
 import { failure } from "../lib/errors.ts";
 import type { MountJson, PortConfig } from "./engine-types.ts";
 import { labelMap, ramBytes } from "./values.ts";
 
-/** `type=bind,source=/a,target=/b,readonly`; docker's mount syntax. Throws `invalid` in docker's words. */
+/**
+ * Parses Docker's mount syntax, such as `type=bind,source=/a,target=/b,readonly`. Throws `invalid`
+ * with Docker's messages.
+ */
 export function parseMount(text: string): MountJson {
   const mount: MountJson = { Type: "volume" };
-  const bad = (why: string): Error =>
-    failure("invalid", `invalid argument ${JSON.stringify(text)} for "--mount" flag: ${why}`);
+  const invalidArgument = (reason: string): Error =>
+    failure("invalid", `invalid argument ${JSON.stringify(text)} for "--mount" flag: ${reason}`);
   for (const field of text.split(",")) {
-    const at = field.indexOf("=");
-    const key = (at < 0 ? field : field.slice(0, at)).trim().toLowerCase();
-    const value = at < 0 ? "" : field.slice(at + 1);
+    const index = field.indexOf("=");
+    const key = (index < 0 ? field : field.slice(0, index)).trim().toLowerCase();
+    const value = index < 0 ? "" : field.slice(index + 1);
     switch (key) {
       case "type":
         mount.Type = value.toLowerCase();
@@ -27,9 +33,9 @@ export function parseMount(text: string): MountJson {
         break;
       case "readonly":
       case "ro":
-        if (at >= 0 && !/^(true|false|1|0)$/.test(value))
-          throw bad(`invalid value for ${key}: ${value}`);
-        mount.ReadOnly = at < 0 || value === "true" || value === "1";
+        if (index >= 0 && !/^(true|false|1|0)$/.test(value))
+          throw invalidArgument(`invalid value for ${key}: ${value}`);
+        mount.ReadOnly = index < 0 || value === "true" || value === "1";
         if (!mount.ReadOnly) delete mount.ReadOnly;
         break;
       case "bind-propagation":
@@ -64,29 +70,30 @@ export function parseMount(text: string): MountJson {
         break;
       case "tmpfs-size": {
         const bytes = ramBytes(value);
-        if (bytes === null) throw bad(`invalid value for ${key}: ${value}`);
+        if (bytes === null) throw invalidArgument(`invalid value for ${key}: ${value}`);
         mount.TmpfsOptions = { ...mount.TmpfsOptions, SizeBytes: bytes };
         break;
       }
       case "tmpfs-mode":
-        if (!/^[0-7]+$/.test(value)) throw bad(`invalid value for ${key}: ${value}`);
+        if (!/^[0-7]+$/.test(value)) throw invalidArgument(`invalid value for ${key}: ${value}`);
         mount.TmpfsOptions = { ...mount.TmpfsOptions, Mode: Number.parseInt(value, 8) };
         break;
       default:
-        if (at < 0) throw bad(`invalid field '${field}' must be a key=value pair`);
-        throw bad(`unknown option '${key}' in '${field}'`);
+        if (index < 0) throw invalidArgument(`invalid field '${field}' must be a key=value pair`);
+        throw invalidArgument(`unknown option '${key}' in '${field}'`);
     }
   }
-  if (mount.Type === "") throw bad("type is required");
-  if (mount.Target === undefined || mount.Target === "") throw bad("target is required");
+  if (mount.Type === "") throw invalidArgument("type is required");
+  if (mount.Target === undefined || mount.Target === "")
+    throw invalidArgument("target is required");
   if (mount.BindOptions !== undefined && mount.Type !== "bind") {
-    throw bad(`cannot mix 'bind-*' options with mount type '${mount.Type}'`);
+    throw invalidArgument(`cannot mix 'bind-*' options with mount type '${mount.Type}'`);
   }
   if (mount.VolumeOptions !== undefined && mount.Type !== "volume") {
-    throw bad(`cannot mix 'volume-*' options with mount type '${mount.Type}'`);
+    throw invalidArgument(`cannot mix 'volume-*' options with mount type '${mount.Type}'`);
   }
   if (mount.TmpfsOptions !== undefined && mount.Type !== "tmpfs") {
-    throw bad(`cannot mix 'tmpfs-*' options with mount type '${mount.Type}'`);
+    throw invalidArgument(`cannot mix 'tmpfs-*' options with mount type '${mount.Type}'`);
   }
   return mount;
 }
@@ -97,17 +104,17 @@ export interface NetworkArgument {
   readonly driverOptions: Readonly<Record<string, string>>;
 }
 
-/** `NAME` or `name=NAME,alias=A,driver-opt=K=V`. */
+/** Parses `NAME` or `name=NAME,alias=A,driver-opt=K=V`. */
 export function parseNetwork(text: string): NetworkArgument {
   if (!/(^|,)name=/.test(text)) return { name: text, aliases: [], driverOptions: {} };
   let name = "";
   const aliases: string[] = [];
   const options: string[] = [];
   for (const field of text.split(",")) {
-    const at = field.indexOf("=");
-    const key = field.slice(0, at).trim().toLowerCase();
-    const value = field.slice(at + 1);
-    if (at < 0) throw failure("invalid", `invalid field: ${field}`);
+    const index = field.indexOf("=");
+    const key = field.slice(0, index).trim().toLowerCase();
+    const value = field.slice(index + 1);
+    if (index < 0) throw failure("invalid", `invalid field: ${field}`);
     if (key === "name") name = value;
     else if (key === "alias") aliases.push(value);
     else if (key === "driver-opt") options.push(value);
@@ -116,10 +123,16 @@ export function parseNetwork(text: string): NetworkArgument {
   return { name, aliases, driverOptions: labelMap(options) };
 }
 
-/** `8080:80/tcp`, `8080-8081:80-81` or `published=8080,target=80,protocol=tcp,mode=host`. Throws `invalid`. */
+/**
+ * Parses `8080:80/tcp`, `8080-8081:80-81` or `published=8080,target=80,protocol=tcp,mode=host`.
+ * Throws `invalid`.
+ */
 export function parsePort(text: string): Required<PortConfig>[] {
-  const bad = (why: string): Error =>
-    failure("invalid", `invalid argument ${JSON.stringify(text)} for "-p, --publish" flag: ${why}`);
+  const invalidArgument = (reason: string): Error =>
+    failure(
+      "invalid",
+      `invalid argument ${JSON.stringify(text)} for "-p, --publish" flag: ${reason}`,
+    );
   if (text.includes("=")) {
     let [protocol, target, published, mode] = ["tcp", 0, 0, "ingress"];
     for (const field of text.split(",")) {
@@ -128,37 +141,39 @@ export function parsePort(text: string): Required<PortConfig>[] {
       else if (key === "mode") mode = value;
       else if (key === "target") target = Number(value);
       else if (key === "published") published = Number(value);
-      else throw bad(`invalid field key ${key}`);
+      else throw invalidArgument(`invalid field key ${key}`);
     }
     if (!["tcp", "udp", "sctp"].includes(protocol))
-      throw bad(`invalid protocol value ${JSON.stringify(protocol)}`);
+      throw invalidArgument(`invalid protocol value ${JSON.stringify(protocol)}`);
     if (mode !== "ingress" && mode !== "host")
-      throw bad(`invalid publish mode value ${JSON.stringify(mode)}`);
-    if (!(target >= 1 && target <= 65535)) throw bad('missing mandatory field "target"');
-    if (!(published >= 0 && published <= 65535)) throw bad(`invalid published port ${published}`);
+      throw invalidArgument(`invalid publish mode value ${JSON.stringify(mode)}`);
+    if (!(target >= 1 && target <= 65535))
+      throw invalidArgument('missing mandatory field "target"');
+    if (!(published >= 0 && published <= 65535))
+      throw invalidArgument(`invalid published port ${published}`);
     return [
       { Protocol: protocol, TargetPort: target, PublishedPort: published, PublishMode: mode },
     ];
   }
   const match = /^(?:(\d+)(?:-(\d+))?:)?(\d+)(?:-(\d+))?(?:\/(tcp|udp|sctp))?$/i.exec(text);
-  if (match === null) throw bad(`invalid containerPort: ${text}`);
+  if (match === null) throw invalidArgument(`invalid containerPort: ${text}`);
   const [target, targetEnd] = [Number(match[3]), Number(match[4] ?? match[3])];
   const published = match[1] === undefined ? 0 : Number(match[1]);
   const publishedEnd = match[1] === undefined ? 0 : Number(match[2] ?? match[1]);
   if (targetEnd > 65535 || publishedEnd > 65535 || target > targetEnd)
-    throw bad(`invalid containerPort: ${text}`);
+    throw invalidArgument(`invalid containerPort: ${text}`);
   if (published > 0 && publishedEnd - published !== targetEnd - target) {
-    throw bad(`invalid ranges specified for container and host Ports: ${text}`);
+    throw invalidArgument(`invalid ranges specified for container and host Ports: ${text}`);
   }
-  return Array.from({ length: targetEnd - target + 1 }, (_, at) => ({
+  return Array.from({ length: targetEnd - target + 1 }, (_, index) => ({
     Protocol: (match[5] ?? "tcp").toLowerCase(),
-    TargetPort: target + at,
-    PublishedPort: published === 0 ? 0 : published + at,
+    TargetPort: target + index,
+    PublishedPort: published === 0 ? 0 : published + index,
     PublishMode: "ingress",
   }));
 }
 
-/** A port as docker sends it: what is 0 is left away. */
+/** Serializes a port like the Docker CLI, which omits a published port of 0. */
 export function portJson(port: Required<PortConfig>): PortConfig {
   const { PublishedPort, ...rest } = port;
   return PublishedPort === 0
@@ -171,34 +186,34 @@ export function portJson(port: Required<PortConfig>): PortConfig {
       };
 }
 
-/** `spread=node.labels.zone`. Throws `invalid`. */
+/** Parses a placement preference such as `spread=node.labels.zone`. Throws `invalid`. */
 export function parsePreference(text: string): { Spread: { SpreadDescriptor: string } } {
-  const at = text.indexOf("=");
-  if (at < 0) {
+  const index = text.indexOf("=");
+  if (index < 0) {
     throw failure(
       "invalid",
       `invalid argument ${JSON.stringify(text)} for "--placement-pref" flag: placement preference must be of the format "<strategy>=<arg>"`,
     );
   }
-  if (text.slice(0, at).trim() !== "spread") {
+  if (text.slice(0, index).trim() !== "spread") {
     throw failure(
       "invalid",
-      `invalid argument ${JSON.stringify(text)} for "--placement-pref" flag: unsupported placement preference ${text.slice(0, at)} (only spread is supported)`,
+      `invalid argument ${JSON.stringify(text)} for "--placement-pref" flag: unsupported placement preference ${text.slice(0, index)} (only spread is supported)`,
     );
   }
-  return { Spread: { SpreadDescriptor: text.slice(at + 1).trim() } };
+  return { Spread: { SpreadDescriptor: text.slice(index + 1).trim() } };
 }
 
-/** `host:ip` as the line `ip host` of /etc/hosts. Throws `invalid`. */
+/** Converts `host:ip` to the /etc/hosts format `ip host`. Throws `invalid`. */
 export function hostLine(text: string): string {
-  const at = text.search(/[:=]/);
-  const address = text.slice(at + 1).replace(/^\[|\]$/g, "");
-  if (at <= 0 || address === "")
+  const index = text.search(/[:=]/);
+  const address = text.slice(index + 1).replace(/^\[|\]$/g, "");
+  if (index <= 0 || address === "")
     throw failure("invalid", `bad format for add-host: ${JSON.stringify(text)}`);
-  return `${address} ${text.slice(0, at)}`;
+  return `${address} ${text.slice(0, index)}`;
 }
 
-/** `nofile=1024:2048` or `nofile=1024`. Throws `invalid`. */
+/** Parses `nofile=1024:2048` or `nofile=1024`. Throws `invalid`. */
 export function parseUlimit(text: string): { Name: string; Hard: number; Soft: number } {
   const match = /^([a-z]+)=(-?\d+)(?::(-?\d+))?$/.exec(text);
   if (match === null) {
@@ -218,7 +233,7 @@ export function parseUlimit(text: string): { Name: string; Hard: number; Soft: n
   return { Name: match[1] ?? "", Hard: hard, Soft: soft };
 }
 
-/** Leaves away what is 0, "", empty or undefined, as Go's omitempty. */
+/** Omits fields with zero or empty values, like Go's omitempty. */
 export function compact<T extends object>(value: T): Partial<T> {
   const kept = Object.entries(value).filter(([, field]) => {
     if (Array.isArray(field)) return field.length > 0;
@@ -228,16 +243,22 @@ export function compact<T extends object>(value: T): Partial<T> {
   return Object.fromEntries(kept) as Partial<T>;
 }
 
-/** `net_admin` and `CAP_NET_ADMIN` are the same; sorted, each once. */
+/**
+ * Normalizes capability names (`net_admin` becomes `CAP_NET_ADMIN`), sorts them and removes
+ * duplicates.
+ */
 export function capabilities(names: readonly string[]): string[] {
-  const full = names.map((name) => {
+  const normalized = names.map((name) => {
     const upper = name.trim().toUpperCase();
     return upper === "ALL" || upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
   });
-  return [...new Set(full)].sort();
+  return [...new Set(normalized)].sort();
 }
 
-/** An image as docker's command sends it: `latest` where nothing else is said, Docker Hub unnamed; an id stays as it is. */
+/**
+ * Normalizes an image reference like the Docker CLI. It adds the default tag `latest` and removes
+ * the Docker Hub prefix. An image ID is unchanged.
+ */
 export function taggedImage(image: string): string {
   if (/^(sha256:)?[0-9a-f]{64}$/.test(image)) return image;
   const short = image.replace(/^docker\.io\/(library\/)?/, "");

@@ -1,4 +1,4 @@
-/** For tests: dashboards over clusters that are plain arrays. */
+/** Test helpers that serve a dashboard for an in-memory cluster. */
 
 import { createServer } from "node:net";
 import { createApiServer } from "../../api/server.ts";
@@ -30,14 +30,14 @@ export interface ServedDashboard extends Dashboard {
   readonly origin: string;
 }
 
-/** Opens one at `host`, which `others` know as a manager of their cluster. */
+/** Starts a dashboard on `host`, backed by a fake cluster state. */
 export async function serveDashboard(
   options: {
     readonly host?: string;
     readonly port?: number;
     readonly world?: FakeState;
     readonly nodeId?: string;
-    /** Folders with the page's files; those of this checkout unless given. */
+    /** The directories with the page's files. The default is this checkout's. */
     readonly folders?: readonly string[];
   } = {},
 ): Promise<ServedDashboard> {
@@ -80,11 +80,25 @@ export function freePort(): Promise<number> {
   });
 }
 
-const names = ["web", "api", "worker", "cache", "db", "search", "mail", "queue", "auth", "images"];
+const serviceNames = [
+  "web",
+  "api",
+  "worker",
+  "cache",
+  "db",
+  "search",
+  "mail",
+  "queue",
+  "auth",
+  "images",
+];
 
-/** A cluster of this size: services of many tasks, one of which waits for a node that none is. */
-export function largeWorld(nodeCount: number, taskCount: number): FakeState {
-  const world = aFakeState();
+/**
+ * Creates a cluster state with the given number of nodes and tasks. The last task is pending
+ * because no node is suitable.
+ */
+export function largeClusterState(nodeCount: number, taskCount: number): FakeState {
+  const state = aFakeState();
   const since = (Date.now() - 3_600_000) as InstantMs;
   const nodes = Array.from({ length: nodeCount }, (_, index) =>
     aNode(index === 0 ? ids.node : `node${index}`, {
@@ -104,14 +118,14 @@ export function largeWorld(nodeCount: number, taskCount: number): FakeState {
       }),
     }),
   );
-  const services = names.map((name, index) =>
+  const services = serviceNames.map((name, index) =>
     aService(`service${index}`, {
       spec: aServiceSpec(name, {
-        mode: { kind: "replicated", replicas: Math.ceil(taskCount / names.length) },
+        mode: { kind: "replicated", replicas: Math.ceil(taskCount / serviceNames.length) },
       }),
     }),
   );
-  const homes = nodes.filter((_, index) => index !== 4 && index !== 5);
+  const schedulableNodes = nodes.filter((_, index) => index !== 4 && index !== 5);
   const tasks = Array.from({ length: taskCount }, (_, index) => {
     const service = services[index % services.length];
     const isWaiting = index === taskCount - 1;
@@ -119,7 +133,9 @@ export function largeWorld(nodeCount: number, taskCount: number): FakeState {
       serviceId: service?.id ?? "",
       serviceName: service?.spec.name ?? "",
       slot: Math.floor(index / services.length) + 1,
-      nodeId: isWaiting ? null : (homes[(index * 7) % homes.length]?.id ?? null),
+      nodeId: isWaiting
+        ? null
+        : (schedulableNodes[(index * 7) % schedulableNodes.length]?.id ?? null),
       desired: "running",
       spec: aTaskSpec({ reservations: { nanoCpus: 2e8, memoryBytes: 512 * 1024 ** 2 } }),
       status: aStatus({
@@ -132,5 +148,5 @@ export function largeWorld(nodeCount: number, taskCount: number): FakeState {
       }),
     });
   });
-  return Object.assign(world, { nodes, services, tasks });
+  return Object.assign(state, { nodes, services, tasks });
 }

@@ -1,18 +1,18 @@
-/** For tests: a SignInStore over the cluster of a fake world. */
+/** An in-memory SignInStore for tests. */
 import type { FakeState } from "../../api/testing/fake-state.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { SignInStore } from "../sign-in.ts";
 
 export interface FakeSignInStore extends SignInStore {
-  /** Replaces the cluster row. Null demotes the node. */
+  /** Replaces the cluster row. Null simulates demoting the node. */
   set(cluster: Cluster | null): void;
 }
 
-export function fakeSignInStore(world: Pick<FakeState, "cluster">): FakeSignInStore {
+export function fakeSignInStore(state: Pick<FakeState, "cluster">): FakeSignInStore {
   const observers = new Set<() => void>();
-  let current: Cluster | null = world.cluster;
-  const required = (): Cluster => {
+  let current: Cluster | null = state.cluster;
+  const requireCluster = (): Cluster => {
     if (current === null) throw failure("unavailable", "This node is not a swarm manager.");
     return current;
   };
@@ -23,8 +23,8 @@ export function fakeSignInStore(world: Pick<FakeState, "cluster">): FakeSignInSt
   return {
     set,
     current: () => current,
-    read: async () => required(),
-    update: async (decide) => set({ ...required(), signIns: decide(required()) }),
+    read: async () => requireCluster(),
+    update: async (decide) => set({ ...requireCluster(), signIns: decide(requireCluster()) }),
     watch(observe) {
       observers.add(observe);
       return () => observers.delete(observe);

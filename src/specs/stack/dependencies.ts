@@ -1,12 +1,15 @@
-/** Resolves `depends_on`. The Docker CLI drops the key, so no use of it may fail a deployment. */
-import { type Dict, Part } from "./part.ts";
+/**
+ * Resolves `depends_on`. The Docker CLI ignores this key, so it must never cause a deployment to
+ * fail.
+ */
+import { type Dict, YamlNode } from "./yaml-node.ts";
 
 /**
- * Returns the services with each one after its dependencies. Dependencies on undefined services, and
- * those that close a cycle, are removed with a warning.
+ * Sorts the services so that each one follows its dependencies. Dependencies on undefined services
+ * and dependencies that would form a cycle are removed with a warning.
  */
 export function orderServices(services: Dict, warn: (message: string) => void): Dict {
-  const all = new Part(services, "services");
+  const all = new YamlNode(services, "services");
   const ordered = new Map<string, Dict>();
   const visiting = new Set<string>();
   const enter = (name: string) => {
@@ -18,17 +21,19 @@ export function orderServices(services: Dict, warn: (message: string) => void): 
     const path = ordered.has(root) ? [] : [enter(root)];
     for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
       const { name, pending, kept } = current;
-      const [other, entry] = pending.pop() ?? [];
-      const ignoring = `Ignoring depends_on of service ${name} on ${other}`;
-      if (other === undefined) {
+      const [dependency, entry] = pending.pop() ?? [];
+      const warningPrefix = `Ignoring depends_on of service ${name} on ${dependency}`;
+      if (dependency === undefined) {
         ordered.set(name, { ...(services[name] as Dict), depends_on: Object.fromEntries(kept) });
         visiting.delete(name);
         path.pop();
-      } else if (!Object.hasOwn(services, other)) warn(`${ignoring}: the service is not defined`);
-      else if (visiting.has(other)) warn(`${ignoring}: the services would wait for each other`);
+      } else if (!Object.hasOwn(services, dependency))
+        warn(`${warningPrefix}: the service is not defined`);
+      else if (visiting.has(dependency))
+        warn(`${warningPrefix}: the services would wait for each other`);
       else {
-        kept.push([other, entry?.value]);
-        if (!ordered.has(other)) path.push(enter(other));
+        kept.push([dependency, entry?.value]);
+        if (!ordered.has(dependency)) path.push(enter(dependency));
       }
     }
   }

@@ -1,10 +1,13 @@
-/** Converts a stack file to the API objects that it describes, regardless of what the cluster has. */
+/**
+ * Converts a stack file to the API objects that it describes, independent of the cluster's current
+ * state.
+ */
 import type { ServiceSpecJson } from "../engine-types.ts";
 import { bodyLabelWarnings } from "./label-warnings.ts";
-import { Part } from "./part.ts";
-import { fileBody, networkBody } from "./parts.ts";
+import { fileBody, networkBody } from "./request-bodies.ts";
 import { nameOf, networkNames, serviceSpec } from "./services.ts";
 import { externalName, type Stack } from "./stack.ts";
+import { YamlNode } from "./yaml-node.ts";
 
 /** A network, secret or config, with its name in the swarm and the body of its create request. */
 interface DesiredObject {
@@ -34,35 +37,35 @@ export interface DesiredStack {
 }
 
 /**
- * `readFile` returns the base64 content of a secret's or config's file, given the path in the
- * stack file. Throws "invalid" with the key that is wrong.
+ * Converts a stack to API objects. `readFile` returns the base64 content of a secret or config
+ * file, given its path in the stack file. Throws "invalid" with the offending key.
  */
 export function toDesiredStack(
   name: string,
   stack: Stack,
-  readFile: (path: string, definition: Part) => string,
+  readFile: (path: string, definition: YamlNode) => string,
 ): DesiredStack {
   const files = fileKinds.flatMap((kind) =>
-    new Part(stack.file[`${kind}s`], `${kind}s`).entries().flatMap(([key, definition]) => {
+    new YamlNode(stack.file[`${kind}s`], `${kind}s`).entries().flatMap(([key, definition]) => {
       if (externalName(definition, key) !== null) return [];
       const path = definition.at("file").text();
       const hasDriver = definition.at("driver").text() !== "";
       if (path === "" && !hasDriver) {
-        throw definition.wrong(": specify a file, or set external to true");
+        throw definition.invalid(": specify a file, or set external to true");
       }
       const fileName = nameOf(stack, definition, key);
       const data = hasDriver ? "" : readFile(path, definition);
       return [{ kind, name: fileName, body: fileBody(stack, definition, fileName, data) }];
     }),
   );
-  const serviceEntries = new Part(stack.file.services, "services").entries();
+  const serviceEntries = new YamlNode(stack.file.services, "services").entries();
   const services = serviceEntries.map(([key]) => serviceSpec(stack, key));
 
   const networks: DesiredObject[] = [];
   const externalNetworks: string[] = [];
   const usedNetworks = new Set(serviceEntries.flatMap(([, service]) => networkNames(service)));
   for (const key of [...usedNetworks].sort()) {
-    const definition = new Part(stack.file.networks, "networks").at(key);
+    const definition = new YamlNode(stack.file.networks, "networks").at(key);
     const networkName = nameOf(stack, definition, key);
     if (externalName(definition, key) === null) {
       networks.push({ name: networkName, body: networkBody(stack, definition, networkName) });

@@ -1,8 +1,8 @@
 /** Merges the definitions of a service from two stack files. Both are in the long syntax. */
-import { type Dict, isDict, Part } from "./part.ts";
+import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
 /** Lists in which a later entry replaces the earlier one with the same identity. */
-const identities: Readonly<Record<string, (entry: Part) => string>> = {
+const identities: Readonly<Record<string, (entry: YamlNode) => string>> = {
   configs: (entry) => entry.at("source").text(),
   secrets: (entry) => entry.at("source").text(),
   volumes: (entry) => entry.at("target").text(),
@@ -12,10 +12,10 @@ const identities: Readonly<Record<string, (entry: Part) => string>> = {
     return `${published}/${protocol}/${published === 0 ? entry.at("target").text() : ""}`;
   },
 };
-/** Mappings whose keys the user chooses. A later value replaces the earlier one even if it is empty. */
-const maps = /^(labels|sysctls|ulimits|deploy\.labels|logging\.options)$/;
+/** Mappings with user-defined keys. A later value replaces the earlier one even if it is empty. */
+const userKeyedMaps = /^(labels|sysctls|ulimits|deploy\.labels|logging\.options)$/;
 /** Lists that a later file replaces. Other lists are concatenated. */
-const replaced = /^(command|entrypoint|healthcheck\.test|networks\..*\.aliases)$/;
+const replacedLists = /^(command|entrypoint|healthcheck\.test|networks\..*\.aliases)$/;
 
 export function mergeService(base: Dict, override: Dict): Dict {
   return merge(base, override, "") as Dict;
@@ -27,15 +27,15 @@ function merge(base: unknown, override: unknown, path: string): unknown {
   if (identity !== undefined) return mergeEntries([base, override ?? []].flat(), identity);
   if (override === undefined || override === null || override === "") return base;
   if (Array.isArray(base) && Array.isArray(override)) {
-    if (!replaced.test(path)) return [...base, ...override];
+    if (!replacedLists.test(path)) return [...base, ...override];
     return override.length > 0 ? override : base;
   }
   if (!isDict(base) || !isDict(override)) return override;
-  if (maps.test(path)) return { ...base, ...override };
+  if (userKeyedMaps.test(path)) return { ...base, ...override };
   // The options of one log driver do not apply to another.
   const drivers = new Set([base["driver"], override["driver"]].filter(Boolean));
   if (path === "logging" && drivers.size > 1) return override;
-  const [earlier, later] = [new Part(base, ""), new Part(override, "")];
+  const [earlier, later] = [new YamlNode(base, ""), new YamlNode(override, "")];
   return Object.fromEntries(
     Object.keys({ ...base, ...override }).map((key) => [
       key,
@@ -44,7 +44,10 @@ function merge(base: unknown, override: unknown, path: string): unknown {
   );
 }
 
-function mergeEntries(entries: readonly unknown[], identity: (entry: Part) => string): unknown[] {
-  const byIdentity = new Map(entries.map((entry) => [identity(new Part(entry, "")), entry]));
+function mergeEntries(
+  entries: readonly unknown[],
+  identity: (entry: YamlNode) => string,
+): unknown[] {
+  const byIdentity = new Map(entries.map((entry) => [identity(new YamlNode(entry, "")), entry]));
   return [...byIdentity].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
 }

@@ -2,17 +2,20 @@
 import { failure } from "../../lib/errors.ts";
 import type { MountJson } from "../engine-types.ts";
 import { compact } from "../service-values.ts";
-import { type Dict, Part } from "./part.ts";
 import { externalName, type Stack } from "./stack.ts";
+import { type Dict, YamlNode } from "./yaml-node.ts";
 
 const propagations = new Set(["private", "rprivate", "shared", "rshared", "slave", "rslave"]);
-/** The engine refuses the last three by name. */
+/**
+ * The known mount types. The last three are passed on so that the engine can reject them
+ * explicitly.
+ */
 const types = ["volume", "bind", "tmpfs", "image", "npipe", "cluster"];
 
-/** Returns `[SOURCE:]TARGET[:OPTIONS]` in the long syntax. Throws `invalid`. */
-export function expandVolume(volume: Part): Dict {
+/** Expands `[SOURCE:]TARGET[:OPTIONS]` to the long syntax. Throws `invalid`. */
+export function expandVolume(volume: YamlNode): Dict {
   const text = volume.text();
-  if (text === "") throw volume.wrong(": invalid empty volume spec");
+  if (text === "") throw volume.invalid(": invalid empty volume spec");
   const fields: string[] = [];
   for (const field of text.length <= 2 ? [text] : text.split(":")) {
     // A single letter before a colon is a Windows drive.
@@ -20,7 +23,7 @@ export function expandVolume(volume: Part): Dict {
   }
   if (fields.length > 3 || fields.includes("")) {
     const problem = fields.includes("") ? "empty section between colons" : "too many colons";
-    throw volume.wrong(`: invalid spec: ${text}: ${problem}`);
+    throw volume.invalid(`: invalid spec: ${text}: ${problem}`);
   }
   const [source = "", target = "", optionText = ""] =
     fields.length === 1 ? ["", ...fields] : fields;
@@ -37,15 +40,15 @@ export function expandVolume(volume: Part): Dict {
 }
 
 /** Converts a volume in the long syntax. Throws `invalid`. */
-export function mountOf(stack: Stack, volume: Part): MountJson {
+export function toMount(stack: Stack, volume: YamlNode): MountJson {
   const type = volume.at("type").text() || "volume";
   const source = volume.at("source").text();
   if (!types.includes(type)) {
-    throw volume.wrong(`: volume type must be volume, bind or tmpfs, not ${type}`);
+    throw volume.invalid(`: volume type must be volume, bind or tmpfs, not ${type}`);
   }
   for (const other of ["volume", "bind", "tmpfs"]) {
     if (other === type || !volume.at(other).isSet) continue;
-    throw volume.wrong(`: ${other} options are incompatible with type ${type}`);
+    throw volume.invalid(`: ${other} options are incompatible with type ${type}`);
   }
   const common = compact({
     Type: type,
@@ -60,7 +63,7 @@ export function mountOf(stack: Stack, volume: Part): MountJson {
       return source === "" ? common : { ...common, ...namedVolume(stack, volume, source) };
     case "bind":
       if (source === "") {
-        throw volume.wrong(
+        throw volume.invalid(
           ': invalid mount config for type "bind": field Source must not be empty',
         );
       }
@@ -70,7 +73,7 @@ export function mountOf(stack: Stack, volume: Part): MountJson {
         ...compact({ BindOptions: compact({ Propagation: options.at("propagation").text() }) }),
       };
     case "tmpfs":
-      if (source !== "") throw volume.wrong(": invalid tmpfs source, source must be empty");
+      if (source !== "") throw volume.invalid(": invalid tmpfs source, source must be empty");
       return {
         ...common,
         ...compact({ TmpfsOptions: compact({ SizeBytes: options.at("size").bytes() }) }),
@@ -80,23 +83,23 @@ export function mountOf(stack: Stack, volume: Part): MountJson {
   }
 }
 
-function namedVolume(stack: Stack, volume: Part, source: string): MountJson {
+function namedVolume(stack: Stack, volume: YamlNode, source: string): MountJson {
   if (!Object.hasOwn(stack.file.volumes, source)) {
-    throw failure("invalid", `${volume.where}: undefined volume ${JSON.stringify(source)}`);
+    throw failure("invalid", `${volume.keyPath}: undefined volume ${JSON.stringify(source)}`);
   }
-  const defined = new Part(stack.file.volumes, "volumes").at(source);
+  const definition = new YamlNode(stack.file.volumes, "volumes").at(source);
   const options = compact({
     NoCopy: volume.at("volume").at("nocopy").flag(),
     Subpath: volume.at("volume").at("subpath").text(),
   });
-  const external = externalName(defined, source);
+  const external = externalName(definition, source);
   if (external !== null) return { Source: external, VolumeOptions: options };
-  const [driver, driverOptions] = [defined.at("driver").text(), defined.at("driver_opts")];
+  const [driver, driverOptions] = [definition.at("driver").text(), definition.at("driver_opts")];
   return {
-    Source: defined.at("name").text() || stack.scoped(source),
+    Source: definition.at("name").text() || stack.scoped(source),
     VolumeOptions: {
       ...options,
-      Labels: stack.labels(defined.at("labels").map()),
+      Labels: stack.labels(definition.at("labels").map()),
       ...((driver !== "" || driverOptions.isSet) && {
         DriverConfig: compact({ Name: driver, Options: driverOptions.map() }),
       }),

@@ -1,29 +1,34 @@
-/** The short syntax of ports in a stack file: `[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`, with ranges. */
+/**
+ * Parses the short port syntax of stack files, `[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`, including
+ * ranges.
+ */
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
-import type { Dict, Part } from "./part.ts";
+import type { Dict, YamlNode } from "./yaml-node.ts";
 
-/** Returns the entry in the long syntax, one item for each port. Throws `invalid`. */
-export function expandPort(port: Part, warn: (message: string) => void): Dict[] {
-  const refusal = (problem: string) => port.wrong(`Does not match format 'ports': ${problem}`);
+/** Expands an entry to the long syntax, with one item per port. Throws `invalid`. */
+export function expandPort(port: YamlNode, warn: (message: string) => void): Dict[] {
+  const formatError = (problem: string) =>
+    port.invalid(`Does not match format 'ports': ${problem}`);
   const fields = port.text().split(":");
   const [targetText = "", protocolText = ""] = (fields.pop() ?? "").split("/");
   const publishedText = fields.pop() ?? "";
   const address = fields.join(":").replace(/^\[(.*)\]$/, "$1");
   const protocol = protocolText.toLowerCase() || "tcp";
   if (address !== "" && parseIpv4(address) === null && parseIpv6(address) === null) {
-    throw refusal(`invalid IP address: ${address}`);
+    throw formatError(`invalid IP address: ${address}`);
   }
   const targets = parseRange(targetText);
-  if (targets === null) throw refusal(`invalid containerPort: ${targetText}`);
+  if (targets === null) throw formatError(`invalid containerPort: ${targetText}`);
   const published = parseRange(publishedText || "0");
-  if (published === null) throw refusal(`invalid hostPort: ${publishedText}`);
+  if (published === null) throw formatError(`invalid hostPort: ${publishedText}`);
   if (publishedText !== "" && targets.count > 1 && targets.count !== published.count) {
-    throw refusal(
+    throw formatError(
       `invalid ranges specified for container and host Ports: ${targetText} and ${publishedText}`,
     );
   }
-  if (!["tcp", "udp", "sctp"].includes(protocol)) throw refusal(`invalid proto: ${protocolText}`);
+  if (!["tcp", "udp", "sctp"].includes(protocol))
+    throw formatError(`invalid proto: ${protocolText}`);
   if (/[^0.:]/.test(address)) {
     const host = address.includes(":") ? `[${address}]` : address;
     warn(

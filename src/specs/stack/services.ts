@@ -14,13 +14,13 @@ import type {
 } from "../engine-types.ts";
 import { capabilities, compact, taggedImage } from "../service-values.ts";
 import { nanoCpus } from "../values.ts";
-import { mountOf } from "./mounts.ts";
-import { Part } from "./part.ts";
+import { toMount } from "./mounts.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
+import { YamlNode } from "./yaml-node.ts";
 
 /** The spec of the service called `name` in the file. Throws `invalid`. */
 export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
-  const service = new Part(stack.file.services, "services").at(name);
+  const service = new YamlNode(stack.file.services, "services").at(name);
   const deploy = service.at("deploy");
   const image = imageOf(service, name);
   const placement = deploy.at("placement");
@@ -65,7 +65,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   };
 }
 
-function imageOf(service: Part, name: string): string {
+function imageOf(service: YamlNode, name: string): string {
   const image = service.at("image").text();
   const refusal = (problem: string) =>
     failure("invalid", `invalid image reference for service ${name}: ${problem}`);
@@ -79,7 +79,7 @@ function imageOf(service: Part, name: string): string {
 }
 
 /** The networks that a service is on, by their names in the file. */
-export function networkNames(service: Part): readonly string[] {
+export function networkNames(service: YamlNode): readonly string[] {
   const names = service
     .at("networks")
     .entries()
@@ -88,12 +88,12 @@ export function networkNames(service: Part): readonly string[] {
 }
 
 /** The name in the swarm of a network, secret or config of the file. */
-export function nameOf(stack: Stack, defined: Part, key: string): string {
+export function nameOf(stack: Stack, defined: YamlNode, key: string): string {
   return externalName(defined, key) ?? (defined.at("name").text() || stack.scoped(key));
 }
 
 /** `depends_on` as the label that the managers read. A label of the user's own wins. */
-function dependencies(service: Part): Record<string, string> {
+function dependencies(service: YamlNode): Record<string, string> {
   const entries = service
     .at("depends_on")
     .entries()
@@ -104,7 +104,7 @@ function dependencies(service: Part): Record<string, string> {
   return { [dependsOnLabel]: words.join(",") };
 }
 
-function containerSpec(stack: Stack, service: Part): ContainerSpecJson {
+function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
   const grace = service.at("stop_grace_period").duration();
   const init = service.at("init");
   const health = healthcheck(service.at("healthcheck"));
@@ -137,7 +137,7 @@ function containerSpec(stack: Stack, service: Part): ContainerSpecJson {
       Mounts: service
         .at("volumes")
         .list()
-        .map((volume) => mountOf(stack, volume)),
+        .map((volume) => toMount(stack, volume)),
       Hosts: service.at("extra_hosts").texts(),
       Privileges: compact({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
@@ -164,7 +164,7 @@ function containerSpec(stack: Stack, service: Part): ContainerSpecJson {
   };
 }
 
-function environment(service: Part): string[] {
+function environment(service: YamlNode): string[] {
   return service
     .at("environment")
     .entries()
@@ -172,12 +172,12 @@ function environment(service: Part): string[] {
     .sort();
 }
 
-function healthcheck(check: Part): NonNullable<ContainerSpecJson["Healthcheck"]> | null {
+function healthcheck(check: YamlNode): NonNullable<ContainerSpecJson["Healthcheck"]> | null {
   if (!check.isSet) return null;
   const test = check.at("test");
   if (check.at("disable").flag()) {
     if (test.texts().length > 0)
-      throw check.wrong(": test and disable can't be set at the same time");
+      throw check.invalid(": test and disable can't be set at the same time");
     return { Test: ["NONE"] };
   }
   return compact({
@@ -190,14 +190,14 @@ function healthcheck(check: Part): NonNullable<ContainerSpecJson["Healthcheck"]>
   });
 }
 
-function files(stack: Stack, given: Part, kind: "secrets" | "configs") {
+function files(stack: Stack, given: YamlNode, kind: "secrets" | "configs") {
   const noun = kind === "secrets" ? "secret" : "config";
   const references = given.list().map((one) => {
     const source = one.at("source").text();
     if (!Object.hasOwn(stack.file[kind], source)) {
-      throw one.wrong(`: undefined ${noun} ${JSON.stringify(source)}`);
+      throw one.invalid(`: undefined ${noun} ${JSON.stringify(source)}`);
     }
-    const name = nameOf(stack, new Part(stack.file[kind], kind).at(source), source);
+    const name = nameOf(stack, new YamlNode(stack.file[kind], kind).at(source), source);
     const file = {
       Name: one.at("target").text() || source,
       UID: one.at("uid").text() || "0",
@@ -210,7 +210,7 @@ function files(stack: Stack, given: Part, kind: "secrets" | "configs") {
   return references.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
 }
 
-function ulimits(given: Part): NonNullable<ContainerSpecJson["Ulimits"]> {
+function ulimits(given: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
   return given
     .entries()
     .map(([name, limit]) => {
@@ -224,7 +224,7 @@ function ulimits(given: Part): NonNullable<ContainerSpecJson["Ulimits"]> {
     .sort((a, b) => (a.Name < b.Name ? -1 : 1));
 }
 
-function resources(given: Part): NonNullable<TaskTemplateJson["Resources"]> {
+function resources(given: YamlNode): NonNullable<TaskTemplateJson["Resources"]> {
   const [limits, reservations] = [given.at("limits"), given.at("reservations")];
   return {
     ...(limits.isSet && {
@@ -251,19 +251,19 @@ function resources(given: Part): NonNullable<TaskTemplateJson["Resources"]> {
   };
 }
 
-function cpusOf(resources: Part): number {
+function cpusOf(resources: YamlNode): number {
   const cpus = resources.at("cpus");
   const text = cpus.text() || "0";
   if (/^[-+]?(\d+(\.\d*)?|\.\d+)$/.test(text)) return nanoCpus(text);
   const [, dividend, divisor = "1"] =
     /^(\d+(?:\.\d*)?e[-+]?\d+|\d+(?=\/))(?:\/(\d+))?$/i.exec(text) ?? [];
   const value = Number(dividend) / Number(divisor);
-  if (!Number.isFinite(value)) throw cpus.wrong(`: failed to parse ${text} as a rational number`);
+  if (!Number.isFinite(value)) throw cpus.invalid(`: failed to parse ${text} as a rational number`);
   return nanoCpus(value.toFixed(12));
 }
 
 /** `deploy.restart_policy`, or else what `restart` means. */
-function restartPolicy(service: Part): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
+function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
   const policy = service.at("deploy").at("restart_policy");
   if (policy.isSet) {
     return given({
@@ -276,11 +276,13 @@ function restartPolicy(service: Part): NonNullable<TaskTemplateJson["RestartPoli
   const restart = service.at("restart");
   const [word = "", attempts = ""] = restart.text().split(/:(.*)/s);
   if (!/^\d*$/.test(attempts)) {
-    throw restart.wrong(": invalid restart policy format: maximum retry count must be an integer");
+    throw restart.invalid(
+      ": invalid restart policy format: maximum retry count must be an integer",
+    );
   }
   if (restart.text() === "" || word === "no") return null;
   if (word === "always" || word === "unless-stopped") return { Condition: "any" };
-  if (word !== "on-failure") throw restart.wrong(`: unknown restart policy: ${restart.text()}`);
+  if (word !== "on-failure") throw restart.invalid(`: unknown restart policy: ${restart.text()}`);
   return given({ Condition: "on-failure", MaxAttempts: attempts === "" ? null : Number(attempts) });
 }
 
@@ -290,7 +292,7 @@ function given<T extends object>(fields: T): { [K in keyof T]?: NonNullable<T[K]
   return Object.fromEntries(kept) as { [K in keyof T]?: NonNullable<T[K]> };
 }
 
-function updateConfig(config: Part): UpdateConfigJson {
+function updateConfig(config: YamlNode): UpdateConfigJson {
   return {
     Parallelism: config.at("parallelism").numberOrNull() ?? 1,
     MaxFailureRatio: config.at("max_failure_ratio").numberOrNull() ?? 0,
@@ -303,7 +305,7 @@ function updateConfig(config: Part): UpdateConfigJson {
   };
 }
 
-function modeOf(deploy: Part): ServiceModeJson {
+function modeOf(deploy: YamlNode): ServiceModeJson {
   const mode = deploy.at("mode").text();
   const replicas = deploy.at("replicas").numberOrNull();
   if (mode === "" || mode === "replicated") {
@@ -313,19 +315,19 @@ function modeOf(deploy: Part): ServiceModeJson {
     const runs = replicas === null ? {} : { MaxConcurrent: replicas, TotalCompletions: replicas };
     return { ReplicatedJob: runs };
   }
-  if (mode !== "global" && mode !== "global-job") throw deploy.wrong(`: Unknown mode: ${mode}`);
+  if (mode !== "global" && mode !== "global-job") throw deploy.invalid(`: Unknown mode: ${mode}`);
   if (replicas !== null) {
-    throw deploy.wrong(": replicas can only be used with replicated or replicated-job mode");
+    throw deploy.invalid(": replicas can only be used with replicated or replicated-job mode");
   }
   return mode === "global" ? { Global: {} } : { GlobalJob: {} };
 }
 
 function networks(
   stack: Stack,
-  service: Part,
+  service: YamlNode,
   name: string,
 ): NonNullable<TaskTemplateJson["Networks"]> {
-  const defined = new Part(stack.file.networks, "networks");
+  const defined = new YamlNode(stack.file.networks, "networks");
   return networkNames(service)
     .map((key) => {
       if (key !== "default" && !Object.hasOwn(stack.file.networks, key)) {
@@ -344,7 +346,7 @@ function networks(
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
 }
 
-function ports(given: Part): PortConfig[] {
+function ports(given: YamlNode): PortConfig[] {
   return given
     .list()
     .map((port) =>

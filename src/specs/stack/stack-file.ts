@@ -3,12 +3,12 @@ import { failure } from "../../lib/errors.ts";
 import { orderServices } from "./dependencies.ts";
 import { mergeService } from "./merge.ts";
 import { expandVolume } from "./mounts.ts";
-import { type Dict, isDict, Part } from "./part.ts";
 import { expandPort } from "./ports.ts";
 import { unsupportedKeys } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
 import { type Environment, lookUp } from "./substitute.ts";
 import { type ValidationContext, validateDocument, versionOf } from "./validate.ts";
+import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
 /** Most ports in a stack after ranges are expanded: every TCP and UDP port. */
 const portsMax = 2 * 65_536;
@@ -61,7 +61,7 @@ export function readStack(
     refuseForbiddenKeys(document["services"]);
     const valid = validateDocument(document, context);
     for (const [section, definitions] of merged) {
-      for (const [name, definition] of new Part(valid[section], section).entries()) {
+      for (const [name, definition] of new YamlNode(valid[section], section).entries()) {
         if (section === "services") {
           const [base, service] = [definitions.get(name), normalizeService(definition, context)];
           definitions.set(name, isDict(base) ? mergeService(base, service) : service);
@@ -90,7 +90,7 @@ function refuseForbiddenKeys(services: unknown): void {
 }
 
 /** Refuses conflicting keys of a network, volume, secret or config. */
-function checkDefinition(noun: string, name: string, definition: Part): void {
+function checkDefinition(noun: string, name: string, definition: YamlNode): void {
   const has = (key: string) => Object.keys(definition.at(key).value ?? "").length > 0;
   const conflict = (first: string, second: string, kept: string) =>
     failure(
@@ -112,16 +112,16 @@ function checkDefinition(noun: string, name: string, definition: Part): void {
 }
 
 /** Rewrites the values that have several syntaxes in the long one, so that files can be merged. */
-function normalizeService(service: Part, context: Context): Dict {
+function normalizeService(service: YamlNode, context: Context): Dict {
   for (const [key] of service.entries())
     if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
-  const byName = (part: Part) =>
+  const byName = (part: YamlNode) =>
     Array.isArray(part.value)
       ? Object.fromEntries(part.texts().map((name) => [name, null]))
       : part.value;
-  const references = (part: Part) =>
+  const references = (part: YamlNode) =>
     part.list().map(({ value }) => (isDict(value) ? value : { source: value }));
-  const normalizers: Record<string, (part: Part) => unknown> = {
+  const normalizers: Record<string, (part: YamlNode) => unknown> = {
     command: (part) => part.words(),
     configs: references,
     depends_on: byName,
@@ -142,22 +142,23 @@ function normalizeService(service: Part, context: Context): Dict {
     .entries()
     .map(([key, part]) => [key, normalizers[key]?.(part) ?? part.value]);
   const normalized: Dict = Object.fromEntries(entries);
-  for (const [, network] of new Part(normalized["networks"], "").entries()) {
+  for (const [, network] of new YamlNode(normalized["networks"], "").entries()) {
     for (const key of ["ipv4_address", "ipv6_address"])
       if (network.at(key).isSet) context.ignore(key);
   }
   return { ...normalized, environment: resolveEnvironment(service, context) };
 }
 
-function longPorts(port: Part, context: Context): Dict[] {
+function longPorts(port: YamlNode, context: Context): Dict[] {
   const ports = isDict(port.value) ? [port.value] : expandPort(port, context.warn);
   context.ports += ports.length;
-  if (context.ports > portsMax) throw port.wrong(`: a stack can publish at most ${portsMax} ports`);
+  if (context.ports > portsMax)
+    throw port.invalid(`: a stack can publish at most ${portsMax} ports`);
   return ports;
 }
 
 /** Returns `extra_hosts` as lines of /etc/hosts. */
-function hostLines(hosts: Part, context: Context): string[] {
+function hostLines(hosts: YamlNode, context: Context): string[] {
   const entries = Array.isArray(hosts.value)
     ? hosts.texts().map((text) => text.replace("=", ":"))
     : hosts
@@ -167,13 +168,13 @@ function hostLines(hosts: Part, context: Context): string[] {
   return entries.flatMap((entry) => {
     const [host, address = ""] = entry.split(/:(.*)/s);
     if (address !== "") return [`${address.replace(/^\[(.+)\]$/, "$1")} ${host}`];
-    context.warn(`Ignoring ${JSON.stringify(entry)} in ${hosts.where}: it has no address`);
+    context.warn(`Ignoring ${JSON.stringify(entry)} in ${hosts.keyPath}: it has no address`);
     return [];
   });
 }
 
 /** Returns the variables of `env_file`, overridden by `environment`. An empty one takes the caller's value. */
-function resolveEnvironment(service: Part, context: Context): Dict {
+function resolveEnvironment(service: YamlNode, context: Context): Dict {
   const given = service.at("environment");
   const split = (entry: string): [string, string | null] => {
     const [name = "", value = null] = entry.split(/=(.*)/s);

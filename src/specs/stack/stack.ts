@@ -1,5 +1,5 @@
 /** A stack: the file that describes it, and how its name becomes part of the names in the swarm. */
-import type { Dict, Part } from "./part.ts";
+import type { Dict, YamlNode } from "./yaml-node.ts";
 
 export const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
 type Section = (typeof sections)[number];
@@ -26,7 +26,7 @@ export function stackOf(name: string, given: Pick<Stack, "file" | "path">): Stac
 }
 
 /** The name of a volume, network, secret or config that is there already; null: the stack makes it. */
-export function externalName(defined: Part, key: string): string | null {
+export function externalName(defined: YamlNode, key: string): string | null {
   const external = defined.at("external");
   if (!external.value) return null;
   return external.at("name").text() || defined.at("name").text() || key;

@@ -2,9 +2,9 @@
 import { failure } from "../../lib/errors.ts";
 import { goDurationNs } from "../../lib/go-duration.ts";
 import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
-import { type Dict, isDict } from "./part.ts";
 import { type Kind, newestMinorVersion, type Shape, stackFileShape } from "./schema.ts";
 import { type Environment, substitute } from "./substitute.ts";
+import { type Dict, isDict } from "./yaml-node.ts";
 
 export interface ValidationContext {
   readonly environment: Environment;
