@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kill, pidsOf } from "../../cluster-tests/lib/kill.ts";
 import { type ApiNode, Swarm } from "../../cluster-tests/lib/swarm.ts";
-import { processorSeconds } from "../../src/machine/netns/boot.ts";
+import { processCpuSeconds } from "../../src/machine/netns/boot.ts";
 
 const answerMsMax = 30_000;
 /** A subnet apart from those of the tests and the other benches, so that they can run meanwhile. */
@@ -79,9 +79,9 @@ export class Managers {
     return await Promise.all(
       this.#alive.map(async (machine) => {
         const pid = await this.#pidOf(machine);
-        const before = processorSeconds({ pid });
+        const before = processCpuSeconds({ pid });
         await sleep(ms);
-        const percent = ((processorSeconds({ pid }) - before) / (ms / 1000)) * 100;
+        const percent = ((processCpuSeconds({ pid }) - before) / (ms / 1000)) * 100;
         const status = await readFile(`/proc/${pid}/status`, "utf8");
         const mib = (name: string): number =>
           Math.round(Number(new RegExp(`${name}:\\s*(\\d+)`).exec(status)?.[1]) / 1024);

@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { connect } from "node:tls";
-import { eachAtOnce } from "../../src/machine/cluster.ts";
+import { forEachConcurrently } from "../../src/machine/cluster.ts";
 import type { Machines } from "../../src/machine/provision.ts";
 import type { Swarm } from "../lib/swarm.ts";
 import { storage as sharedStorage } from "../lib/virtual-machines.ts";
@@ -21,7 +21,7 @@ export async function makeVirtualMembers(
   await mkdir(cache, { recursive: true });
   await mkdir(swarm.storage, { recursive: true });
   await symlink(cache, join(swarm.storage, "cache"));
-  await eachAtOnce(names, names.length, async (name) => {
+  await forEachConcurrently(names, names.length, async (name) => {
     await machines.create(
       {
         name,

@@ -288,11 +288,11 @@ function openLocalNetworks(
 
 /** Returns the parts of the engine that the builder uses. */
 function builderDependencies(
-  { retryingNative: patient, images, engine, records }: NodeEngine,
+  { retryingNative, images, engine, records }: NodeEngine,
   architecture: string,
 ) {
   return {
-    native: patient,
+    native: retryingNative,
     images,
     control: engine.control,
     container: (id: string) => engine.get(id),

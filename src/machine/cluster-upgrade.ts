@@ -4,14 +4,14 @@
  */
 import { errorMessage, failure } from "../lib/errors.ts";
 import { defaultClusterSpec } from "../model/defaults.ts";
-import { membersOf } from "./cluster.ts";
+import { listMembers } from "./cluster.ts";
 import type { SwarmNode } from "./engine-api.ts";
-import { HeartbeatNote } from "./heartbeat-note.ts";
 import { nodeReadyMs, pollMs, upgradeHeartbeatNs } from "./limits.ts";
 import { withLock } from "./lock.ts";
 import { pause } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import type { MachineRecord, MachineState } from "./record.ts";
+import { SavedHeartbeat } from "./saved-heartbeat.ts";
 
 /** A machine of a cluster. `node` is null if it is not in the swarm or no manager responds. */
 export interface MemberView {
@@ -26,7 +26,7 @@ export interface MemberView {
  * machines.
  */
 export async function clusterStatus(machines: Machines, name: string): Promise<MemberView[]> {
-  const members = await membersOf(machines, name);
+  const members = await listMembers(machines, name);
   const nodes = await listNodes(machines, members).catch(() => []);
   return await Promise.all(
     members.map(async (record) => ({
@@ -79,7 +79,7 @@ async function upgradeAll(
 ): Promise<void> {
   const done = new Set<string>();
   // An interrupted upgrade may have left a mix of old and new managers.
-  const wasInterrupted = (await new HeartbeatNote(machines.store, name).read()) !== null;
+  const wasInterrupted = (await new SavedHeartbeat(machines.store, name).read()) !== null;
   const isExtended = await extendHeartbeat(machines, name, done);
   const hasShortTimeouts = wasInterrupted || !isExtended;
   let remaining = before;
@@ -125,8 +125,8 @@ async function extendHeartbeat(
   name: string,
   upgraded: ReadonlySet<string>,
 ): Promise<boolean> {
-  const savedHeartbeat = new HeartbeatNote(machines.store, name);
-  const members = await membersOf(machines, name);
+  const savedHeartbeat = new SavedHeartbeat(machines.store, name);
+  const members = await listMembers(machines, name);
   const candidates =
     upgraded.size === 0 ? members : members.filter((member) => upgraded.has(member.name));
   return await queryFirstManager(machines, candidates, async (url) => {
@@ -144,14 +144,14 @@ async function extendHeartbeat(
  * false if none was saved.
  */
 async function restoreHeartbeat(machines: Machines, name: string): Promise<boolean> {
-  const savedHeartbeat = new HeartbeatNote(machines.store, name);
+  const savedHeartbeat = new SavedHeartbeat(machines.store, name);
   const originalNs = await savedHeartbeat.read();
   if (originalNs === null) return false;
-  await queryFirstManager(machines, await membersOf(machines, name), async (url) => {
+  await queryFirstManager(machines, await listMembers(machines, name), async (url) => {
     if ((await machines.api.heartbeatNs(url)) !== upgradeHeartbeatNs) return;
     await machines.api.setHeartbeat(url, originalNs);
   });
-  await savedHeartbeat.forget();
+  await savedHeartbeat.remove();
   return true;
 }
 
@@ -160,7 +160,7 @@ async function restoreHeartbeat(machines: Machines, name: string): Promise<boole
  * nothing while an upgrade is running.
  */
 export async function cleanUpUpgrade(machines: Machines, name: string): Promise<boolean> {
-  if ((await new HeartbeatNote(machines.store, name).read()) === null) return false;
+  if ((await new SavedHeartbeat(machines.store, name).read()) === null) return false;
   return await withLock(
     upgradeLock(machines.store.path, name),
     async () => await restoreHeartbeat(machines, name),
@@ -213,7 +213,7 @@ function isHealthy({ role, state, node }: MemberView): boolean {
 
 function describeProblem({ name, state, node }: MemberView): string {
   if (state !== "Running") return `machine ${name} is ${state}`;
-  if (node === null) return `the swarm does not know machine ${name}`;
+  if (node === null) return `machine ${name} is not in the swarm`;
   return `node ${name} is ${node.state}${node.manager === null ? "" : ` and ${node.manager}`}`;
 }
 

@@ -1,7 +1,9 @@
-/** Clusters of machines: NAME-m1… are managers, NAME-w1… workers, all in one swarm. */
+/**
+ * Creates and removes clusters of machines that form one swarm. Managers are named NAME-m1, NAME-m2
+ * and so on, and workers NAME-w1, NAME-w2 and so on.
+ */
 import { errorMessage, failure } from "../lib/errors.ts";
-import { HeartbeatNote } from "./heartbeat-note.ts";
-import { startsAtOnceMax } from "./limits.ts";
+import { concurrentStartsMax } from "./limits.ts";
 import type { CreateOptions, CreateRequest, Machines } from "./provision.ts";
 import {
   type CreateStep,
@@ -12,8 +14,9 @@ import {
   type SwarmPlan,
   stepWords,
 } from "./record.ts";
+import { SavedHeartbeat } from "./saved-heartbeat.ts";
 
-/** Port of the swarm's own connections (design section 7). */
+/** The port for cluster traffic between swarm nodes. */
 const swarmPort = 2377;
 
 export interface ClusterRequest {
@@ -22,24 +25,24 @@ export interface ClusterRequest {
   readonly managers: number;
   readonly workers: number;
   readonly subnet: string | null;
-  /** Image archives of this box that every machine loads. */
+  /** The paths of local image archives that are loaded into every machine. */
   readonly images: readonly string[];
   readonly daemonArguments: readonly string[];
   readonly daemonEnvironment: readonly string[];
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
-  /** Of managers or workers alone. */
+  /** Settings that apply only to managers or only to workers. */
   readonly roles?: Readonly<Record<"manager" | "worker", RoleSettings>>;
 }
 export interface RoleSettings {
   readonly daemonArguments: readonly string[];
   readonly size: MachineSize | null;
-  /** Hosts that are there already, one a machine; empty for machines that are made. */
+  /** One existing host for each machine. Empty if the driver creates the machines. */
   readonly hosts: readonly (HostAccess & { readonly address: string })[];
 }
 export interface ClusterOptions {
   readonly keepOnFailure: boolean;
-  /** Told what has been done, one line each. */
+  /** Receives one progress line for each completed step. */
   readonly say: (line: string) => void;
 }
 export interface ClusterView {
@@ -49,52 +52,53 @@ export interface ClusterView {
   readonly running: number;
 }
 
-/** Names of a cluster's machines, managers first. Throws `invalid`. */
+/** Returns the names and roles of a cluster's machines, managers first. Throws `invalid`. */
 function clusterMachines(
   name: string,
   managers: number,
   workers: number,
 ): { readonly name: string; readonly role: "manager" | "worker" }[] {
-  for (const [what, count] of [
+  for (const [roleName, count] of [
     ["managers", managers],
     ["workers", workers],
   ] as const) {
     if (!Number.isSafeInteger(count) || count < 0 || count > 99) {
-      throw failure("invalid", `a cluster has 0 to 99 ${what}, not ${count}`);
+      throw failure("invalid", `a cluster has 0 to 99 ${roleName}, not ${count}`);
     }
   }
   if (managers < 1) throw failure("invalid", "a cluster needs at least 1 manager");
   const all = [
-    ...numbers(managers).map((n) => ({ name: `${name}-m${n}`, role: "manager" as const })),
-    ...numbers(workers).map((n) => ({ name: `${name}-w${n}`, role: "worker" as const })),
+    ...oneTo(managers).map((n) => ({ name: `${name}-m${n}`, role: "manager" as const })),
+    ...oneTo(workers).map((n) => ({ name: `${name}-w${n}`, role: "worker" as const })),
   ];
   for (const machine of all) checkMachineName(machine.name);
   return all;
 }
 
 /**
- * Makes all machines at the same time, a swarm on the first, and joins the others at the same time.
- * Called again with the same name it goes on with what is missing. Throws with every failure in one message.
+ * Creates all machines concurrently, initializes a swarm on the first, and joins the others
+ * concurrently. Calling it again with the same name completes an interrupted creation. All failures
+ * are reported in one error.
  */
 export async function createCluster(
   machines: Machines,
   request: ClusterRequest,
   options: ClusterOptions,
 ): Promise<readonly MachineRecord[]> {
-  const wanted = clusterMachines(request.name, request.managers, request.workers);
+  const planned = clusterMachines(request.name, request.managers, request.workers);
   const { features } = machines.driver(request.driver);
-  const create = {
+  const createOptions = {
     keepOnFailure: options.keepOnFailure,
-    // A machine with a system of its own takes minutes.
+    // Report each step for machines with their own operating system, which take minutes to create.
     progress: (name: string, step: CreateStep): void => {
       if (features.system) options.say(`(${name}) ${stepWords[step]}...`);
     },
   };
-  await eachAtOnce(wanted, features.startsAtOnce, async ({ name, role }) => {
+  await forEachConcurrently(planned, features.startsAtOnce, async ({ name, role }) => {
     const startedAt = Date.now();
     const settings = request.roles?.[role];
     const host = settings?.hosts[Number(/\d+$/.exec(name)?.[0]) - 1];
-    await createOrResume(machines, create, {
+    await createOrResume(machines, createOptions, {
       name,
       role,
       driver: request.driver,
@@ -108,57 +112,61 @@ export async function createCluster(
       daemonArguments: [...request.daemonArguments, ...(settings?.daemonArguments ?? [])],
       daemonEnvironment: request.daemonEnvironment,
     });
-    options.say(`${name} runs (${seconds(startedAt)})`);
+    options.say(`${name} is running (${formatElapsed(startedAt)})`);
   });
-  const records = await Promise.all(wanted.map(({ name }) => machines.store.get(name)));
+  const records = await Promise.all(planned.map(({ name }) => machines.store.get(name)));
   const [first, ...others] = records;
   if (first === undefined) return records;
 
   const joinedAt = Date.now();
-  await enter(machines, first, create, async () => ({ kind: "init" }));
-  options.say(`${first.name} leads a new swarm (${seconds(joinedAt)})`);
+  await addToSwarm(machines, first, createOptions, async () => ({ kind: "init" }));
+  options.say(`${first.name} leads a new swarm (${formatElapsed(joinedAt)})`);
   const driver = machines.driver(first.driver);
   const tokens = await machines.api.joinTokens(driver.url(first));
   const remote = `${driver.address(first)}:${swarmPort}`;
-  await eachAtOnce(others, features.startsAtOnce, async (record) => {
+  await forEachConcurrently(others, features.startsAtOnce, async (record) => {
     const startedAt = Date.now();
     const token = record.role === "manager" ? tokens.manager : tokens.worker;
-    await enter(machines, record, create, async () => ({ kind: "join", token, remote }));
-    options.say(`${record.name} joined as a ${record.role} (${seconds(startedAt)})`);
+    await addToSwarm(machines, record, createOptions, async () => ({
+      kind: "join",
+      token,
+      remote,
+    }));
+    options.say(`${record.name} joined as a ${record.role} (${formatElapsed(startedAt)})`);
   });
   for (const image of request.images) {
     const startedAt = Date.now();
-    await eachAtOnce(records, startsAtOnceMax, async (record) => {
+    await forEachConcurrently(records, concurrentStartsMax, async (record) => {
       await machines.api.loadImage(machines.driver(record.driver).url(record), image);
     });
-    options.say(`every machine loaded ${image} (${seconds(startedAt)})`);
+    options.say(`every machine loaded ${image} (${formatElapsed(startedAt)})`);
   }
   return records;
 }
 
-/** Removes all machines of a cluster at the same time. Throws `not-found` when it has none. */
+/** Removes all machines of a cluster concurrently. Throws `not-found` if it has none. */
 export async function removeCluster(
   machines: Machines,
   name: string,
   force: boolean,
 ): Promise<void> {
-  const members = await membersOf(machines, name);
-  await eachAtOnce(members, members.length, async (record) => {
+  const members = await listMembers(machines, name);
+  await forEachConcurrently(members, members.length, async (record) => {
     await machines.remove(record.name, force);
   });
-  await new HeartbeatNote(machines.store, name).forget();
+  await new SavedHeartbeat(machines.store, name).remove();
 }
 
-/** Does the same to every machine of a cluster at the same time. Throws `not-found` when it has none. */
-export async function eachMember(
+/** Runs `work` on every machine of a cluster concurrently. Throws `not-found` if it has none. */
+export async function forEachMember(
   machines: Machines,
   name: string,
   work: (record: MachineRecord) => Promise<void>,
 ): Promise<void> {
-  await eachAtOnce(await membersOf(machines, name), startsAtOnceMax, work);
+  await forEachConcurrently(await listMembers(machines, name), concurrentStartsMax, work);
 }
 
-/** All clusters that have a machine. */
+/** Lists all clusters that have at least one machine. */
 export async function listClusters(machines: Machines): Promise<ClusterView[]> {
   const views = new Map<string, { managers: string[]; workers: string[]; running: number }>();
   for (const record of await machines.store.list(() => {})) {
@@ -171,15 +179,18 @@ export async function listClusters(machines: Machines): Promise<ClusterView[]> {
   return [...views].map(([name, view]) => ({ name, ...view }));
 }
 
-/** Runs `work` on all, at most `atOnce` at a time; every one gets its turn, then all failures are thrown as one. */
-export async function eachAtOnce<T>(
+/**
+ * Runs `work` on every item, at most `concurrency` at a time. A failure does not stop the other
+ * items, and all failures are thrown as one error at the end.
+ */
+export async function forEachConcurrently<T>(
   items: readonly T[],
-  atOnce: number,
+  concurrency: number,
   work: (item: T) => Promise<void>,
 ): Promise<void> {
   const errors: unknown[] = [];
   const queue = [...items];
-  const lane = async (): Promise<void> => {
+  const runWorker = async (): Promise<void> => {
     for (let item = queue.shift(); item !== undefined; item = queue.shift()) {
       try {
         await work(item);
@@ -188,7 +199,9 @@ export async function eachAtOnce<T>(
       }
     }
   };
-  await Promise.all(Array.from({ length: Math.max(1, Math.min(atOnce, items.length)) }, lane));
+  await Promise.all(
+    Array.from({ length: Math.max(1, Math.min(concurrency, items.length)) }, runWorker),
+  );
   if (errors.length === 1) throw errors[0];
   if (errors.length > 1) {
     throw failure("internal", errors.map(errorMessage).join("\n"), new AggregateError(errors));
@@ -218,8 +231,11 @@ async function createOrResume(
   }
 }
 
-/** Brings a created machine into the swarm by the last step of create, so that it is saved and can be resumed. */
-async function enter(
+/**
+ * Adds a machine to the swarm by running the last creation step, so that the plan is saved and can
+ * be resumed.
+ */
+async function addToSwarm(
   machines: Machines,
   record: MachineRecord,
   options: CreateOptions,
@@ -230,17 +246,17 @@ async function enter(
   await machines.resume(record.name, options);
 }
 
-/** Managers first. Throws `not-found` when there is none. */
-export async function membersOf(machines: Machines, name: string): Promise<MachineRecord[]> {
+/** Returns the machines of a cluster, managers first. Throws `not-found` if there are none. */
+export async function listMembers(machines: Machines, name: string): Promise<MachineRecord[]> {
   const members = (await machines.store.list()).filter((record) => record.cluster === name);
   if (members.length === 0) throw failure("not-found", `cluster "${name}" does not exist`);
   return members;
 }
 
-function numbers(count: number): number[] {
+function oneTo(count: number): number[] {
   return Array.from({ length: count }, (_, index) => index + 1);
 }
 
-function seconds(startedAt: number): string {
+function formatElapsed(startedAt: number): string {
   return `${((Date.now() - startedAt) / 1000).toFixed(1)} s`;
 }

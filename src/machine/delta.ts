@@ -1,4 +1,7 @@
-/** `shoal machine scp --delta`: rsync, which sends only what differs, over `shoal machine ssh`. */
+/**
+ * Implements `shoal machine scp --delta`, which runs rsync over `shoal machine ssh` to transfer
+ * only the differences.
+ */
 import { spawn } from "node:child_process";
 import { failure } from "../lib/errors.ts";
 import { exitCode, run } from "./process.ts";
@@ -7,13 +10,13 @@ import { shellQuote } from "./shell-quote.ts";
 
 export interface DeltaOptions {
   readonly recursive: boolean;
-  /** Shows no progress. */
+  /** Whether to hide the progress output. */
   readonly quiet: boolean;
-  /** Argv that runs a program in a machine, before the machine's name and the program's words. */
+  /** The remote shell command. rsync appends the machine name and the command to run. */
   readonly enter: readonly string[];
 }
 
-/** Argv of rsync. */
+/** Returns the rsync command line. */
 export function deltaCommand(
   from: CopyPlace,
   to: CopyPlace,
@@ -23,13 +26,13 @@ export function deltaCommand(
     ...["rsync", "--perms", "--times", "--links", "--compress"],
     ...(options.recursive ? ["--recursive"] : []),
     ...(options.quiet ? [] : ["--progress"]),
-    // rsync takes the text apart at spaces, and knows quotes.
+    // rsync splits this string at spaces and honors quotes.
     ...["--rsh", options.enter.map(shellQuote).join(" "), "--"],
     ...[from, to].map(({ machine, path }) => (machine === null ? path : `${machine}:${path}`)),
   ];
 }
 
-/** Answers rsync's exit code; it has said itself what was wrong. */
+/** Runs rsync and returns its exit code. rsync prints its own error messages. */
 export async function copyDelta(
   from: CopyPlace,
   to: CopyPlace,
@@ -38,9 +41,9 @@ export async function copyDelta(
   if ((await run(["sh", "-c", "command -v rsync"])).code !== 0) {
     throw failure(
       "failed-precondition",
-      "You must have a copy of the rsync binary locally to use the --delta feature: install rsync, in the machine too",
+      "You must have a copy of the rsync binary locally to use the --delta feature: install rsync on this host and in the machine",
     );
   }
-  const [program = "", ...words] = deltaCommand(from, to, options);
-  return await exitCode(spawn(program, words, { stdio: "inherit" }));
+  const [program = "", ...args] = deltaCommand(from, to, options);
+  return await exitCode(spawn(program, args, { stdio: "inherit" }));
 }

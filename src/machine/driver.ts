@@ -1,96 +1,154 @@
-/** The contract of a machine driver; driver-suite.ts holds what every implementation must pass. */
+/**
+ * The interface of a machine driver. Every implementation must pass the tests in driver-suite.ts.
+ */
 import type { ChildProcess, StdioOptions } from "node:child_process";
 import type { Fault, FaultKind } from "./faults/fault.ts";
 import type { MachineRecord, MachineState } from "./record.ts";
 import type { SshTarget } from "./remote/ssh-command.ts";
 
-/** The abilities of a driver; a command that needs more is refused by name. */
+/**
+ * The capabilities of a driver. A command that needs a missing capability fails with an error that
+ * names it.
+ */
 export interface DriverFeatures {
-  /** start, stop and kill. */
+  /** Whether the driver supports start, stop and kill. */
   readonly power: boolean;
-  /** Programs run in the machine without a network or an sshd. */
+  /** Whether the driver can run commands in a machine without a network or sshd. */
   readonly exec: boolean;
-  /** Needs root on this box. */
+  /** Whether the driver needs root on this host. */
   readonly root: boolean;
-  /** Its machines have a system of their own, which this box's Shoal is installed on. */
+  /**
+   * Whether machines have their own operating system, on which this host's build of Shoal is
+   * installed.
+   */
   readonly system: boolean;
-  /** How long a machine that starts may do nothing while its API does not answer. */
+  /** How long a starting machine may make no progress before its API responds. */
   readonly readyMs: number;
-  /** Processor time by which a start is seen to go on, and after which it has failed; null where it is not known, and readyMs is all. */
+  /**
+   * CPU time thresholds for a starting machine: using `stepSeconds` counts as progress, and the
+   * start fails after `maxSeconds`. Null if CPU time is unavailable, in which case only `readyMs`
+   * applies.
+   */
   readonly startWork: { readonly stepSeconds: number; readonly maxSeconds: number } | null;
-  /** Its processor may be emulated: each question takes time from what the asker waits for. */
+  /**
+   * Whether the CPU may be emulated. Such machines are polled less often, because each request
+   * slows them down.
+   */
   readonly slow: boolean;
-  /** Machines that are best started at the same time. */
+  /** The number of machines to start concurrently. */
   readonly startsAtOnce: number;
 }
 
 export interface SpawnOptions {
-  /** As node:child_process has it; index 0 to 2. */
+  /** The stdio configuration for descriptors 0 to 2, as in node:child_process. */
   readonly stdio: StdioOptions;
-  /** Gives the program a terminal of its own, connected to the caller's. */
+  /** Whether to allocate a terminal for the process and connect it to the caller's terminal. */
   readonly tty: boolean;
-  /** Working directory in the machine; "/root" when absent. */
+  /** The working directory in the machine. The default is "/root". */
   readonly directory?: string;
 }
 
-/** Services of the calling program for drivers whose machines have a system of their own. */
-export interface DriverParts {
-  /** Shoal's Debian package. */
+/**
+ * The dependencies that the CLI provides to drivers whose machines have their own operating system.
+ */
+export interface DriverDependencies {
+  /** Returns the path of Shoal's Debian package. */
   readonly packageFile: () => Promise<string>;
-  /** Told what takes long or what the user should know, one line each. */
+  /** Receives one-line messages about slow steps and other notices for the user. */
   readonly say: (line: string) => void;
 }
 
-/** Makes and ends one kind of fault of a running machine. `heal` is fine when there is none. */
-export interface FaultMaker {
+/**
+ * Injects and heals one kind of fault in a running machine. `heal` does nothing if there is no
+ * fault.
+ */
+export interface FaultInjector {
   make(machine: MachineRecord, fault: Fault): Promise<void>;
   heal(machine: MachineRecord): Promise<void>;
 }
 
 /**
- * One kind of machine. Every method may be called again after it failed or was killed half way, and then does the rest:
- * the driver looks at what is there instead of trusting a record of what it did.
+ * Manages one kind of machine. Every method is idempotent: after a failure or an interruption,
+ * calling it again completes the work. A driver inspects the actual state instead of relying on a
+ * record of its earlier actions.
  */
 export interface Driver {
   readonly name: string;
   readonly features: DriverFeatures;
-  /** Faults of a machine itself that this driver can make; those of its network are made at its port. */
-  readonly faults: Readonly<Partial<Record<FaultKind, FaultMaker>>>;
-  /** Throws `invalid` or `failed-precondition` when this box cannot have such a machine. Changes nothing. */
+  /**
+   * The machine-level faults that this driver can inject. Network faults are injected at the
+   * machine's switch port.
+   */
+  readonly faults: Readonly<Partial<Record<FaultKind, FaultInjector>>>;
+  /**
+   * Throws `invalid` or `failed-precondition` if this host cannot run the machine. Has no side
+   * effects.
+   */
   preCreateCheck(machine: MachineRecord): Promise<void>;
-  /** Makes what lasts while the machine is stopped. */
+  /** Creates the resources that persist while the machine is stopped. */
   create(machine: MachineRecord): Promise<void>;
-  /** Starts the machine and, in it, shoald; resolves when its first process runs. Nothing when it runs already. */
+  /**
+   * Starts the machine and its shoald, and resolves when its first process is running. Does nothing
+   * if it is already running.
+   */
   start(machine: MachineRecord): Promise<void>;
-  /** Ends shoald in order, then everything in the machine. Nothing when it is stopped. */
+  /**
+   * Stops shoald gracefully, then everything else in the machine. Does nothing if the machine is
+   * stopped.
+   */
   stop(machine: MachineRecord): Promise<void>;
-  /** Cuts the power: no peer sees a connection close. Does nothing if the machine is stopped. */
+  /**
+   * Simulates a power loss, so that no peer sees a connection close. Does nothing if the machine is
+   * stopped.
+   */
   kill(machine: MachineRecord): Promise<void>;
-  /** Ends it and takes away all that it had but its record. Fine when part or all of it is gone. */
+  /**
+   * Stops the machine and removes all of its resources except its record. Missing resources are
+   * ignored.
+   */
   remove(machine: MachineRecord): Promise<void>;
-  /** Takes away what machines share; called when the last one has gone. */
+  /** Removes the resources that machines share. Called after the last machine has been removed. */
   removeShared(): Promise<void>;
   state(machine: MachineRecord): Promise<MachineState>;
-  /** The pid of shoald in a running machine, or of what this box sees instead of it; null when it does not run. */
+  /**
+   * Returns the PID of the machine's shoald, or of the host process that represents it. Returns
+   * null if it is not running.
+   */
   daemonPid(machine: MachineRecord): Promise<number | null>;
-  /** Starts shoald again in a running machine, after it died for good. */
+  /**
+   * Restarts shoald in a running machine after it has exited and was not restarted automatically.
+   */
   startDaemon(machine: MachineRecord): Promise<void>;
-  /** Puts this box's Shoal in place of the machine's and starts its daemon again; containers go on. */
+  /**
+   * Installs this host's build of Shoal in the machine and restarts its daemon. Containers keep
+   * running.
+   */
   upgrade(machine: MachineRecord): Promise<void>;
-  /** Gives the machine's API another certificate; absent where the API is a socket of this box. */
+  /** Issues a new certificate for the machine's API. Absent if the API is a local Unix socket. */
   renewCertificates?(machine: MachineRecord): Promise<void>;
-  /** The machine's port on the switch of its storage path; null when its network is not ours. */
+  /**
+   * Returns the machine's port on the switch of its storage path, or null if Shoal does not manage
+   * its network.
+   */
   port(machine: MachineRecord): string | null;
-  /** How ssh reaches the machine; absent where its files are this box's. */
+  /** Returns the SSH target of the machine. Absent if the machine shares this host's filesystem. */
   ssh?(machine: MachineRecord): SshTarget;
   /** The machine's address on the machine network. */
   address(machine: MachineRecord): string;
-  /** Where the machine's API answers, for a client on this box: unix://PATH or tcp://ADDRESS:PORT. */
+  /**
+   * Returns the URL of the machine's API for a client on this host: unix://PATH or
+   * tcp://ADDRESS:PORT.
+   */
   url(machine: MachineRecord): string;
-  /** Processor time that a running machine has used since its start; 0 where it is not known. */
-  workSeconds(machine: MachineRecord): Promise<number>;
-  /** The last lines that the machine and its daemon wrote. */
+  /**
+   * Returns the CPU time that a running machine has used since it started, or 0 if it is unknown.
+   */
+  cpuSeconds(machine: MachineRecord): Promise<number>;
+  /** Returns the last log lines of the machine and its daemon. */
   logTail(machine: MachineRecord): Promise<string>;
-  /** Starts a program in the machine. The child's exit code is the program's. Throws `failed-precondition` when it is stopped. */
+  /**
+   * Runs a command in the machine. The child exits with the command's exit code. Throws
+   * `failed-precondition` if the machine is stopped.
+   */
   spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess;
 }

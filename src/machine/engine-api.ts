@@ -1,12 +1,15 @@
-/** The part of a machine's Engine API that the provisioner uses; cli/machine-api.ts implements it over HTTP. */
+/**
+ * The subset of a machine's Engine API that the provisioner uses. cli/machine-api.ts implements it
+ * over HTTP.
+ */
 
 export interface EngineSummary {
   readonly version: string;
-  /** `-` when in no swarm. */
+  /** The swarm status to display, or `-` if the node is not in a swarm. */
   readonly swarm: string;
 }
 
-/** A node as a manager has it. */
+/** A node as reported by a manager. */
 export interface SwarmNode {
   readonly hostname: string;
   readonly address: string;
@@ -17,12 +20,15 @@ export interface SwarmNode {
   readonly version: string;
 }
 
-/** `url` is the machine's: unix://PATH or tcp://ADDRESS:PORT. Throws ShoalError with the daemon's words. */
+/**
+ * `url` is the machine's API URL: unix://PATH or tcp://ADDRESS:PORT. Methods throw ShoalError with
+ * the daemon's message.
+ */
 export interface EngineApi {
-  /** Whether `GET /_ping` answers 200 within `timeoutMs`. Never throws. */
+  /** Returns whether `GET /_ping` responds with 200 within `timeoutMs`. Never throws. */
   ping(url: string, timeoutMs: number): Promise<boolean>;
   summary(url: string): Promise<EngineSummary>;
-  /** Makes a swarm with this node as its first manager. */
+  /** Creates a swarm with this node as its first manager. */
   initSwarm(url: string, advertiseAddress: string): Promise<void>;
   joinTokens(url: string): Promise<{ readonly worker: string; readonly manager: string }>;
   joinSwarm(
@@ -33,13 +39,15 @@ export interface EngineApi {
       readonly token: string;
     },
   ): Promise<void>;
-  /** Whether the node is in a swarm (or on its way). */
+  /** Returns whether the node is in a swarm or is joining one. */
   inSwarm(url: string): Promise<boolean>;
-  /** All nodes of the swarm; only a manager knows them. */
+  /** Lists all nodes of the swarm. `url` must be a manager's. */
   nodes(url: string): Promise<readonly SwarmNode[]>;
-  /** Period of the nodes' heartbeats, by which managers tell how long one may be away. */
+  /**
+   * Returns the heartbeat period, from which managers derive how long a node may be unreachable.
+   */
   heartbeatNs(url: string): Promise<number>;
   setHeartbeat(url: string, periodNs: number): Promise<void>;
-  /** Loads an image archive from a file of this box. */
+  /** Loads an image archive from a file on this host. */
   loadImage(url: string, file: string): Promise<void>;
 }

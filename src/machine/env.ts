@@ -1,4 +1,4 @@
-/** The lines of `shoal machine env` for each shell; the caller's shell evaluates them. */
+/** Generates the output of `shoal machine env`, which the caller's shell evaluates. */
 import { failure } from "../lib/errors.ts";
 
 export type EnvVariables = Readonly<Record<string, string>>;
@@ -6,9 +6,9 @@ export type EnvVariables = Readonly<Record<string, string>>;
 interface Dialect {
   set(name: string, value: string): string;
   unset(name: string): string;
-  /** Begins a comment. */
+  /** The prefix of a comment line. */
   readonly comment: string;
-  /** How the user would run `command` so that its output takes effect. */
+  /** Returns the command line that evaluates the output of `command` in this shell. */
   hint(command: string): string;
 }
 
@@ -55,13 +55,16 @@ const dialects: Readonly<Record<string, Dialect>> = {
   },
 };
 
-/** Name of a dialect from `--shell`, else from the SHELL variable; sh when neither says. Throws `invalid` for an unknown `--shell`. */
+/**
+ * Returns the shell dialect from `--shell` or the SHELL variable, with sh as the default. Throws
+ * `invalid` for an unknown `--shell`.
+ */
 export function shellName(option: string | null, shellVariable: string | undefined): string {
   if (option !== null) {
     if (!(option in dialects)) {
       throw failure(
         "invalid",
-        `unknown shell ${JSON.stringify(option)}: known are ${Object.keys(dialects).join(", ")}`,
+        `unknown shell ${JSON.stringify(option)}: the supported shells are ${Object.keys(dialects).join(", ")}`,
       );
     }
     return option;
@@ -70,19 +73,26 @@ export function shellName(option: string | null, shellVariable: string | undefin
   return base === "csh" ? "tcsh" : base in dialects ? base : "sh";
 }
 
-/** Text that sets `variables`, then comments that say how to use it (`command` is what the user typed). */
+/**
+ * Returns a script that sets `variables`, followed by a usage comment. `command` is the command
+ * that the user typed.
+ */
 export function envText(shell: string, variables: EnvVariables, command: string): string {
-  return text(shell, command, (dialect) =>
+  return renderScript(shell, command, (dialect) =>
     Object.entries(variables).map(([name, value]) => dialect.set(name, value)),
   );
 }
 
-/** Text that unsets the variables. */
+/** Returns a script that unsets the variables. */
 export function unsetText(shell: string, names: readonly string[], command: string): string {
-  return text(shell, command, (dialect) => names.map((name) => dialect.unset(name)));
+  return renderScript(shell, command, (dialect) => names.map((name) => dialect.unset(name)));
 }
 
-function text(shell: string, command: string, lines: (dialect: Dialect) => string[]): string {
+function renderScript(
+  shell: string,
+  command: string,
+  lines: (dialect: Dialect) => string[],
+): string {
   const dialect = dialects[shell] ?? posix;
   return [
     ...lines(dialect),

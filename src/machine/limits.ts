@@ -1,72 +1,101 @@
-/** Every limit of the provisioner, with its unit. */
+/** The limits and timeouts of the machine provisioner. */
 
-/** How long a machine may do nothing from the start of its pid 1 until its API answers. */
+/**
+ * How long a machine may make no progress between the start of its PID 1 and the first response
+ * from its API.
+ */
 export const apiReadyMs = 60_000;
-/** Without a shoald for this long, a machine that starts has failed. On a loaded box the way into its control groups alone takes seconds. */
+/**
+ * A starting machine has failed if no shoald runs for this long. On a loaded host, joining its
+ * cgroups alone can take seconds.
+ */
 export const daemonAbsentMs = 6_000;
-/** A machine whose shoald started more often than this without answering has failed. */
+/** A machine has failed if its shoald starts more than this many times without responding. */
 export const daemonStartsMax = 5;
-/** How often a waiting step looks again. */
+/** The polling interval of steps that wait for a condition. */
 export const pollMs = 20;
-/** One try of `GET /_ping`. */
+/** The timeout of one `GET /_ping`. */
 export const pingMs = 2_000;
-/** How long `ls` waits for one machine before it says Timeout (docker-machine has the same). */
+/** How long `ls` waits for a machine before it reports Timeout, as in docker-machine. */
 export const listTimeoutMs = 10_000;
-/** How long the daemon has, after SIGTERM, to end by itself. */
+/** How long the daemon has to exit after SIGTERM. */
 export const stopGraceMs = 10_000;
-/** How long pid 1 has to end after its daemon ended, before SIGKILL. */
+/** How long PID 1 has to exit after its daemon has exited, before it receives SIGKILL. */
 export const initGraceMs = 1_000;
-/** How long the kernel may take to end a killed machine's processes. */
+/** How long the processes of a killed machine may take to disappear. */
 export const killWaitMs = 15_000;
-/** How long one command waits for another that holds the same lock. */
+/** How long a command waits for a lock that another command holds. */
 export const lockWaitMs = 120_000;
-/** How long pid 1 may take to say who it is. */
+/** How long PID 1 may take to write its identity file. */
 export const bootMs = 15_000;
-/** Longest path of a unix socket (sockaddr_un has 108 bytes, one is the terminator). */
+/**
+ * The maximum length of a Unix socket path. sockaddr_un has 108 bytes, including the terminator.
+ */
 export const socketPathBytesMax = 107;
-/** Longest machine name: it is a host name label. */
+/** The maximum length of a machine name, which must be a valid hostname label. */
 export const machineNameLengthMax = 63;
-/** How many times joining is tried again while the cluster has no leader or changes its members. */
+/**
+ * The maximum number of join attempts while the cluster has no leader or is changing its
+ * membership.
+ */
 export const joinTriesMax = 60;
-/** Between two tries to join. */
+/** The delay between join attempts. */
 export const joinRetryMs = 250;
-/** Longest piece of a machine's log that an error message repeats. */
+/** The maximum amount of a machine's log that is included in an error message. */
 export const logTailBytesMax = 2_000;
-/** Machines that `cluster create` starts at the same time. */
-export const startsAtOnceMax = 5;
-/** How long a program that makes a fault may take to say that it does. */
-export const faultMadeMs = 15_000;
-/** How long QEMU may take to answer one command. */
+/** The number of machines that `cluster create` starts concurrently. */
+export const concurrentStartsMax = 5;
+/** How long a fault injection tool may take to confirm that it is active. */
+export const faultInjectionTimeoutMs = 15_000;
+/** How long QEMU may take to respond to a command. */
 export const controlMs = 10_000;
-/** How long a command waits for another that makes the image of virtual machines. */
+/** How long a command waits for another command that is building the virtual machine image. */
 export const imageLockWaitMs = 1_800_000;
-/** A guest that starts has failed when it did nothing for this long, and its API does not answer. On a busy box it waits for a processor. */
+/**
+ * A starting guest has failed if it makes no progress for this long and its API does not respond.
+ * On a busy host, it may be waiting for CPU time.
+ */
 export const guestIdleMs = 180_000;
-/** Processor time of a guest that starts: an idle one takes longer than guestIdleMs for one step, and an emulated one needs one to two minutes. */
+/**
+ * The CPU time thresholds of a starting guest. An idle guest needs longer than guestIdleMs to use
+ * `stepSeconds`, and an emulated boot uses one to two minutes.
+ */
 export const guestWork = { stepSeconds: 5, maxSeconds: 900 } as const;
-/** As guestWork, for machines with this box's kernel, whose daemon needs one second. */
+/**
+ * Like guestWork, for machines that share the host's kernel. Their daemon starts in about one
+ * second.
+ */
 export const netnsWork = { stepSeconds: 0.1, maxSeconds: 60 } as const;
-/** As pollMs, pingMs and joinRetryMs, for machines whose processor may be emulated: each try takes time from what it waits for. */
+/**
+ * The equivalents of pollMs, pingMs and joinRetryMs for machines with a possibly emulated CPU,
+ * where each attempt slows the machine down.
+ */
 export const slowPollMs = 500;
 export const slowPingMs = 30_000;
 export const slowJoinRetryMs = 3_000;
-/** How long a guest has to switch itself off. */
+/** How long a guest has to power off. */
 export const guestStopMs = 90_000;
 /** How long a stock guest may take to boot, including cloud-init. */
 export const stockBootMs = 1_200_000;
 /** How long a stock guest may take to stop its containers and services. */
 export const stockStopMs = 300_000;
-/** How long a kernel may take, under an accelerator that works, to start and switch off. */
+/** How long a test kernel may take to boot and power off with a working accelerator. */
 export const probeMs = 10_000;
-/** Least disk of a netns machine that has its own. */
+/** The minimum disk size of a netns machine that has its own disk. */
 export const diskMbMin = 64;
-/** Least memory of a virtual machine. */
+/** The minimum memory of a virtual machine. */
 export const memoryMbMin = 256;
-/** How long the daemon of a host may take to answer: its speed is not known, and its progress is not seen. */
+/**
+ * How long the daemon on an existing host may take to respond. The host's speed is unknown, and its
+ * progress cannot be observed.
+ */
 export const hostReadyMs = 300_000;
 /** How long a host may take to accept a connection. */
 export const hostConnectMs = 5_000;
-/** Heartbeat period of a cluster while it is upgraded: a daemon that starts slowly keeps its containers. */
+/**
+ * The heartbeat period during a cluster upgrade. It is long enough that a slowly restarting daemon
+ * keeps its containers.
+ */
 export const upgradeHeartbeatNs = 20e9;
-/** How long an upgraded node may take until the swarm counts it as ready. */
+/** How long an upgraded node may take to become ready in the swarm. */
 export const nodeReadyMs = 300_000;

@@ -1,14 +1,19 @@
 /**
- * A lock that the kernel frees when its holder dies: an abstract unix socket that only one process can bind.
+ * A lock that the kernel releases when its holder dies. It is an abstract Unix socket, which only
+ * one process can bind.
  *
- * Nothing is on disk, so nothing can be stale. Who waits connects to the holder and is woken by the end of that connection.
+ * Nothing is stored on disk, so the lock cannot become stale. A waiting process connects to the
+ * holder and wakes up when that connection closes.
  */
 import { createHash } from "node:crypto";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../lib/errors.ts";
 import { lockWaitMs, pollMs } from "./limits.ts";
 
-/** Runs `work` while this process alone holds the lock called `name` (any text). Throws `unavailable` after `waitMs`. */
+/**
+ * Runs `work` while holding the lock `name`, which may be any string. Throws `unavailable` if the
+ * lock is not acquired within `waitMs`.
+ */
 export async function withLock<T>(
   name: string,
   work: () => Promise<T>,
@@ -29,18 +34,20 @@ async function acquire(name: string, waitMs: number): Promise<() => Promise<void
   for (;;) {
     const release = await bind(address);
     if (release !== null) return release;
-    const left = deadline - Date.now();
-    if (left <= 0) {
+    const remainingMs = deadline - Date.now();
+    if (remainingMs <= 0) {
       throw failure(
         "unavailable",
-        `waiting for ${name}: another shoal command has worked on it for more than ${waitMs / 1000} s; try again when it has ended`,
+        `waiting for ${name}: another shoal command has held the lock for more than ${waitMs / 1000} s; try again when it has finished`,
       );
     }
-    await untilReleased(address, left);
+    await untilReleased(address, remainingMs);
   }
 }
 
-/** Binds the address; null when somebody else has it. */
+/**
+ * Binds the address and returns a function that releases it. Returns null if the address is in use.
+ */
 function bind(address: string): Promise<(() => Promise<void>) | null> {
   const waiting = new Set<Socket>();
   const server: Server = createServer((socket) => {
@@ -65,14 +72,14 @@ function bind(address: string): Promise<(() => Promise<void>) | null> {
   });
 }
 
-/** Resolves when the holder has gone (or at once, when it went in between), at the latest after `waitMs`. */
+/** Resolves when the lock has been released, or after `waitMs`. */
 function untilReleased(address: string, waitMs: number): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(address);
     const timer = setTimeout(() => socket.destroy(), waitMs);
     const finish = (): void => {
       clearTimeout(timer);
-      // A short pause: several who waited do not spin on the same instant.
+      // Pause briefly, so that several waiters do not retry in a tight loop.
       setTimeout(resolve, Math.min(pollMs, Math.max(0, waitMs)));
     };
     socket.resume();

@@ -1,9 +1,9 @@
-/** The end of a machine's log, for messages. */
+/** Reads the end of a machine's log for error messages. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { logTailBytesMax } from "./limits.ts";
 import { isMissing } from "./store.ts";
 
-/** The last logTailBytesMax of a file; "" when it is not there. */
+/** Returns the last logTailBytesMax bytes of a file, or "" if it does not exist. */
 export function logTail(path: string): string {
   try {
     const file = openSync(path, "r");

@@ -1,4 +1,4 @@
-/** `shoal machine mount`: a machine's folder on this box. */
+/** Implements `shoal machine mount`, which mounts a machine's directory on this host. */
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { failure } from "../lib/errors.ts";
@@ -6,11 +6,11 @@ import { must, run } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import { sshOptions } from "./remote/ssh-command.ts";
 
-/** Folders that a netns machine has for itself; all other files are the box's. */
-const ownFolders = /^\/(run|var\/run|dev\/shm|proc)(\/|$)/;
+/** The directories that are private to a netns machine. It shares all other files with the host. */
+const privateDirectories = /^\/(run|var\/run|dev\/shm|proc)(\/|$)/;
 
-/** Shows `path` of the machine at `directory` of this box, which is made when it is not there. */
-export async function mountFolder(
+/** Mounts the machine's `path` at the local `directory`, which is created if necessary. */
+export async function mountDirectory(
   machines: Machines,
   name: string,
   path: string,
@@ -21,18 +21,18 @@ export async function mountFolder(
   if ((await driver.state(record)) !== "Running") {
     throw failure("failed-precondition", "Host is not running");
   }
-  const doing = `mounting ${name}:${path} at ${directory}`;
+  const operation = `mounting ${name}:${path} at ${directory}`;
   const target = driver.ssh?.(record);
   if (target === undefined) {
     const source = resolve("/root", path);
-    if (ownFolders.test(source)) {
+    if (privateDirectories.test(source)) {
       throw failure(
         "failed-precondition",
-        `${doing}: the ${driver.name} driver shares the files of this box, and ${source} is the machine's own; copy with "shoal machine scp"`,
+        `${operation}: the ${driver.name} driver shares this host's files, but ${source} is private to the machine; copy it with "shoal machine scp"`,
       );
     }
     await mkdir(directory, { recursive: true });
-    await must(doing, ["mount", "--bind", source, directory]);
+    await must(operation, ["mount", "--bind", source, directory]);
     return;
   }
   if ((await run(["sh", "-c", "command -v sshfs"])).code !== 0) {
@@ -42,13 +42,13 @@ export async function mountFolder(
     );
   }
   await mkdir(directory, { recursive: true });
-  await must(doing, [
+  await must(operation, [
     ...["sshfs", ...sshOptions(target), "-p", String(target.port), "-o", "reconnect"],
     ...[`${target.user}@${target.address}:${path}`, directory],
   ]);
 }
 
-/** Ends what mountFolder made. */
-export async function unmountFolder(directory: string): Promise<void> {
+/** Unmounts a directory that mountDirectory mounted. */
+export async function unmountDirectory(directory: string): Promise<void> {
   await must(`unmounting ${directory}`, ["umount", directory]);
 }

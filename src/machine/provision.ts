@@ -454,7 +454,7 @@ export class Machines {
     const { readyMs, startWork, slow: isSlow } = driver.features;
     const startedAt = Date.now();
     let deadline = startedAt + readyMs;
-    const before = await driver.workSeconds(record);
+    const before = await driver.cpuSeconds(record);
     let seen = 0;
     const daemons = new Set<number>();
     let lastSeen = Date.now();
@@ -465,7 +465,7 @@ export class Machines {
         daemons.add(pid);
         lastSeen = Date.now();
       }
-      const work = (await driver.workSeconds(record)) - before;
+      const work = (await driver.cpuSeconds(record)) - before;
       if (startWork !== null && work - seen >= startWork.stepSeconds) {
         seen = work;
         if (work < startWork.maxSeconds) deadline = Date.now() + readyMs;

@@ -107,7 +107,7 @@ it("addresses are the lowest free ones, fixed ones are checked", () => {
   expect(getGatewayAddress(subnet)).toBe("10.77.0.1");
   expect(chooseAddress(subnet, new Set(["10.77.0.2"]), null)).toBe("10.77.0.3");
   expect(chooseAddress(subnet, new Set(), "10.77.0.5")).toBe("10.77.0.5");
-  expect(() => chooseAddress(subnet, new Set(), "10.77.0.6")).toThrow("choose one of");
+  expect(() => chooseAddress(subnet, new Set(), "10.77.0.6")).toThrow("choose one from");
   expect(() => chooseAddress(subnet, new Set(["10.77.0.5"]), "10.77.0.5")).toThrow(
     "another machine",
   );

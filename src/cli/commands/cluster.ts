@@ -6,7 +6,7 @@ import { decodeYaml } from "../../lib/yaml-text.ts";
 import {
   type ClusterRequest,
   createCluster,
-  eachMember,
+  forEachMember,
   listClusters,
   removeCluster,
 } from "../../machine/cluster.ts";
@@ -220,7 +220,7 @@ function powerCommand(name: "start" | "stop", pastTense: string): CommandSpec {
     flags: [machineFlags.storage],
     run: async ({ cli, args, flags }) => {
       const machines = openMachines(cli, flags);
-      await eachMember(machines, args[0] ?? "", async (record) => {
+      await forEachMember(machines, args[0] ?? "", async (record) => {
         try {
           await machines[name](record.name);
         } catch (error) {

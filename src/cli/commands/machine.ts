@@ -5,10 +5,10 @@
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { eachAtOnce } from "../../machine/cluster.ts";
+import { forEachConcurrently } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
-import { startsAtOnceMax } from "../../machine/limits.ts";
-import { mountFolder, unmountFolder } from "../../machine/mount.ts";
+import { concurrentStartsMax } from "../../machine/limits.ts";
+import { mountDirectory, unmountDirectory } from "../../machine/mount.ts";
 import { AlreadyInState, type Machines, requireProvisioned } from "../../machine/provision.ts";
 import { isProvisioned, labelsOf } from "../../machine/record.ts";
 import { forgetClient } from "../../machine/remote/certificates.ts";
@@ -173,8 +173,8 @@ const mount: CommandSpec = {
     const { machine, path } = parsePlace(args[0] ?? "");
     const [name = ""] = machine === null ? await namesOrDefault(machines, []) : [machine];
     const directory = resolve(args[1] ?? path);
-    if (flags.on("unmount")) await unmountFolder(directory);
-    else await mountFolder(machines, name, path, directory);
+    if (flags.on("unmount")) await unmountDirectory(directory);
+    else await mountDirectory(machines, name, path, directory);
     return 0;
   },
 };
@@ -411,7 +411,7 @@ async function eachMachine(
   operation: (name: string) => Promise<void>,
 ): Promise<number> {
   let code = 0;
-  await eachAtOnce(names, startsAtOnceMax, async (name) => {
+  await forEachConcurrently(names, concurrentStartsMax, async (name) => {
     try {
       await operation(name);
     } catch (error) {

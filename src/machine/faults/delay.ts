@@ -1,9 +1,9 @@
 /**
- * Delay on the link of one machine, by vde_switch and wirefilter: they need no kernel module, where netem is one that many
- * kernels lack.
+ * Adds latency to a machine's link with vde_switch and wirefilter. Unlike netem, which many kernels
+ * lack, they need no kernel module.
  *
- * The machine's port leaves the switch's bridge for one of its own. A tap there and one on the switch's bridge are joined
- * by wirefilter, which holds every frame for a while.
+ * The machine's port is moved from the switch's bridge to a separate bridge. wirefilter connects a
+ * tap device on each bridge and delays every frame between them.
  */
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,19 +12,19 @@ import { bridgeName, inside, isPinned, netnsFile } from "../netns/network.ts";
 import { must, run } from "../process.ts";
 
 export interface DelayedPort {
-  /** Network namespace of the switch. */
+  /** The network namespace of the switch. */
   readonly switchName: string;
   readonly port: string;
-  /** Of the machine, for the programs' files. */
+  /** The machine's directory, which holds the PID files and logs of the helper processes. */
   readonly directory: string;
 }
 
-/** The port that a delayed machine has on the switch's bridge. */
+/** Returns the name of a delayed machine's port on the switch's bridge. */
 export function delayedPortName(port: string): string {
   return `${port}-out`;
 }
 
-/** Holds the frames of both directions for `delayMs`, more or less by up to `jitterMs`. */
+/** Delays frames in both directions by `delayMs`, plus or minus up to `jitterMs`. */
 export async function startDelay(
   link: DelayedPort,
   delayMs: number,
@@ -39,44 +39,55 @@ export async function startDelay(
   }
   await stopDelay(link);
   const { port } = link;
-  const [own, near, far] = [`${port}-br`, `${port}-in`, delayedPortName(port)];
-  const doing = `delaying ${port}`;
-  const enter = ["nsenter", `--net=${netnsFile(link.switchName)}`, "--"];
+  const [machineBridge, innerTap, outerTap] = [`${port}-br`, `${port}-in`, delayedPortName(port)];
+  const operation = `delaying ${port}`;
+  const nsenter = ["nsenter", `--net=${netnsFile(link.switchName)}`, "--"];
   await must(
-    doing,
-    [...enter, "ip", "-batch", "-"],
+    operation,
+    [...nsenter, "ip", "-batch", "-"],
     [
-      `link add ${own} type bridge forward_delay 0`,
-      `tuntap add ${near} mode tap`,
-      `tuntap add ${far} mode tap`,
-      `link set ${near} master ${own} up`,
-      `link set ${far} master ${bridgeName} up`,
-      `link set ${own} up`,
+      `link add ${machineBridge} type bridge forward_delay 0`,
+      `tuntap add ${innerTap} mode tap`,
+      `tuntap add ${outerTap} mode tap`,
+      `link set ${innerTap} master ${machineBridge} up`,
+      `link set ${outerTap} master ${bridgeName} up`,
+      `link set ${machineBridge} up`,
       "",
     ].join("\n"),
   );
-  const folder = join(link.directory, "delay");
-  await mkdir(folder, { recursive: true });
-  // wirefilter reads commands from its input and ends with it: sleep keeps it open. One process group, to end them together.
+  const directory = join(link.directory, "delay");
+  await mkdir(directory, { recursive: true });
+  // wirefilter exits when its stdin closes, so sleep keeps it open. Both run in one process group,
+  // so that they can be killed together.
   const script = `cd "$1" && vde_switch --daemon --hub --tap "$2" --sock hub --pidfile "$1/hub.pid" < /dev/null > log 2>&1 &&
 setsid -f sh -c 'echo $$ > filter.pid; sleep infinity | wirefilter -v "hub:tap://$1" -d "$2"' sh "$3" "$4" < /dev/null >> log 2>&1`;
   const delay = jitterMs === 0 ? String(delayMs) : `${delayMs}+${jitterMs}`;
-  await must(doing, [...enter, "sh", "-c", script, "sh", folder, near, far, delay]);
-  await must(doing, [...enter, "ip", "link", "set", port, "master", own]);
+  await must(operation, [
+    ...nsenter,
+    "sh",
+    "-c",
+    script,
+    "sh",
+    directory,
+    innerTap,
+    outerTap,
+    delay,
+  ]);
+  await must(operation, [...nsenter, "ip", "link", "set", port, "master", machineBridge]);
 }
 
-/** Fine when there is no delay. */
+/** Removes the delay. Does nothing if there is none. */
 export async function stopDelay(link: DelayedPort): Promise<void> {
   const { port, switchName } = link;
-  const folder = join(link.directory, "delay");
+  const directory = join(link.directory, "delay");
   const script = `cd "$1" 2>/dev/null || exit 0
 [ ! -s filter.pid ] || kill -- -"$(cat filter.pid)" 2>/dev/null
 [ ! -s hub.pid ] || kill "$(cat hub.pid)" 2>/dev/null
 exit 0`;
-  await must(`ending the delay of ${port}`, ["sh", "-c", script, "sh", folder]);
-  await rm(folder, { recursive: true, force: true });
+  await must(`ending the delay of ${port}`, ["sh", "-c", script, "sh", directory]);
+  await rm(directory, { recursive: true, force: true });
   if (!isPinned(switchName)) return;
-  // The machine may be off and its port gone; each line stands for itself.
+  // Ignore failures, because the machine may be stopped and its port gone.
   await inside(switchName, ["ip", "link", "set", port, "master", bridgeName]);
   for (const name of [`${port}-br`, `${port}-in`, delayedPortName(port)]) {
     await inside(switchName, ["ip", "link", "del", name]);

@@ -18,7 +18,7 @@ test.each([
   ["failing-sync", "failing-sync"],
   ["clock +5m", "clock +300s"],
   ["clock -2s", "clock -2s"],
-])("%s is read as %s, which is read as the same", (said, shown) => {
+])("parses %s, formats it as %s, and parses that to the same fault", (said, shown) => {
   const fault = parseFault(alone, said.split(" "));
   expect(faultText(fault)).toBe(shown);
   expect(parseFault(alone, shown.split(" "))).toEqual(fault);
@@ -39,16 +39,16 @@ test.each([
   ["bandwidth 1kbit", "RATE"],
   ["clock 5m", "+TIME|-TIME"],
   ["clock +5ms", "+TIME|-TIME"],
-])("%s is refused with %s", (said, words) => {
+])("rejects %s with %s", (said, words) => {
   expect(() => parseFault(alone, said.split(" "))).toThrow(words);
 });
 
-test("a fault of a machine is refused on a link", () => {
+test("rejects a machine-level fault on a link", () => {
   expect(parseFault(link, ["loss", "5%"])).toMatchObject({ machine: "a", other: "b", percent: 5 });
   expect(() => parseFault(link, ["freeze"])).toThrow("instead of --between");
 });
 
-test("a second fault of a kind replaces the first on the same link alone", () => {
+test("a second fault of the same kind replaces the first only on the same link", () => {
   const faults = [
     parseFault(alone, ["loss", "5%"]),
     parseFault(link, ["loss", "6%"]),
@@ -67,7 +67,7 @@ test.each<[string, typeof alone | typeof link, string[]]>([
   ["one-way", alone, ['iifname != "box" oifname "v1" drop']],
   ["one-way", link, ['iifname "v1" oifname "v2" drop']],
   ["freeze", alone, []],
-])("%s of %o becomes these rules", (kind, where, rules) => {
+])("%s on %o produces the expected rules", (kind, where, rules) => {
   const ports: Readonly<Record<string, string>> = { a: "v1", b: "v2" };
   const text = switchRules([parseFault(where, [kind])], (name) => ports[name] ?? null);
   expect(text.split("\n").filter((line) => line.startsWith("iifname"))).toEqual(rules);

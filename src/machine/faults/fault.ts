@@ -1,7 +1,10 @@
-/** Faults of machines as values: how a command says them, how they are shown, and the switch's rules for them. */
+/** Parses and formats machine faults, and generates the switch's nftables rules for them. */
 import { failure } from "../../lib/errors.ts";
 
-/** Packets between two places: `other` null stands for all other machines. The box itself always reaches a machine, to heal it. */
+/**
+ * The traffic between `machine` and `other`, or all other machines if `other` is null. The host can
+ * always reach a machine, so that it can heal it.
+ */
 export interface Link {
   readonly machine: string;
   readonly other: string | null;
@@ -10,18 +13,20 @@ export interface Link {
 export type Fault = Link &
   (
     | { readonly kind: "partition" | "freeze" | "full-disk" | "failing-sync" }
-    /** Lost are packets from `machine` to `other`; with `other` null those to `machine`. */
+    /**
+     * Drops packets from `machine` to `other`. If `other` is null, it drops packets to `machine`.
+     */
     | { readonly kind: "one-way" }
     | { readonly kind: "loss"; readonly percent: number }
-    /** Each way. */
+    /** Applies to each direction. */
     | { readonly kind: "delay"; readonly delayMs: number; readonly jitterMs: number }
-    /** Each way. */
+    /** Applies to each direction. */
     | { readonly kind: "bandwidth"; readonly kilobitsPerSecond: number }
     | { readonly kind: "clock"; readonly seconds: number }
   );
 export type FaultKind = Fault["kind"];
 
-/** Values that a kind takes, as help and errors show them. */
+/** The arguments of each kind, as shown in help and error messages. */
 const usages: Readonly<Record<FaultKind, string>> = {
   partition: "",
   "one-way": "",
@@ -33,28 +38,31 @@ const usages: Readonly<Record<FaultKind, string>> = {
   "failing-sync": "",
   clock: " +TIME|-TIME",
 };
-/** Kinds that a link between two machines can have. */
+/** The kinds that can apply to a link between two machines. */
 const linkKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
-/** Longest delay of a packet. */
+/** The maximum packet delay. */
 const delayMsMax = 60_000;
 
-/** Reads the words behind the machine's name. Throws `invalid` with what the kind takes. */
-export function parseFault(link: Link, words: readonly string[]): Fault {
-  const [name = "", ...values] = words;
+/** Parses the arguments that follow the machine name. Throws `invalid` with the expected syntax. */
+export function parseFault(link: Link, args: readonly string[]): Fault {
+  const [name = "", ...values] = args;
   if (!isKind(name)) {
     const known = Object.keys(usages).join(", ");
-    throw failure("invalid", `unknown fault ${JSON.stringify(name)}: known are ${known}`);
+    throw failure(
+      "invalid",
+      `unknown fault ${JSON.stringify(name)}: the supported faults are ${known}`,
+    );
   }
   if (link.other !== null && !linkKinds.includes(name)) {
     throw failure(
       "invalid",
-      `fault ${name} is one of a machine, not of a link: say its name instead of --between`,
+      `fault ${name} applies to a machine, not to a link: specify a machine name instead of --between`,
     );
   }
-  const fault = withValues(link, name, values);
+  const fault = parseArguments(link, name, values);
   if (fault === null) {
-    const said = values.length === 0 ? "nothing" : JSON.stringify(values.join(" "));
-    throw failure("invalid", `fault ${name}: say "${name}${usages[name]}", not ${said}`);
+    const actual = values.length === 0 ? "nothing" : JSON.stringify(values.join(" "));
+    throw failure("invalid", `fault ${name}: expected "${name}${usages[name]}", not ${actual}`);
   }
   return fault;
 }
@@ -63,7 +71,7 @@ function isKind(name: string): name is FaultKind {
   return Object.hasOwn(usages, name);
 }
 
-function withValues(link: Link, kind: FaultKind, values: readonly string[]): Fault | null {
+function parseArguments(link: Link, kind: FaultKind, values: readonly string[]): Fault | null {
   const [first = "", second] = values;
   if (values.length > (kind === "delay" ? 2 : usages[kind] === "" ? 0 : 1)) return null;
   switch (kind) {
@@ -72,8 +80,8 @@ function withValues(link: Link, kind: FaultKind, values: readonly string[]): Fau
       return percent >= 1 && percent <= 100 ? { ...link, kind, percent } : null;
     }
     case "delay": {
-      const delayMs = timeMs(first);
-      const jitterMs = second === undefined ? 0 : timeMs(second);
+      const delayMs = parseDurationMs(first);
+      const jitterMs = second === undefined ? 0 : parseDurationMs(second);
       if (delayMs === null || jitterMs === null) return null;
       if (delayMs === 0 || delayMs > delayMsMax || jitterMs > delayMs) return null;
       return { ...link, kind, delayMs, jitterMs };
@@ -85,7 +93,7 @@ function withValues(link: Link, kind: FaultKind, values: readonly string[]): Fau
       return kilobitsPerSecond >= 8 ? { ...link, kind, kilobitsPerSecond } : null;
     }
     case "clock": {
-      const ms = /^[+-]/.test(first) ? timeMs(first.slice(1)) : null;
+      const ms = /^[+-]/.test(first) ? parseDurationMs(first.slice(1)) : null;
       if (ms === null || ms < 1_000) return null;
       return { ...link, kind, seconds: Math.round(ms / 1_000) * (first.startsWith("-") ? -1 : 1) };
     }
@@ -94,14 +102,14 @@ function withValues(link: Link, kind: FaultKind, values: readonly string[]): Fau
   }
 }
 
-/** Milliseconds of `50ms`, `2s`, `5m` or `1h`. */
-function timeMs(text: string): number | null {
+/** Parses a duration such as `50ms`, `2s`, `5m` or `1h` into milliseconds. */
+function parseDurationMs(text: string): number | null {
   const match = /^(\d{1,9})(ms|s|m|h)$/.exec(text);
   if (match === null) return null;
   return Number(match[1]) * ({ ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }[match[2] ?? ""] ?? 0);
 }
 
-/** The words of a command that makes this fault. */
+/** Formats a fault as the command arguments that would inject it. */
 export function faultText(fault: Fault): string {
   switch (fault.kind) {
     case "loss":
@@ -117,35 +125,39 @@ export function faultText(fault: Fault): string {
   }
 }
 
-/** The list with `fault` in it: a second one of a kind on the same link replaces the first. */
+/** Returns the list with `fault` added. It replaces any fault of the same kind on the same link. */
 export function addFault(faults: readonly Fault[], fault: Fault): readonly Fault[] {
-  const isSame = (one: Fault): boolean =>
-    one.kind === fault.kind && one.machine === fault.machine && one.other === fault.other;
-  return [...faults.filter((one) => !isSame(one)), fault];
+  const isSame = (existing: Fault): boolean =>
+    existing.kind === fault.kind &&
+    existing.machine === fault.machine &&
+    existing.other === fault.other;
+  return [...faults.filter((existing) => !isSame(existing)), fault];
 }
 
-/** Name of the switch's port that leads to this box. */
-export const boxPort = "box";
+/** The name of the switch port that connects to this host. */
+export const hostPort = "box";
 const table = "bridge shoal_faults";
 
 /**
- * The nftables script for the switch that makes exactly these faults, in one transaction. `port` names a machine's port.
- * Faults that rules cannot make (delay, and those of a machine itself) are left out.
+ * Returns an nftables script that atomically replaces the switch's rules with those for `faults`.
+ * `port` returns a machine's port name. Delays and machine-level faults do not use rules and are
+ * skipped.
  */
 export function switchRules(
   faults: readonly Fault[],
   port: (machine: string) => string | null,
 ): string {
   const rules = faults.flatMap((fault) => {
-    const verdict = verdictOf(fault);
-    const here = port(fault.machine);
-    const there = fault.other === null ? null : port(fault.other);
-    if (verdict === null || here === null || (fault.other !== null && there === null)) return [];
-    const others = there === null ? `!= "${boxPort}"` : `"${there}"`;
-    const out = `iifname "${here}" oifname ${others} ${verdict}`;
-    const back = `iifname ${others} oifname "${here}" ${verdict}`;
-    if (fault.kind !== "one-way") return [out, back];
-    return [there === null ? back : out];
+    const verdict = getVerdict(fault);
+    const machinePort = port(fault.machine);
+    const otherPort = fault.other === null ? null : port(fault.other);
+    if (verdict === null || machinePort === null || (fault.other !== null && otherPort === null))
+      return [];
+    const others = otherPort === null ? `!= "${hostPort}"` : `"${otherPort}"`;
+    const outbound = `iifname "${machinePort}" oifname ${others} ${verdict}`;
+    const inbound = `iifname ${others} oifname "${machinePort}" ${verdict}`;
+    if (fault.kind !== "one-way") return [outbound, inbound];
+    return [otherPort === null ? inbound : outbound];
   });
   return [
     `table ${table}`,
@@ -164,7 +176,7 @@ export function switchRules(
   ].join("\n");
 }
 
-function verdictOf(fault: Fault): string | null {
+function getVerdict(fault: Fault): string | null {
   switch (fault.kind) {
     case "partition":
     case "one-way":
@@ -173,7 +185,8 @@ function verdictOf(fault: Fault): string | null {
       return `numgen random mod 100 < ${fault.percent} drop`;
     case "bandwidth": {
       const bytes = fault.kilobitsPerSecond * 125;
-      // A packet between namespaces has up to 64 KiB: less would let none through.
+      // A packet between namespaces can be up to 64 KiB, and a smaller burst would drop all such
+      // packets.
       const burst = Math.max(128 * 1024, Math.ceil(bytes / 10));
       return `limit rate over ${bytes} bytes/second burst ${burst} bytes drop`;
     }

@@ -1,4 +1,7 @@
-/** Faults on machines: made, listed and healed. The list is `STORAGE/faults.json`; the switch's rules are made from it as a whole. */
+/**
+ * Injects, lists and heals machine faults. They are stored in `STORAGE/faults.json`, from which all
+ * of the switch's rules are regenerated on each change.
+ */
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
@@ -9,7 +12,7 @@ import { isMissing, type MachineStore, saveAtomically } from "../store.ts";
 import { type DelayedPort, delayedPortName, startDelay, stopDelay } from "./delay.ts";
 import { addFault, type Fault, type FaultKind, switchRules } from "./fault.ts";
 
-/** Kinds that the switch makes by rules, which stay while a machine is off. */
+/** The kinds that are implemented by switch rules, which persist while a machine is off. */
 const ruleKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
 
 export class Faults {
@@ -31,25 +34,32 @@ export class Faults {
     }
     const value = JSON.parse(text) as { version?: unknown; faults?: unknown };
     if (value.version !== 1 || !Array.isArray(value.faults)) {
-      throw failure("internal", `reading ${this.#file()}: it is no list of version 1; remove it`);
+      throw failure(
+        "internal",
+        `reading ${this.#file()}: it is not a version 1 fault list; remove it`,
+      );
     }
     return value.faults as readonly Fault[];
   }
 
-  /** Makes a fault on running machines. Throws `failed-precondition` by the driver's name when it cannot. */
+  /**
+   * Injects a fault into running machines. Throws `failed-precondition` if the driver does not
+   * support it.
+   */
   async inject(fault: Fault): Promise<void> {
-    const record = await this.#running(fault.machine);
-    const others = fault.other === null ? [] : [await this.#running(fault.other)];
+    const record = await this.#requireRunning(fault.machine);
+    const others = fault.other === null ? [] : [await this.#requireRunning(fault.other)];
     if (fault.kind !== "delay" && !ruleKinds.includes(fault.kind)) {
-      const maker = this.#driver(record.driver).faults[fault.kind];
-      if (maker === undefined) throw cannot(record, fault.kind);
-      // Saved first: what was made in part is healed too.
+      const injector = this.#driver(record.driver).faults[fault.kind];
+      if (injector === undefined) throw unsupportedFault(record, fault.kind);
+      // Save the fault first, so that a partially injected fault can be healed.
       await this.#change((faults) => addFault(faults, fault));
-      await maker.make(record, fault);
+      await injector.make(record, fault);
       return;
     }
-    for (const one of [record, ...others]) {
-      if (this.#driver(one.driver).port(one) === null) throw cannot(one, fault.kind);
+    for (const entry of [record, ...others]) {
+      if (this.#driver(entry.driver).port(entry) === null)
+        throw unsupportedFault(entry, fault.kind);
     }
     if (fault.kind === "delay") {
       await startDelay(this.#link(record), fault.delayMs, fault.jitterMs);
@@ -57,44 +67,55 @@ export class Faults {
     await this.#change((faults) => addFault(faults, fault));
   }
 
-  /** Ends all faults of these machines, or with null all there are. Answers those that it ended. */
+  /**
+   * Heals all faults of the given machines, or of all machines if `names` is null. Returns the
+   * healed faults.
+   */
   async heal(names: readonly string[] | null): Promise<readonly Fault[]> {
-    return await this.#end(
+    return await this.#healMatching(
       ({ machine, other }) =>
         names === null || names.includes(machine) || (other !== null && names.includes(other)),
     );
   }
 
-  /** Ends what cannot outlive the machine's processes. Needed before they are ended: a frozen one would not go. */
+  /**
+   * Heals the faults that depend on the machine's processes. This must happen before they are
+   * stopped, because a frozen process would not exit.
+   */
   async beforePowerOff(name: string): Promise<void> {
-    await this.#end(({ machine, kind }) => machine === name && !ruleKinds.includes(kind));
+    await this.#healMatching(({ machine, kind }) => machine === name && !ruleKinds.includes(kind));
   }
 
-  async #end(isMeant: (fault: Fault) => boolean): Promise<readonly Fault[]> {
-    const ended = (await this.list()).filter(isMeant);
-    for (const fault of ended) {
+  async #healMatching(matches: (fault: Fault) => boolean): Promise<readonly Fault[]> {
+    const healed = (await this.list()).filter(matches);
+    for (const fault of healed) {
       const record = await this.#store.find(fault.machine);
       if (record === null) continue;
       if (fault.kind === "delay") await stopDelay(this.#link(record));
       await this.#driver(record.driver).faults[fault.kind]?.heal(record);
     }
-    if (ended.length > 0) await this.#change((faults) => faults.filter((one) => !isMeant(one)));
-    return ended;
+    if (healed.length > 0)
+      await this.#change((faults) => faults.filter((entry) => !matches(entry)));
+    return healed;
   }
 
   async #change(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
     await this.#store.networkLocked(async () => {
       const faults = change(await this.list());
-      const records = new Map((await this.#store.list(() => {})).map((one) => [one.name, one]));
-      const delayed = new Set(faults.filter(({ kind }) => kind === "delay").map((f) => f.machine));
+      const records = new Map(
+        (await this.#store.list(() => {})).map((entry) => [entry.name, entry]),
+      );
+      const delayed = new Set(
+        faults.filter(({ kind }) => kind === "delay").map((fault) => fault.machine),
+      );
       const rules = switchRules(faults, (name) => {
         const record = records.get(name);
         const port = record === undefined ? null : this.#driver(record.driver).port(record);
         return port !== null && delayed.has(name) ? delayedPortName(port) : port;
       });
-      const where = switchName(this.#store.hash);
-      if (isPinned(where)) {
-        const loaded = await inside(where, ["nft", "-f", "-"], rules);
+      const namespace = switchName(this.#store.hash);
+      if (isPinned(namespace)) {
+        const loaded = await inside(namespace, ["nft", "-f", "-"], rules);
         if (loaded.code !== 0) {
           throw failure(
             "internal",
@@ -107,7 +128,7 @@ export class Faults {
     });
   }
 
-  async #running(name: string): Promise<MachineRecord> {
+  async #requireRunning(name: string): Promise<MachineRecord> {
     const record = await this.#store.get(name);
     const state = await this.#driver(record.driver).state(record);
     if (state === "Stopped") {
@@ -131,9 +152,9 @@ export class Faults {
   }
 }
 
-function cannot(record: MachineRecord, kind: string): Error {
+function unsupportedFault(record: MachineRecord, kind: string): Error {
   return failure(
     "failed-precondition",
-    `machine ${record.name}: the ${record.driver} driver cannot make the fault ${kind}`,
+    `machine ${record.name}: the ${record.driver} driver does not support the fault ${kind}`,
   );
 }

@@ -1,6 +1,6 @@
-/** Scripts that fill the disk of the current folder, and free it. */
+/** Shell scripts that fill the filesystem of the current directory and free it again. */
 
-/** Reserves all blocks, the last ones in small pieces, without writing to them. */
+/** Allocates all free blocks without writing to them, in progressively smaller files. */
 export const fillDiskScript = `n=0
 for size in 1024M 64M 4M 1M 64K 4K; do
   while fallocate -l "$size" ".full.$n" 2> /dev/null; do n=$((n + 1)); done

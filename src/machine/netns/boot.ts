@@ -1,26 +1,37 @@
 /**
- * How a netns machine comes to life: cgroups joined first, then namespaces, then its own mounts, then pid 1.
+ * Boots a netns machine: it joins its cgroups, enters its namespaces, sets up its mounts, and then
+ * runs PID 1.
  *
- * The order matters. A process must be in the machine's cgroup before it enters the namespaces, /sys must not be mounted
- * again (the cgroup mounts below it would vanish), and pid 1 reads its own number in the box's /proc before it mounts its own.
+ * The order matters. A process must be in the machine's cgroup before it enters the namespaces.
+ * /sys must not be remounted, because that would hide the cgroup mounts below it. PID 1 reads its
+ * host PID from the host's /proc before it mounts its own.
  */
 import { readFileSync } from "node:fs";
 
 const sighup = 1;
 const sigterm = 15;
-/** Of /proc (USER_HZ); the same on every Linux that Node runs on. */
+/**
+ * The clock tick rate of /proc (USER_HZ), which is the same on every Linux platform that Node
+ * supports.
+ */
 const ticksPerSecond = 100;
 
-/** Writes its pid into every file before `--`, then becomes the program after it. Arguments: FILE… -- PROGRAM ARG…. */
+/**
+ * Writes the shell's PID to every file before `--`, then executes the remaining arguments. Usage:
+ * FILE… -- PROGRAM ARG….
+ */
 export const joinCgroupsScript = `while [ "$1" != "--" ]; do echo $$ > "$1" || exit 125; shift; done; shift; exec "$@"`;
 
 /**
- * Pid 1 of a machine, before it becomes the init program. Arguments: name, identity file, run directory, data directory, disk or "", PROGRAM ARG….
- * It says who it is when all is made; what fails before is found by its cgroup.
+ * Runs as PID 1 of a machine, and then executes the init program. Its arguments are the name,
+ * identity file, run directory, data directory, disk (or ""), and PROGRAM ARG…. It writes the
+ * identity file last. If it fails earlier, its processes can still be found through its cgroup.
  *
- * Namespaces that others have pinned under /run/netns came along as copies of mounts: they are let go, or they could not be freed
- * while this machine lives. /run and /dev/shm are its own; /run/shoal is a directory of the machine's state, which is on a real
- * file system, so that overlay uppers may live there. A disk of its own is mounted here alone, so that it goes with the machine.
+ * The new mount namespace inherits copies of the mounts under /run/netns. The script unmounts them,
+ * because they would keep those network namespaces alive. /run and /dev/shm are private to the
+ * machine. /run/shoal is bound to the machine's state directory, which is on a real filesystem and
+ * can hold overlay upper directories. The machine's disk, if any, is mounted only in this
+ * namespace, so it is unmounted when the machine stops.
  */
 export const bootScript = `set -e
 name=$1 identity=$2 run=$3 data=$4 disk=$5; shift 5
@@ -39,15 +50,15 @@ mv "$identity.new" "$identity"
 exec "$@"
 `;
 
-/** The identity of pid 1: enough to never mistake another process for it. */
+/** The identity of PID 1, which distinguishes it from any process that reuses its PID. */
 export interface InitIdentity {
   readonly bootId: string;
   readonly pid: number;
-  /** Clock ticks since the box started (field 22 of proc_pid_stat(5)). */
+  /** The start time in clock ticks since the host booted (field 22 of proc_pid_stat(5)). */
   readonly startTicks: string;
 }
 
-/** Reads what bootScript wrote. Null when it is not whole. */
+/** Parses the identity file that bootScript writes. Returns null if it is incomplete. */
 export function parseIdentity(text: string): InitIdentity | null {
   const [bootId = "", stat = "", end] = text.split("\n");
   const parsed = parseStat(stat);
@@ -55,7 +66,10 @@ export function parseIdentity(text: string): InitIdentity | null {
   return { bootId, pid: parsed.pid, startTicks: parsed.startTicks };
 }
 
-/** Whether that very process lives: same boot, same start, and not a zombie. */
+/**
+ * Returns whether the process is still running: the boot ID and start time match, and it is not a
+ * zombie.
+ */
 export function isAlive(identity: InitIdentity): boolean {
   try {
     const bootId = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
@@ -74,20 +88,26 @@ export function isAlive(identity: InitIdentity): boolean {
   }
 }
 
-/** Whether SIGTERM would reach the process: caught, or blocked to be read from a descriptor (proc_pid_status(5)). */
-export function takesSigterm(identity: InitIdentity): boolean {
+/**
+ * Returns whether the process handles SIGTERM, either with a handler or by blocking it for a
+ * signalfd (proc_pid_status(5)).
+ */
+export function handlesSigterm(identity: InitIdentity): boolean {
   if (!isAlive(identity)) return false;
   const status = readFileSync(`/proc/${identity.pid}/status`, "utf8");
-  const has = (name: string, signal: number): boolean => {
+  const hasSignal = (name: string, signal: number): boolean => {
     const mask = new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1] ?? "0";
     return (BigInt(`0x${mask}`) & (1n << BigInt(signal - 1))) !== 0n;
   };
-  // A program that blocks every signal does so for an instant, while it starts a thread or a child.
-  return has("SigCgt", sigterm) || (has("SigBlk", sigterm) && !has("SigBlk", sighup));
+  // A process that also blocks SIGHUP is blocking all signals briefly while it starts a thread or a
+  // child.
+  return (
+    hasSignal("SigCgt", sigterm) || (hasSignal("SigBlk", sigterm) && !hasSignal("SigBlk", sighup))
+  );
 }
 
-/** Processor time that a living process has used, in user mode and in the kernel. */
-export function processorSeconds({ pid }: Pick<InitIdentity, "pid">): number {
+/** Returns the user and system CPU time of a running process. */
+export function processCpuSeconds({ pid }: Pick<InitIdentity, "pid">): number {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   const [user, system] = stat
     .slice(stat.lastIndexOf(")") + 2)
@@ -99,7 +119,8 @@ export function processorSeconds({ pid }: Pick<InitIdentity, "pid">): number {
 function parseStat(
   line: string,
 ): { readonly pid: number; readonly state: string; readonly startTicks: string } | null {
-  // The name is in parentheses and may hold anything, so fields count from the last one.
+  // The command name is in parentheses and may contain any character, so split the fields after the
+  // last parenthesis.
   const match = /^(\d+) \(.*\) (.+)$/s.exec(line.trim());
   const fields = match?.[2]?.split(" ") ?? [];
   const state = fields[0];

@@ -1,4 +1,7 @@
-/** A machine's cgroups: the same path in every mounted hierarchy, v1, hybrid or v2. */
+/**
+ * Manages a machine's cgroups, which have the same path in every mounted hierarchy. Supports v1,
+ * hybrid and v2.
+ */
 import {
   existsSync,
   mkdirSync,
@@ -17,7 +20,7 @@ export interface Hierarchy {
   readonly version: 1 | 2;
 }
 
-/** The hierarchies that this box has mounted, by mountinfo(5). */
+/** Returns the cgroup hierarchies that are mounted on this host, according to mountinfo(5). */
 export function hierarchies(
   mountinfo: string = readFileSync("/proc/self/mountinfo", "utf8"),
 ): Hierarchy[] {
@@ -33,64 +36,71 @@ export function hierarchies(
   return [...found.values()];
 }
 
-/** Makes `path` in every hierarchy. A v2 one hands its controllers down; a v1 cpuset gets its parent's processors. */
-export function makeCgroup(path: string): void {
+/**
+ * Creates `path` in every hierarchy. With v2, it enables the controllers in each ancestor. With v1,
+ * each cpuset inherits its parent's CPUs and memory nodes.
+ */
+export function createCgroup(path: string): void {
   for (const { mountPoint, version } of hierarchies()) {
     let directory = mountPoint;
     for (const part of path.split("/").filter((name) => name !== "")) {
-      if (version === 2) handDownControllers(directory);
+      if (version === 2) enableControllers(directory);
       directory = join(directory, part);
       try {
         mkdirSync(directory);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "EEXIST") {
-          throw failure("internal", `making cgroup ${directory}: ${errorMessage(error)}`, error);
+          throw failure("internal", `creating cgroup ${directory}: ${errorMessage(error)}`, error);
         }
       }
-      if (version === 1) inheritProcessors(directory);
+      if (version === 1) inheritCpuset(directory);
     }
   }
 }
 
 /**
- * Gives the group of all machines, and that of each storage path, the weight of the machines in it: each machine then has the share of
- * the processors that a program of the box has, not a part of one. Fine when there are none.
+ * Sets the CPU weight of the top-level machine cgroup, and of each storage path's cgroup, in
+ * proportion to the number of machines in it. Each machine then gets the same CPU share as a
+ * process on the host. Does nothing if the cgroups do not exist.
  */
-export function weighMachines(path: string): void {
+export function updateCpuWeights(path: string): void {
   for (const { mountPoint, version } of hierarchies()) {
     const top = join(mountPoint, path);
     const file = version === 1 ? "cpu.shares" : "cpu.weight";
-    const [usual, most] = version === 1 ? [1024, 262_144] : [100, 10_000];
+    const [defaultWeight, maxWeight] = version === 1 ? [1024, 262_144] : [100, 10_000];
     if (!existsSync(join(top, file))) continue;
-    const weigh = (directory: string, machines: number): void => {
+    const setWeight = (directory: string, machines: number): void => {
       try {
-        writeFileSync(join(directory, file), String(Math.min(most, usual * Math.max(1, machines))));
+        writeFileSync(
+          join(directory, file),
+          String(Math.min(maxWeight, defaultWeight * Math.max(1, machines))),
+        );
       } catch (error) {
-        // Another command has just removed the last machine in it.
+        // Another command has just removed the last machine in this cgroup.
         if (!["ENOENT", "ENODEV"].includes((error as NodeJS.ErrnoException).code ?? ""))
           throw error;
       }
     };
-    let all = 0;
-    for (const storage of groupsIn(top)) {
-      const machines = groupsIn(storage).length;
-      weigh(storage, machines);
-      all += machines;
+    let totalMachines = 0;
+    for (const storage of childCgroups(top)) {
+      const machines = childCgroups(storage).length;
+      setWeight(storage, machines);
+      totalMachines += machines;
     }
-    weigh(top, all);
+    setWeight(top, totalMachines);
   }
 }
 
-/** The files that a process writes its pid to in order to be in `path`. */
+/** Returns the files to which a process writes its PID to join `path`. */
 export function membershipFiles(path: string): string[] {
   return hierarchies().map(({ mountPoint }) => join(mountPoint, path, "cgroup.procs"));
 }
 
-/** Processes in `path` and below, in any hierarchy, as this box numbers them. */
+/** Returns the host PIDs of the processes in `path` and its descendants, across all hierarchies. */
 export function processesIn(path: string): Set<number> {
   const pids = new Set<number>();
   for (const { mountPoint } of hierarchies()) {
-    for (const directory of tree(join(mountPoint, path))) {
+    for (const directory of listTree(join(mountPoint, path))) {
       for (const line of readOr(join(directory, "cgroup.procs"), "").split("\n")) {
         if (/^[1-9]\d*$/.test(line)) pids.add(Number(line));
       }
@@ -99,20 +109,23 @@ export function processesIn(path: string): Set<number> {
   return pids;
 }
 
-/** Processor time of all that ran in `path`; 0 where no hierarchy counts it. */
-export function processorSeconds(path: string): number {
+/** Returns the total CPU time used in `path`, or 0 if no hierarchy tracks it. */
+export function cgroupCpuSeconds(path: string): number {
   for (const { mountPoint, version } of hierarchies()) {
-    const group = join(mountPoint, path);
+    const cgroup = join(mountPoint, path);
     const text =
       version === 1
-        ? readOr(join(group, "cpuacct.usage"), "")
-        : (/^usage_usec (\d+)$/m.exec(readOr(join(group, "cpu.stat"), ""))?.[1] ?? "");
+        ? readOr(join(cgroup, "cpuacct.usage"), "")
+        : (/^usage_usec (\d+)$/m.exec(readOr(join(cgroup, "cpu.stat"), ""))?.[1] ?? "");
     if (text !== "") return Number(text) / (version === 1 ? 1e9 : 1e6);
   }
   return 0;
 }
 
-/** Ends all processes in `path` and below, and waits until they have gone. Throws `internal` when they do not go. */
+/**
+ * Kills all processes in `path` and its descendants, and waits until they are gone. Throws
+ * `internal` on a timeout.
+ */
 export async function killAll(path: string): Promise<void> {
   const deadline = Date.now() + killWaitMs;
   for (;;) {
@@ -121,14 +134,14 @@ export async function killAll(path: string): Promise<void> {
     if (Date.now() > deadline) {
       throw failure(
         "internal",
-        `ending the processes of cgroup ${path}: ${pids.join(", ")} still run ${killWaitMs / 1000} s after SIGKILL; they may hang in a device, try again later`,
+        `killing the processes of cgroup ${path}: ${pids.join(", ")} are still running ${killWaitMs / 1000} s after SIGKILL; they may be blocked on a device, try again later`,
       );
     }
     for (const pid of pids) {
       try {
         process.kill(pid, "SIGKILL");
       } catch (error) {
-        // ESRCH: it ended by itself in between, which is what was wanted.
+        // ESRCH means that the process has already exited.
         if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
       }
     }
@@ -136,11 +149,11 @@ export async function killAll(path: string): Promise<void> {
   }
 }
 
-/** Stops all processes in `path` and below where they are, or lets them go on. */
+/** Freezes or thaws all processes in `path` and its descendants. */
 export function freezeCgroup(path: string, frozen: boolean): void {
   const found = freezerFiles(path);
   if (found.length === 0) {
-    throw failure("failed-precondition", "this box has no cgroup freezer mounted");
+    throw failure("failed-precondition", "this host has no cgroup freezer mounted");
   }
   for (const { file, on, off } of found) writeFileSync(file, frozen ? on : off);
 }
@@ -159,14 +172,17 @@ function freezerFiles(path: string): { file: string; on: string; off: string }[]
     .filter(({ file }) => existsSync(file));
 }
 
-/** Removes `path` and all below it from every hierarchy, then the empty parents. Fine when it is not there. */
+/**
+ * Removes `path` and its descendants from every hierarchy, and then any empty parents. Does nothing
+ * if it does not exist.
+ */
 export async function removeCgroup(path: string): Promise<void> {
   const deadline = Date.now() + killWaitMs;
   for (const { mountPoint } of hierarchies()) {
     const top = join(mountPoint, path);
-    for (const directory of tree(top).reverse()) {
-      // A cgroup is busy for a moment after its last process ended.
-      while (!removeOne(directory)) {
+    for (const directory of listTree(top).reverse()) {
+      // A cgroup stays busy for a moment after its last process exits.
+      while (!tryRemoveCgroup(directory)) {
         if (Date.now() > deadline) {
           throw failure("internal", `removing cgroup ${directory}: it is still in use`);
         }
@@ -175,33 +191,39 @@ export async function removeCgroup(path: string): Promise<void> {
     }
     let parent = dirname(path);
     while (parent !== "/" && parent !== ".") {
-      if (!removeOne(join(mountPoint, parent), ["EBUSY", "ENOTEMPTY"])) break;
+      if (!tryRemoveCgroup(join(mountPoint, parent), ["EBUSY", "ENOTEMPTY"])) break;
       parent = dirname(parent);
     }
   }
 }
 
-/** Whether the directory is gone now; false when busy. With `keep`, those errors mean "others use it". */
-function removeOne(directory: string, keep: readonly string[] = []): boolean {
+/**
+ * Removes one cgroup and returns whether it is gone. EBUSY and the errors in `inUseCodes` mean that
+ * it is still in use.
+ */
+function tryRemoveCgroup(directory: string, inUseCodes: readonly string[] = []): boolean {
   try {
     rmdirSync(directory);
     return true;
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? "";
     if (code === "ENOENT") return true;
-    if (code === "EBUSY" || keep.includes(code)) return false;
+    if (code === "EBUSY" || inUseCodes.includes(code)) return false;
     throw failure("internal", `removing cgroup ${directory}: ${errorMessage(error)}`, error);
   }
 }
 
-/** The directory and all below it, parents first; none when it is not there. */
-function tree(directory: string): string[] {
+/**
+ * Returns the directory and all of its descendants, parents first. Returns an empty list if it does
+ * not exist.
+ */
+function listTree(directory: string): string[] {
   if (!existsSync(directory)) return [];
-  return [directory, ...groupsIn(directory).flatMap(tree)];
+  return [directory, ...childCgroups(directory).flatMap(listTree)];
 }
 
-/** The groups in a group; none when it is not there. */
-function groupsIn(directory: string): string[] {
+/** Returns the child cgroups of a cgroup, or an empty list if it does not exist. */
+function childCgroups(directory: string): string[] {
   try {
     const entries = readdirSync(directory, { withFileTypes: true });
     return entries
@@ -213,34 +235,35 @@ function groupsIn(directory: string): string[] {
   }
 }
 
-function handDownControllers(directory: string): void {
-  const wanted = readOr(join(directory, "cgroup.controllers"), "").split(/\s+/);
-  for (const controller of wanted.filter((name) => name !== "")) {
+function enableControllers(directory: string): void {
+  const available = readOr(join(directory, "cgroup.controllers"), "").split(/\s+/);
+  for (const controller of available.filter((name) => name !== "")) {
     try {
       writeFileSync(join(directory, "cgroup.subtree_control"), `+${controller}`);
     } catch (error) {
-      // A controller that v1 owns, or a group with processes in it: the machine does without that limit.
+      // The controller is bound to v1, or the cgroup contains processes. The machine runs without
+      // that controller.
       const code = (error as NodeJS.ErrnoException).code ?? "";
       if (!["ENOENT", "EBUSY", "EINVAL", "EOPNOTSUPP"].includes(code)) throw error;
     }
   }
 }
 
-function inheritProcessors(directory: string): void {
+function inheritCpuset(directory: string): void {
   for (const file of ["cpuset.cpus", "cpuset.mems"]) {
-    const own = readOr(join(directory, file), null);
-    if (own === null || own.trim() !== "") continue;
+    const current = readOr(join(directory, file), null);
+    if (current === null || current.trim() !== "") continue;
     writeFileSync(join(directory, file), readOr(join(dirname(directory), file), ""));
   }
 }
 
-/** The text of a file; `absent` when it, or the cgroup it stands for, is not there. */
-function readOr<T>(file: string, absent: T): string | T {
+/** Reads a file. Returns `fallback` if the file or its cgroup does not exist. */
+function readOr<T>(file: string, fallback: T): string | T {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? "";
-    if (["ENOENT", "ENODEV", "EOPNOTSUPP"].includes(code)) return absent;
+    if (["ENOENT", "ENODEV", "EOPNOTSUPP"].includes(code)) return fallback;
     throw error;
   }
 }

@@ -11,11 +11,11 @@ import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
   apiReadyMs,
   bootMs,
+  concurrentStartsMax,
   initGraceMs,
   killWaitMs,
   netnsWork,
   pollMs,
-  startsAtOnceMax,
   stopGraceMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
@@ -25,22 +25,22 @@ import { shellQuote } from "../shell-quote.ts";
 import { isMissing, type MachineStore } from "../store.ts";
 import {
   bootScript,
+  handlesSigterm,
   type InitIdentity,
   isAlive,
   joinCgroupsScript,
   parseIdentity,
-  takesSigterm,
 } from "./boot.ts";
 import {
+  cgroupCpuSeconds,
+  createCgroup,
   freezeCgroup,
   isFrozen,
   killAll,
-  makeCgroup,
   membershipFiles,
   processesIn,
-  processorSeconds,
   removeCgroup,
-  weighMachines,
+  updateCpuWeights,
 } from "./cgroups.ts";
 import {
   boxInterface,
@@ -81,7 +81,7 @@ export class NetnsDriver implements Driver {
     readyMs: apiReadyMs,
     startWork: netnsWork,
     slow: false,
-    startsAtOnce: startsAtOnceMax,
+    startsAtOnce: concurrentStartsMax,
   };
   readonly faults: Driver["faults"] = {
     freeze: {
@@ -191,9 +191,9 @@ export class NetnsDriver implements Driver {
         mac: machineMac(this.#store.hash, machine.index),
       }),
     );
-    makeCgroup(`${this.#cgroup(machine)}/init`);
-    makeCgroup(`${this.#cgroup(machine)}/containers`);
-    weighMachines(machinesCgroup);
+    createCgroup(`${this.#cgroup(machine)}/init`);
+    createCgroup(`${this.#cgroup(machine)}/containers`);
+    updateCpuWeights(machinesCgroup);
     await this.#boot(machine);
   }
 
@@ -202,7 +202,7 @@ export class NetnsDriver implements Driver {
     if (init !== null) {
       // A pid 1 that has just begun ignores SIGTERM until it asks for it. It passes the signal on to the daemon, and ends
       // everything else when the daemon has ended.
-      const isReady = await until(initGraceMs, async () => takesSigterm(init));
+      const isReady = await until(initGraceMs, async () => handlesSigterm(init));
       if (isReady) {
         signal(init, "SIGTERM");
         await until(stopGraceMs, async () => !isAlive(init));
@@ -265,8 +265,8 @@ export class NetnsDriver implements Driver {
     return null;
   }
 
-  async workSeconds(machine: MachineRecord): Promise<number> {
-    return processorSeconds(this.#cgroup(machine));
+  async cpuSeconds(machine: MachineRecord): Promise<number> {
+    return cgroupCpuSeconds(this.#cgroup(machine));
   }
 
   async startDaemon(machine: MachineRecord): Promise<void> {
@@ -440,7 +440,7 @@ export class NetnsDriver implements Driver {
   async #clear(machine: MachineRecord): Promise<void> {
     await killAll(this.#cgroup(machine));
     await removeCgroup(this.#cgroup(machine));
-    weighMachines(machinesCgroup);
+    updateCpuWeights(machinesCgroup);
     await this.#store.networkLocked(() =>
       unplug(switchName(this.#store.hash), this.#netns(machine), machine.index),
     );

@@ -6,7 +6,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
-import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
+import type { Driver, DriverDependencies, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
   guestIdleMs,
@@ -18,7 +18,7 @@ import {
   stockStopMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
-import { type InitIdentity, isAlive, parseIdentity, processorSeconds } from "../netns/boot.ts";
+import { type InitIdentity, isAlive, parseIdentity, processCpuSeconds } from "../netns/boot.ts";
 import {
   boxInterface,
   cutPort,
@@ -97,9 +97,9 @@ export class QemuDriver implements Driver {
     },
   };
   readonly #store: MachineStore;
-  readonly #parts: DriverParts;
+  readonly #parts: DriverDependencies;
 
-  constructor(store: MachineStore, parts: DriverParts) {
+  constructor(store: MachineStore, parts: DriverDependencies) {
     this.#store = store;
     this.#parts = parts;
   }
@@ -270,9 +270,9 @@ export class QemuDriver implements Driver {
     return this.#running(machine)?.pid ?? null;
   }
 
-  async workSeconds(machine: MachineRecord): Promise<number> {
+  async cpuSeconds(machine: MachineRecord): Promise<number> {
     const guest = this.#running(machine);
-    return guest === null ? 0 : processorSeconds(guest);
+    return guest === null ? 0 : processCpuSeconds(guest);
   }
 
   async startDaemon(machine: MachineRecord): Promise<void> {

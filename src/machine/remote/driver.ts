@@ -5,8 +5,8 @@ import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import type { Driver, DriverFeatures, DriverParts, SpawnOptions } from "../driver.ts";
-import { hostConnectMs, hostReadyMs, startsAtOnceMax } from "../limits.ts";
+import type { Driver, DriverDependencies, DriverFeatures, SpawnOptions } from "../driver.ts";
+import { concurrentStartsMax, hostConnectMs, hostReadyMs } from "../limits.ts";
 import { run } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import type { MachineStore } from "../store.ts";
@@ -24,13 +24,13 @@ export class SshDriver implements Driver {
     readyMs: hostReadyMs,
     startWork: null,
     slow: true,
-    startsAtOnce: startsAtOnceMax,
+    startsAtOnce: concurrentStartsMax,
   };
   readonly faults: Driver["faults"] = {};
   readonly #store: MachineStore;
-  readonly #parts: DriverParts;
+  readonly #parts: DriverDependencies;
 
-  constructor(store: MachineStore, parts: DriverParts) {
+  constructor(store: MachineStore, parts: DriverDependencies) {
     this.#store = store;
     this.#parts = parts;
   }
@@ -91,7 +91,7 @@ export class SshDriver implements Driver {
   async daemonPid(): Promise<number | null> {
     return 0;
   }
-  async workSeconds(): Promise<number> {
+  async cpuSeconds(): Promise<number> {
     return 0;
   }
   async startDaemon(machine: MachineRecord): Promise<void> {

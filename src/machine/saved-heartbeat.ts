@@ -1,17 +1,22 @@
-/** The heartbeat period that a cluster had before its upgrade, on disk: an upgrade that is killed cannot put it back itself. */
+/**
+ * Saves a cluster's original heartbeat period on disk, so that a later command can restore it if
+ * the upgrade is killed.
+ */
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../lib/errors.ts";
 import { isMissing, type MachineStore, saveAtomically } from "./store.ts";
 
-export class HeartbeatNote {
+export class SavedHeartbeat {
   readonly #file: string;
 
   constructor(store: MachineStore, cluster: string) {
     this.#file = join(store.path, `upgrade-of-${cluster}.json`);
   }
 
-  /** Null when there is none. Throws `internal` when the file is damaged. */
+  /**
+   * Returns the saved period, or null if there is none. Throws `internal` if the file is corrupt.
+   */
   async read(): Promise<number | null> {
     let text: string;
     try {
@@ -24,7 +29,7 @@ export class HeartbeatNote {
     if (periodNs !== undefined) return Number(periodNs);
     throw failure(
       "internal",
-      `reading ${this.#file}: it is not the note of an upgrade; remove it, and set the period with "docker swarm update --dispatcher-heartbeat"`,
+      `reading ${this.#file}: it does not contain a saved heartbeat period; remove it, and set the period with "docker swarm update --dispatcher-heartbeat"`,
     );
   }
 
@@ -32,7 +37,7 @@ export class HeartbeatNote {
     await saveAtomically(this.#file, `${JSON.stringify({ version: 1, heartbeatNs })}\n`);
   }
 
-  async forget(): Promise<void> {
+  async remove(): Promise<void> {
     await rm(this.#file, { force: true });
   }
 }
