@@ -34,7 +34,7 @@ test("a sign-in link works only once", async () => {
   expect((await post("/sign-in", link)).status).toBe(204);
   const second = await post("/sign-in", link);
   expect(second.status).toBe(401);
-  expect(await second.text()).toContain("was used before or has expired");
+  expect(await second.text()).toContain("has already been used or has expired");
   expect((await post("/sign-in", "")).status).toBe(401);
   expect((await post("/sign-in", "x".repeat(5000))).status).toBe(400);
 });

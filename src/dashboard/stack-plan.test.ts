@@ -113,18 +113,18 @@ secrets:
 describe("error messages", () => {
   const service = (more: string) => `services:\n  web:\n    image: nginx\n    ${more}\n`;
   test.each([
-    ["services: {}", "services: the file has none"],
+    ["services: {}", "services: the stack file defines no services"],
     ["services:\n  web: {}", "service web: no image specified"],
     [service("colour: red"), "services.web Additional property colour is not allowed"],
     [
       service("ports: ['a:b']"),
       "services.web.ports.0 Does not match format 'ports': invalid containerPort: b",
     ],
-    [service("volumes: ['./here:/there']"), "./here: a path on the nodes begins with /"],
+    [service("volumes: ['./here:/there']"), "./here: host paths must be absolute"],
     [service("stop_grace_period: soon"), "stop_grace_period Does not match format 'duration'"],
     [
       service("hostname: $HOST"),
-      "services.web.hostname: $HOST is not known here: write the value itself",
+      "services.web.hostname: $HOST has no value, because environment variables are not available here; use a literal value or a default",
     ],
     [service("deploy: 5"), "services.web.deploy must be a mapping"],
     [
@@ -133,7 +133,7 @@ describe("error messages", () => {
     ],
     [
       `${service("")}secrets:\n  a: { file: ./a/demo-start.sh }\n  b: { file: b/demo-start.sh }`,
-      "a browser cannot tell b/demo-start.sh from a/demo-start.sh",
+      "a browser cannot distinguish b/demo-start.sh from a/demo-start.sh",
     ],
     ["a: [", "yaml: line 1: "],
   ])("%j", (text, message) => {

@@ -6,7 +6,7 @@ import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { type DesiredStack, toDesiredStack } from "../specs/stack/desired-stack.ts";
 import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
-import { stackOf } from "../specs/stack/stack.ts";
+import { createStack } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
 import { isDict, type YamlNode } from "../specs/stack/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
@@ -101,7 +101,7 @@ export function parseStack(
   if (Object.keys(file.services).length === 0) {
     throw failure("invalid", "services: the stack file defines no services");
   }
-  const definition = stackOf(name, { file, path: requireAbsolutePath });
+  const definition = createStack(name, { file, path: requireAbsolutePath });
   const stack = toDesiredStack(name, definition, createUploadReader(files));
   checkLength(stack);
   const serviceWarnings = stack.services.flatMap((spec) => [

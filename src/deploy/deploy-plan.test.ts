@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { readYaml } from "../io/files/yaml.ts";
 import type { ServiceJson } from "../specs/engine-types.ts";
 import { toDesiredStack } from "../specs/stack/desired-stack.ts";
-import { stackOf } from "../specs/stack/stack.ts";
+import { createStack } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
 import {
   type ClusterState,
@@ -14,7 +14,7 @@ import {
 
 function parse(text: string) {
   const { file } = readStack([readYaml(text, () => {})], null, () => []);
-  return toDesiredStack("shop", stackOf("shop", { file, path: (path) => path }), () => "eA==");
+  return toDesiredStack("shop", createStack("shop", { file, path: (path) => path }), () => "eA==");
 }
 
 const stack = parse(`

@@ -1,4 +1,7 @@
-/** Values as Go's and docker's programs write them: durations, sizes, times, key=value. */
+/**
+ * Parses values in the formats that Go and Docker use: durations, sizes, timestamps and key=value
+ * pairs.
+ */
 
 import { failure } from "../lib/errors.ts";
 import { formatGoDuration } from "../lib/format-duration.ts";
@@ -6,7 +9,10 @@ import { goDurationNs } from "../lib/go-duration.ts";
 
 export { formatGoDuration, goDurationNs };
 
-/** Bytes of a size such as `64m` or `1.5GiB` (powers of 1024, as docker's units.RAMInBytes); null when it is none. */
+/**
+ * Parses a size such as `64m` or `1.5GiB` into bytes, in powers of 1024 like Docker's
+ * units.RAMInBytes. Returns null if it is malformed.
+ */
 export function ramBytes(text: string): number | null {
   const match = /^(\d+(?:\.\d+)?|\.\d+) ?([kmgtp]?)(?:i?b)?$/i.exec(text);
   if (match === null) return null;
@@ -14,7 +20,10 @@ export function ramBytes(text: string): number | null {
   return Math.trunc(Number(match[1]) * 1024 ** (match[2] === "" ? 0 : power));
 }
 
-/** Nano-CPUs of a decimal number of processors. Throws `invalid` when it has more than nine decimals, as docker does. */
+/**
+ * Converts a decimal CPU count to nano-CPUs. Like Docker, it throws `invalid` for more than nine
+ * decimal places.
+ */
 export function nanoCpus(text: string): number {
   const [whole = "", fraction = ""] = text.replace(/^[+]/, "").split(".");
   if (fraction.replace(/0+$/, "").length > 9) {
@@ -25,33 +34,42 @@ export function nanoCpus(text: string): number {
   return sign * nano;
 }
 
-/** `KEY=VALUE` and `KEY` (empty value) as a map; later ones win. */
+/**
+ * Converts `KEY=VALUE` entries to a map. A bare `KEY` has an empty value, and later entries
+ * override earlier ones.
+ */
 export function labelMap(entries: readonly string[]): Record<string, string> {
   const map: Record<string, string> = {};
   for (const entry of entries) {
-    const at = entry.indexOf("=");
-    if (at < 0) map[entry] = "";
-    else map[entry.slice(0, at)] = entry.slice(at + 1);
+    const index = entry.indexOf("=");
+    if (index < 0) map[entry] = "";
+    else map[entry.slice(0, index)] = entry.slice(index + 1);
   }
   return map;
 }
 
-/** The `filters` parameter for `--filter KEY=VALUE…`; null for none. Throws `invalid` for one without `=`. */
+/**
+ * Converts `--filter KEY=VALUE` entries to the `filters` parameter, or null if there are none.
+ * Throws `invalid` for an entry without `=`.
+ */
 export function filterMap(entries: readonly string[]): Record<string, Record<string, true>> | null {
   if (entries.length === 0) return null;
   const map: Record<string, Record<string, true>> = {};
   for (const entry of entries) {
-    const at = entry.indexOf("=");
-    if (at < 0) throw failure("invalid", "bad format of filter (expected name=value)");
-    const key = entry.slice(0, at).trim().toLowerCase();
+    const index = entry.indexOf("=");
+    if (index < 0) throw failure("invalid", "bad format of filter (expected name=value)");
+    const key = entry.slice(0, index).trim().toLowerCase();
     const values = map[key] ?? {};
-    values[entry.slice(at + 1).trim()] = true;
+    values[entry.slice(index + 1).trim()] = true;
     map[key] = values;
   }
   return map;
 }
 
-/** `--since`, `--until`: a Go duration before now, a date, or seconds; answered as `SECONDS.NANOS`. Throws `invalid`. */
+/**
+ * Converts a `--since` or `--until` value (a Go duration before now, a date, or Unix seconds) to
+ * `SECONDS.NANOS`. Throws `invalid`.
+ */
 export function timestamp(text: string, nowMs: number): string {
   const ago = goDurationNs(text);
   if (ago !== null && text !== "0") return formatSeconds(nowMs - ago / 1e6);
@@ -64,9 +82,9 @@ export function timestamp(text: string, nowMs: number): string {
   }
   const [date = "", clock = ""] = text.replace(/(Z|[+-]\d\d:\d\d)$/, "").split("T");
   const zone = match[5] ?? "";
-  const full = clock.split(":").concat("00", "00").slice(0, 3);
-  if (full[0] === "") full[0] = "00";
-  const parsed = Date.parse(`${date}T${full.join(":")}${zone}`);
+  const timeFields = clock.split(":").concat("00", "00").slice(0, 3);
+  if (timeFields[0] === "") timeFields[0] = "00";
+  const parsed = Date.parse(`${date}T${timeFields.join(":")}${zone}`);
   if (Number.isNaN(parsed)) {
     throw failure("invalid", `failed to parse value as time or duration: ${JSON.stringify(text)}`);
   }
@@ -84,16 +102,17 @@ function formatSeconds(ms: number): string {
  * escapes any character. A word that begins with `#` starts a comment. Throws `invalid`.
  */
 export function shellWords(line: string): string[] {
-  const refusal = (problem: string) => failure("invalid", `${JSON.stringify(line)}: ${problem}`);
+  const syntaxError = (problem: string) =>
+    failure("invalid", `${JSON.stringify(line)}: ${problem}`);
   const words: string[] = [];
   let word: string | null = null;
   let quote = "";
-  for (let at = 0; at < line.length; at += 1) {
-    const char = line[at] ?? "";
+  for (let index = 0; index < line.length; index += 1) {
+    const char = line[index] ?? "";
     if (char === "\\" && quote !== "'") {
-      at += 1;
-      if (at === line.length) throw refusal("EOF found after escape character");
-      word = (word ?? "") + line[at];
+      index += 1;
+      if (index === line.length) throw syntaxError("EOF found after escape character");
+      word = (word ?? "") + line[index];
     } else if (quote !== "") {
       if (char === quote) quote = "";
       else word = (word ?? "") + char;
@@ -101,14 +120,14 @@ export function shellWords(line: string): string[] {
       quote = char;
       word ??= "";
     } else if (char === "#" && word === null) {
-      at = line.indexOf("\n", at);
-      if (at < 0) break;
+      index = line.indexOf("\n", index);
+      if (index < 0) break;
     } else if (" \t\r\n".includes(char)) {
       if (word !== null) words.push(word);
       word = null;
     } else word = (word ?? "") + char;
   }
-  if (quote !== "") throw refusal("EOF found when expecting closing quote");
+  if (quote !== "") throw syntaxError("EOF found when expecting closing quote");
   if (word !== null) words.push(word);
   return words;
 }

@@ -10,7 +10,7 @@ import { resolveModes } from "../../deploy/deploy-plan.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
-import { type Stack, stackLabel, stackOf } from "../../specs/stack/stack.ts";
+import { createStack, type Stack, stackLabel } from "../../specs/stack/stack.ts";
 import { readStack } from "../../specs/stack/stack-file.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
@@ -152,5 +152,5 @@ async function loadStack(cli: Cli, name: string, paths: readonly string[]): Prom
   );
   if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
   for (const warning of warnings) warn(cli, warning);
-  return stackOf(name, { file, path });
+  return createStack(name, { file, path });
 }

@@ -2,28 +2,31 @@
 
 export type Kind = "string" | "number" | "integer" | "boolean" | "null" | "mapping" | "list";
 
-/** The values that are valid at one place in the file. */
+/** The schema for one value in the file. */
 export interface Shape {
   readonly kinds: readonly Kind[];
   /** The minor version that introduced the key. */
   readonly since?: number;
   /** Whether a string that results from interpolation is converted to the first kind. */
   readonly casts?: true;
-  /** Whether the value is passed on as text, whatever its type. */
+  /** Whether the value is converted to a string, regardless of its type. */
   readonly printed?: true;
   readonly unsigned?: true;
   readonly duration?: true;
   readonly choices?: readonly string[];
   readonly items?: Shape;
   readonly unique?: true;
-  /** The minor version from which a list item may be a mapping. */
+  /** The first minor version in which a list item may be a mapping. */
   readonly mappingSince?: number;
   readonly keys?: Readonly<Record<string, Shape>>;
   readonly required?: readonly string[];
-  /** The shape of the values of a mapping whose keys the user chooses, and the form of those keys. */
+  /** The schema for the values of a mapping with user-defined keys. The keys must match `names`. */
   readonly values?: Shape;
   readonly names?: RegExp;
-  /** The treatment of unknown keys. By default they are refused; `extensions` permits `x-` keys. */
+  /**
+   * How unknown keys are treated. By default they are rejected. `extensions` permits `x-` keys,
+   * `ignored` reports unknown keys as ignored, and `free` permits any key.
+   */
   readonly others?: "extensions" | "ignored" | "free";
 }
 
@@ -37,10 +40,10 @@ const duration: Shape = { ...string, duration: true };
 const since = (minor: number, shape: Shape): Shape => ({ ...shape, since: minor });
 const list = (items: Shape): Shape => ({ kinds: ["list"], items });
 const set = (items: Shape): Shape => ({ ...list(items), unique: true });
-const record = (keys: Record<string, Shape>, more: Partial<Shape> = {}): Shape => ({
+const record = (keys: Record<string, Shape>, overrides: Partial<Shape> = {}): Shape => ({
   kinds: ["mapping"],
   keys,
-  ...more,
+  ...overrides,
 });
 const map = (values: Shape, names = /./s): Shape => ({ kinds: ["mapping"], values, names });
 const named = (values: Shape): Shape => map(values, /^[a-zA-Z0-9._-]+$/);
@@ -51,11 +54,11 @@ const either = (first: Shape, second: Shape): Shape => ({
 });
 const nullable = (shape: Shape): Shape => either(shape, { kinds: ["null"] });
 
-const printed: Shape = { kinds: ["string", "number"], printed: true };
+const stringified: Shape = { kinds: ["string", "number"], printed: true };
 const strings = set(string);
 const stringOrList = either(string, strings);
 const command = either(string, list(string));
-const listOrMap = either(map(nullable(printed)), strings);
+const listOrMap = either(map(nullable(stringified)), strings);
 const external = either(flag, record({ name: string }));
 
 const fileReferences = list(
@@ -133,7 +136,7 @@ const port = record(
 
 const attachment = record({
   aliases: strings,
-  driver_opts: since(13, map(printed)),
+  driver_opts: since(13, map(stringified)),
   ipv4_address: string,
   ipv6_address: string,
 });
@@ -146,7 +149,7 @@ export const unsupportedKeys: Readonly<Record<string, Shape>> = {
   container_name: string,
   devices: strings,
   domainname: string,
-  expose: set(printed),
+  expose: set(stringified),
   external_links: strings,
   ipc: string,
   links: strings,
@@ -193,7 +196,7 @@ const serviceKeys: Record<string, Shape> = {
   init: since(7, boolean),
   isolation: since(5, string),
   labels: listOrMap,
-  logging: record({ driver: string, options: map(nullable(printed)) }),
+  logging: record({ driver: string, options: map(nullable(stringified)) }),
   networks: either(strings, named(nullable(attachment))),
   oom_score_adj: since(13, integer),
   ports: set(either({ kinds: ["number", "string"] }, port)),
@@ -218,7 +221,7 @@ const extensible = (keys: Record<string, Shape>): Shape => record(keys, { others
 const network = extensible({
   name: since(5, string),
   driver: string,
-  driver_opts: map(printed),
+  driver_opts: map(stringified),
   ipam: record({ driver: string, config: list(record({ subnet: string })) }),
   external,
   internal: flag,
@@ -229,7 +232,7 @@ const network = extensible({
 const volume = extensible({
   name: since(4, string),
   driver: string,
-  driver_opts: map(printed),
+  driver_opts: map(stringified),
   external,
   labels: listOrMap,
 });
@@ -241,7 +244,11 @@ const configKeys: Record<string, Shape> = {
   labels: listOrMap,
   template_driver: since(8, string),
 };
-const secretKeys = { ...configKeys, driver: since(8, string), driver_opts: since(8, map(printed)) };
+const secretKeys = {
+  ...configKeys,
+  driver: since(8, string),
+  driver_opts: since(8, map(stringified)),
+};
 
 export const newestMinorVersion = 13;
 

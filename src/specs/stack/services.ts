@@ -1,4 +1,4 @@
-/** Services of a stack file as the specs that the Engine API takes, in docker's way. */
+/** Converts the services of a stack file to Engine API specs, in the same way as the Docker CLI. */
 
 import { parseReference } from "../../image/format/reference.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -18,11 +18,11 @@ import { toMount } from "./mounts.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
 
-/** The spec of the service called `name` in the file. Throws `invalid`. */
+/** Builds the spec for the service `name`. Throws `invalid`. */
 export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   const service = new YamlNode(stack.file.services, "services").at(name);
   const deploy = service.at("deploy");
-  const image = imageOf(service, name);
+  const image = parseImage(service, name);
   const placement = deploy.at("placement");
   const logging = service.at("logging");
   const restart = restartPolicy(service);
@@ -43,7 +43,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
         Preferences: placement
           .at("preferences")
           .list()
-          .map((one) => ({ Spread: { SpreadDescriptor: one.at("spread").text() } })),
+          .map((item) => ({ Spread: { SpreadDescriptor: item.at("spread").text() } })),
         MaxReplicas: placement.at("max_replicas_per_node").numberOrNull() ?? 0,
       }),
       Networks: networks(stack, service, name),
@@ -55,7 +55,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
       }),
       ForceUpdate: 0,
     },
-    Mode: modeOf(deploy),
+    Mode: parseMode(deploy),
     ...(update.isSet && { UpdateConfig: updateConfig(update) }),
     ...(rollback.isSet && { RollbackConfig: updateConfig(rollback) }),
     EndpointSpec: compact({
@@ -65,20 +65,20 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   };
 }
 
-function imageOf(service: YamlNode, name: string): string {
+function parseImage(service: YamlNode, name: string): string {
   const image = service.at("image").text();
-  const refusal = (problem: string) =>
+  const invalidImage = (problem: string) =>
     failure("invalid", `invalid image reference for service ${name}: ${problem}`);
-  if (image === "") throw refusal("no image specified");
+  if (image === "") throw invalidImage("no image specified");
   try {
     if (!/^[0-9a-f]{64}$/.test(image)) parseReference(image);
   } catch (error) {
-    throw refusal(errorMessage(error));
+    throw invalidImage(errorMessage(error));
   }
   return image;
 }
 
-/** The networks that a service is on, by their names in the file. */
+/** Returns the keys of the networks that a service is attached to. */
 export function networkNames(service: YamlNode): readonly string[] {
   const names = service
     .at("networks")
@@ -87,21 +87,26 @@ export function networkNames(service: YamlNode): readonly string[] {
   return names.length === 0 ? ["default"] : names;
 }
 
-/** The name in the swarm of a network, secret or config of the file. */
-export function nameOf(stack: Stack, defined: YamlNode, key: string): string {
-  return externalName(defined, key) ?? (defined.at("name").text() || stack.scoped(key));
+/** Returns the name that a network, secret or config from the file has in the swarm. */
+export function swarmName(stack: Stack, definition: YamlNode, key: string): string {
+  return externalName(definition, key) ?? (definition.at("name").text() || stack.scoped(key));
 }
 
-/** `depends_on` as the label that the managers read. A label of the user's own wins. */
+/**
+ * Converts `depends_on` to the label that the managers read. A label that the user set explicitly
+ * takes precedence.
+ */
 function dependencies(service: YamlNode): Record<string, string> {
   const entries = service
     .at("depends_on")
     .entries()
-    .map(([name, one]) => [name, one.at("condition").text()]);
-  const own = labelText(shoalLabels.dependsOn, service.at("deploy").at("labels").map());
-  if (entries.length === 0 || own !== undefined) return {};
-  const words = entries.map(([name, condition]) => (condition ? `${name}:${condition}` : name));
-  return { [dependsOnLabel]: words.join(",") };
+    .map(([name, item]) => [name, item.at("condition").text()]);
+  const explicitLabel = labelText(shoalLabels.dependsOn, service.at("deploy").at("labels").map());
+  if (entries.length === 0 || explicitLabel !== undefined) return {};
+  const labelEntries = entries.map(([name, condition]) =>
+    condition ? `${name}:${condition}` : name,
+  );
+  return { [dependsOnLabel]: labelEntries.join(",") };
 }
 
 function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
@@ -141,12 +146,12 @@ function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
       Hosts: service.at("extra_hosts").texts(),
       Privileges: compact({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
-      Secrets: files(stack, service.at("secrets"), "secrets").map(({ name, file }) => ({
+      Secrets: fileReferences(stack, service.at("secrets"), "secrets").map(({ name, file }) => ({
         File: file,
         SecretID: "",
         SecretName: name,
       })),
-      Configs: files(stack, service.at("configs"), "configs").map(({ name, file }) => ({
+      Configs: fileReferences(stack, service.at("configs"), "configs").map(({ name, file }) => ({
         File: file,
         ConfigID: "",
         ConfigName: name,
@@ -190,28 +195,28 @@ function healthcheck(check: YamlNode): NonNullable<ContainerSpecJson["Healthchec
   });
 }
 
-function files(stack: Stack, given: YamlNode, kind: "secrets" | "configs") {
+function fileReferences(stack: Stack, node: YamlNode, kind: "secrets" | "configs") {
   const noun = kind === "secrets" ? "secret" : "config";
-  const references = given.list().map((one) => {
-    const source = one.at("source").text();
+  const references = node.list().map((item) => {
+    const source = item.at("source").text();
     if (!Object.hasOwn(stack.file[kind], source)) {
-      throw one.invalid(`: undefined ${noun} ${JSON.stringify(source)}`);
+      throw item.invalid(`: undefined ${noun} ${JSON.stringify(source)}`);
     }
-    const name = nameOf(stack, new YamlNode(stack.file[kind], kind).at(source), source);
+    const name = swarmName(stack, new YamlNode(stack.file[kind], kind).at(source), source);
     const file = {
-      Name: one.at("target").text() || source,
-      UID: one.at("uid").text() || "0",
-      GID: one.at("gid").text() || "0",
-      Mode: one.at("mode").numberOrNull() ?? 0o444,
+      Name: item.at("target").text() || source,
+      UID: item.at("uid").text() || "0",
+      GID: item.at("gid").text() || "0",
+      Mode: item.at("mode").numberOrNull() ?? 0o444,
     };
     return { name, file };
   });
-  // In one order, so that a file written anew restarts nothing.
+  // Sort the references, so that reordering them in the file does not restart tasks.
   return references.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
 }
 
-function ulimits(given: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
-  return given
+function ulimits(node: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
+  return node
     .entries()
     .map(([name, limit]) => {
       const single = typeof limit.value === "object" ? null : limit.numberOrNull();
@@ -224,26 +229,26 @@ function ulimits(given: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
     .sort((a, b) => (a.Name < b.Name ? -1 : 1));
 }
 
-function resources(given: YamlNode): NonNullable<TaskTemplateJson["Resources"]> {
-  const [limits, reservations] = [given.at("limits"), given.at("reservations")];
+function resources(node: YamlNode): NonNullable<TaskTemplateJson["Resources"]> {
+  const [limits, reservations] = [node.at("limits"), node.at("reservations")];
   return {
     ...(limits.isSet && {
       Limits: compact({
-        NanoCPUs: cpusOf(limits),
+        NanoCPUs: parseCpus(limits),
         MemoryBytes: limits.at("memory").bytes(),
         Pids: limits.at("pids").numberOrNull() ?? 0,
       }),
     }),
     ...(reservations.isSet && {
       Reservations: compact({
-        NanoCPUs: cpusOf(reservations),
+        NanoCPUs: parseCpus(reservations),
         MemoryBytes: reservations.at("memory").bytes(),
         GenericResources: reservations
           .at("generic_resources")
           .list()
-          .map((one) => {
-            const counted = one.at("discrete_resource_spec");
-            const [kind, value] = [counted.at("kind").text(), counted.at("value").numberOrNull()];
+          .map((item) => {
+            const discrete = item.at("discrete_resource_spec");
+            const [kind, value] = [discrete.at("kind").text(), discrete.at("value").numberOrNull()];
             return { DiscreteResourceSpec: { Kind: kind, Value: value ?? 0 } };
           }),
       }),
@@ -251,7 +256,7 @@ function resources(given: YamlNode): NonNullable<TaskTemplateJson["Resources"]> 
   };
 }
 
-function cpusOf(resources: YamlNode): number {
+function parseCpus(resources: YamlNode): number {
   const cpus = resources.at("cpus");
   const text = cpus.text() || "0";
   if (/^[-+]?(\d+(\.\d*)?|\.\d+)$/.test(text)) return nanoCpus(text);
@@ -262,7 +267,7 @@ function cpusOf(resources: YamlNode): number {
   return nanoCpus(value.toFixed(12));
 }
 
-/** `deploy.restart_policy`, or else what `restart` means. */
+/** Converts `deploy.restart_policy`, falling back to `restart`. */
 function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
   const policy = service.at("deploy").at("restart_policy");
   if (policy.isSet) {
@@ -274,19 +279,20 @@ function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["Restart
     });
   }
   const restart = service.at("restart");
-  const [word = "", attempts = ""] = restart.text().split(/:(.*)/s);
+  const [policyName = "", attempts = ""] = restart.text().split(/:(.*)/s);
   if (!/^\d*$/.test(attempts)) {
     throw restart.invalid(
       ": invalid restart policy format: maximum retry count must be an integer",
     );
   }
-  if (restart.text() === "" || word === "no") return null;
-  if (word === "always" || word === "unless-stopped") return { Condition: "any" };
-  if (word !== "on-failure") throw restart.invalid(`: unknown restart policy: ${restart.text()}`);
+  if (restart.text() === "" || policyName === "no") return null;
+  if (policyName === "always" || policyName === "unless-stopped") return { Condition: "any" };
+  if (policyName !== "on-failure")
+    throw restart.invalid(`: unknown restart policy: ${restart.text()}`);
   return given({ Condition: "on-failure", MaxAttempts: attempts === "" ? null : Number(attempts) });
 }
 
-/** Without the fields that are null. */
+/** Omits the fields that are null. */
 function given<T extends object>(fields: T): { [K in keyof T]?: NonNullable<T[K]> } {
   const kept = Object.entries(fields).filter(([, value]) => value !== null);
   return Object.fromEntries(kept) as { [K in keyof T]?: NonNullable<T[K]> };
@@ -305,15 +311,16 @@ function updateConfig(config: YamlNode): UpdateConfigJson {
   };
 }
 
-function modeOf(deploy: YamlNode): ServiceModeJson {
+function parseMode(deploy: YamlNode): ServiceModeJson {
   const mode = deploy.at("mode").text();
   const replicas = deploy.at("replicas").numberOrNull();
   if (mode === "" || mode === "replicated") {
     return { Replicated: replicas === null ? {} : { Replicas: replicas } };
   }
   if (mode === "replicated-job") {
-    const runs = replicas === null ? {} : { MaxConcurrent: replicas, TotalCompletions: replicas };
-    return { ReplicatedJob: runs };
+    const jobSettings =
+      replicas === null ? {} : { MaxConcurrent: replicas, TotalCompletions: replicas };
+    return { ReplicatedJob: jobSettings };
   }
   if (mode !== "global" && mode !== "global-job") throw deploy.invalid(`: Unknown mode: ${mode}`);
   if (replicas !== null) {
@@ -327,27 +334,27 @@ function networks(
   service: YamlNode,
   name: string,
 ): NonNullable<TaskTemplateJson["Networks"]> {
-  const defined = new YamlNode(stack.file.networks, "networks");
+  const definitions = new YamlNode(stack.file.networks, "networks");
   return networkNames(service)
     .map((key) => {
       if (key !== "default" && !Object.hasOwn(stack.file.networks, key)) {
         throw failure("invalid", `service ${name}: undefined network ${JSON.stringify(key)}`);
       }
-      const target = nameOf(stack, defined.at(key), key);
-      const own = service.at("networks").at(key);
+      const target = swarmName(stack, definitions.at(key), key);
+      const attachment = service.at("networks").at(key);
       // The predefined networks have no service discovery.
       const isPredefined = ["host", "bridge", "none"].includes(target);
-      const aliases = [...own.at("aliases").texts(), ...(isPredefined ? [] : [name])];
+      const aliases = [...attachment.at("aliases").texts(), ...(isPredefined ? [] : [name])];
       return {
         Target: target,
-        ...compact({ Aliases: aliases, DriverOpts: own.at("driver_opts").map() }),
+        ...compact({ Aliases: aliases, DriverOpts: attachment.at("driver_opts").map() }),
       };
     })
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
 }
 
-function ports(given: YamlNode): PortConfig[] {
-  return given
+function ports(node: YamlNode): PortConfig[] {
+  return node
     .list()
     .map((port) =>
       compact({

@@ -1,4 +1,7 @@
-/** Loads stack files (Compose file version 3) as `docker stack deploy` does: validates, normalizes and merges them. */
+/**
+ * Loads, validates, normalizes and merges stack files (Compose file version 3), like `docker stack
+ * deploy`.
+ */
 import { failure } from "../../lib/errors.ts";
 import { orderServices } from "./dependencies.ts";
 import { mergeService } from "./merge.ts";
@@ -7,10 +10,13 @@ import { expandPort } from "./ports.ts";
 import { unsupportedKeys } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
 import { type Environment, lookUp } from "./substitute.ts";
-import { type ValidationContext, validateDocument, versionOf } from "./validate.ts";
+import { parseVersion, type ValidationContext, validateDocument } from "./validate.ts";
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
-/** Most ports in a stack after ranges are expanded: every TCP and UDP port. */
+/**
+ * The maximum number of ports in a stack after ranges are expanded. It allows every TCP and UDP
+ * port.
+ */
 const portsMax = 2 * 65_536;
 
 const forbiddenKeys: ReadonlyMap<string, string> = new Map([
@@ -22,7 +28,7 @@ const forbiddenKeys: ReadonlyMap<string, string> = new Map([
   ),
 ]);
 
-export interface ReadStack {
+export interface LoadedStack {
   readonly file: StackFile;
   /** The keys that are valid but have no effect in a swarm. */
   readonly ignored: readonly string[];
@@ -39,7 +45,7 @@ export function readStack(
   documents: readonly unknown[],
   environment: Environment,
   readEnvFile: (path: string) => readonly string[],
-): ReadStack {
+): LoadedStack {
   const [ignored, warnings] = [new Set<string>(), new Set<string>()];
   const context: Context = {
     environment,
@@ -52,7 +58,7 @@ export function readStack(
   let firstVersion: string | undefined;
   for (const document of documents) {
     if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
-    const version = versionOf(document);
+    const version = parseVersion(document);
     firstVersion ??= version;
     if (version !== firstVersion) {
       const versions = `${firstVersion} and ${version}`;
@@ -89,13 +95,13 @@ function refuseForbiddenKeys(services: unknown): void {
   throw failure("invalid", `Compose file contains unsupported options:\n\n${list}\n`);
 }
 
-/** Refuses conflicting keys of a network, volume, secret or config. */
-function checkDefinition(noun: string, name: string, definition: YamlNode): void {
+/** Rejects conflicting keys in a network, volume, secret or config definition. */
+function checkDefinition(kind: string, name: string, definition: YamlNode): void {
   const has = (key: string) => Object.keys(definition.at(key).value ?? "").length > 0;
-  const conflict = (first: string, second: string, kept: string) =>
+  const conflict = (first: string, second: string, preferred: string) =>
     failure(
       "invalid",
-      `${noun} ${name}: ${noun}.${first} and ${noun}.${second} conflict; only use ${noun}.${kept}`,
+      `${kind} ${name}: ${kind}.${first} and ${kind}.${second} conflict; only use ${kind}.${preferred}`,
     );
   const external = definition.at("external");
   if (!external.value) {
@@ -103,7 +109,7 @@ function checkDefinition(noun: string, name: string, definition: YamlNode): void
     return;
   }
   const extra = ["driver", "driver_opts", "labels"].find(has);
-  if (noun === "volume" && extra !== undefined) {
+  if (kind === "volume" && extra !== undefined) {
     const problem = `conflicting parameters "external" and "${extra}" specified for volume "${name}"`;
     throw failure("invalid", problem);
   }
@@ -111,36 +117,36 @@ function checkDefinition(noun: string, name: string, definition: YamlNode): void
     throw conflict("external.name", "name", "name");
 }
 
-/** Rewrites the values that have several syntaxes in the long one, so that files can be merged. */
+/** Converts values that have several syntaxes to the long syntax, so that files can be merged. */
 function normalizeService(service: YamlNode, context: Context): Dict {
   for (const [key] of service.entries())
     if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
-  const byName = (part: YamlNode) =>
-    Array.isArray(part.value)
-      ? Object.fromEntries(part.texts().map((name) => [name, null]))
-      : part.value;
-  const references = (part: YamlNode) =>
-    part.list().map(({ value }) => (isDict(value) ? value : { source: value }));
-  const normalizers: Record<string, (part: YamlNode) => unknown> = {
-    command: (part) => part.words(),
+  const byName = (node: YamlNode) =>
+    Array.isArray(node.value)
+      ? Object.fromEntries(node.texts().map((name) => [name, null]))
+      : node.value;
+  const references = (node: YamlNode) =>
+    node.list().map(({ value }) => (isDict(value) ? value : { source: value }));
+  const normalizers: Record<string, (node: YamlNode) => unknown> = {
+    command: (node) => node.words(),
     configs: references,
     depends_on: byName,
-    deploy: (part) => ({ ...(part.value as Dict), labels: part.at("labels").map() }),
-    dns: (part) => part.texts(),
-    dns_search: (part) => part.texts(),
-    entrypoint: (part) => part.words(),
-    extra_hosts: (part) => hostLines(part, context),
-    labels: (part) => part.map(),
+    deploy: (node) => ({ ...(node.value as Dict), labels: node.at("labels").map() }),
+    dns: (node) => node.texts(),
+    dns_search: (node) => node.texts(),
+    entrypoint: (node) => node.words(),
+    extra_hosts: (node) => hostLines(node, context),
+    labels: (node) => node.map(),
     networks: byName,
-    ports: (part) => part.list().flatMap((port) => longPorts(port, context)),
+    ports: (node) => node.list().flatMap((port) => longPorts(port, context)),
     secrets: references,
-    sysctls: (part) => part.map(),
-    volumes: (part) =>
-      part.list().map((one) => (isDict(one.value) ? one.value : expandVolume(one))),
+    sysctls: (node) => node.map(),
+    volumes: (node) =>
+      node.list().map((item) => (isDict(item.value) ? item.value : expandVolume(item))),
   };
   const entries = service
     .entries()
-    .map(([key, part]) => [key, normalizers[key]?.(part) ?? part.value]);
+    .map(([key, node]) => [key, normalizers[key]?.(node) ?? node.value]);
   const normalized: Dict = Object.fromEntries(entries);
   for (const [, network] of new YamlNode(normalized["networks"], "").entries()) {
     for (const key of ["ipv4_address", "ipv6_address"])
@@ -173,9 +179,12 @@ function hostLines(hosts: YamlNode, context: Context): string[] {
   });
 }
 
-/** Returns the variables of `env_file`, overridden by `environment`. An empty one takes the caller's value. */
+/**
+ * Returns the variables from `env_file`, overridden by `environment`. A variable without a value
+ * takes the caller's value.
+ */
 function resolveEnvironment(service: YamlNode, context: Context): Dict {
-  const given = service.at("environment");
+  const environmentNode = service.at("environment");
   const split = (entry: string): [string, string | null] => {
     const [name = "", value = null] = entry.split(/=(.*)/s);
     return [name, value];
@@ -187,11 +196,13 @@ function resolveEnvironment(service: YamlNode, context: Context): Dict {
     .map(split)
     // A name without a value in an env file is dropped unless the caller has the variable.
     .filter(([name, value]) => value !== null || lookUp(context.environment, name) !== undefined);
-  const own = Array.isArray(given.value)
-    ? given.texts().map(split)
-    : given.entries().map(([name, value]) => [name, value.isSet ? value.text() : null] as const);
+  const inline = Array.isArray(environmentNode.value)
+    ? environmentNode.texts().map(split)
+    : environmentNode
+        .entries()
+        .map(([name, value]) => [name, value.isSet ? value.text() : null] as const);
   return Object.fromEntries(
-    [...fromFiles, ...own].map(([name, value]) => [
+    [...fromFiles, ...inline].map(([name, value]) => [
       name,
       value || (lookUp(context.environment, name) ?? value),
     ]),

@@ -1,4 +1,4 @@
-/** A stack: the file that describes it, and how its name becomes part of the names in the swarm. */
+/** A stack, which combines a stack file with the name that prefixes its objects in the swarm. */
 import type { Dict, YamlNode } from "./yaml-node.ts";
 
 export const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
@@ -11,23 +11,26 @@ export const imageLabel = "com.docker.stack.image";
 
 export interface Stack {
   readonly file: StackFile;
-  /** The path on this machine, or on a node, that a path of the file means. */
+  /** Resolves a path from the stack file to an absolute path. */
   readonly path: (given: string) => string;
   scoped(name: string): string;
-  labels(own: Readonly<Record<string, string>>): Record<string, string>;
+  labels(labels: Readonly<Record<string, string>>): Record<string, string>;
 }
 
-export function stackOf(name: string, given: Pick<Stack, "file" | "path">): Stack {
+export function createStack(name: string, source: Pick<Stack, "file" | "path">): Stack {
   return {
-    ...given,
-    scoped: (one) => `${name}_${one}`,
-    labels: (own) => ({ ...own, [stackLabel]: name }),
+    ...source,
+    scoped: (key) => `${name}_${key}`,
+    labels: (labels) => ({ ...labels, [stackLabel]: name }),
   };
 }
 
-/** The name of a volume, network, secret or config that is there already; null: the stack makes it. */
-export function externalName(defined: YamlNode, key: string): string | null {
-  const external = defined.at("external");
+/**
+ * Returns the name of an external volume, network, secret or config, or null if the stack creates
+ * the object.
+ */
+export function externalName(definition: YamlNode, key: string): string | null {
+  const external = definition.at("external");
   if (!external.value) return null;
-  return external.at("name").text() || defined.at("name").text() || key;
+  return external.at("name").text() || definition.at("name").text() || key;
 }

@@ -14,27 +14,31 @@ export function substitute(
   path: string,
   warn: (message: string) => void,
 ): string {
-  const refusal = (problem: string) =>
+  const interpolationError = (problem: string) =>
     failure(
       "invalid",
       `invalid interpolation format for ${path}: ${JSON.stringify(problem)}; you may need to escape any $ with another $`,
     );
-  return text.replace(variable, (whole, dollar?: string, bare?: string, braced?: string) => {
+  return text.replace(variable, (match, dollar?: string, bare?: string, braced?: string) => {
     if (dollar !== undefined) return "$";
     const [, name, colon, operator, rest = ""] =
       /^(\w+)(:?)([-?]?)(.*)$/s.exec(bare ?? braced ?? "") ?? [];
-    if (name === undefined) throw refusal(text);
+    if (name === undefined) throw interpolationError(text);
     if (bare !== undefined && operator !== "") {
       warn(
-        `${path}: ${whole} is read as \${${bare}}; write \${${name}} to append text to the variable`,
+        `${path}: ${match} is read as \${${bare}}; write \${${name}} to append text to the variable`,
       );
     }
     const value = lookUp(environment, name);
     if (value !== undefined && !(colon === ":" && value === "")) return value;
     if (operator === "-") return rest;
-    if (operator === "?") throw refusal(`required variable ${name} is missing a value: ${rest}`);
+    if (operator === "?")
+      throw interpolationError(`required variable ${name} is missing a value: ${rest}`);
     if (environment === null) {
-      throw failure("invalid", `${path}: $${name} is not known here: write the value itself`);
+      throw failure(
+        "invalid",
+        `${path}: $${name} has no value, because environment variables are not available here; use a literal value or a default`,
+      );
     }
     return "";
   });

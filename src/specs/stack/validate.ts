@@ -8,7 +8,7 @@ import { type Dict, isDict } from "./yaml-node.ts";
 
 export interface ValidationContext {
   readonly environment: Environment;
-  /** Receives the path of each key that is accepted without effect. */
+  /** Called with the path of each key that is accepted but has no effect. */
   ignore(key: string): void;
   warn(message: string): void;
 }
@@ -17,7 +17,7 @@ interface Context extends ValidationContext {
 }
 
 /** Returns the file format version. A missing version and `3` mean the newest one. */
-export function versionOf({ version = "" }: Dict): string {
+export function parseVersion({ version = "" }: Dict): string {
   if (typeof version !== "string")
     throw failure("invalid", "version must be a string; put it in quotes");
   return version === "" || version === "3" ? `3.${newestMinorVersion}` : version;
@@ -25,7 +25,7 @@ export function versionOf({ version = "" }: Dict): string {
 
 /** Returns the document with its variables replaced and without `x-` keys. Throws `invalid`. */
 export function validateDocument(document: Dict, context: ValidationContext): Dict {
-  const version = versionOf(document);
+  const version = parseVersion(document);
   const minor = Number(/^3\.(0|[1-9]\d*)$/.exec(version)?.[1]);
   if (!(minor <= newestMinorVersion)) {
     throw failure("invalid", `unsupported Compose file version: ${version}`);
@@ -33,30 +33,34 @@ export function validateDocument(document: Dict, context: ValidationContext): Di
   return check(document, stackFileShape, "", { ...context, minor }) as Dict;
 }
 
-function refusal(path: string, problem: string): Error {
+function validationError(path: string, problem: string): Error {
   return failure("invalid", `${path || "(root)"} ${problem}`);
 }
 
-function check(given: unknown, shape: Shape, path: string, context: Context): unknown {
-  const value = typeof given === "string" ? interpolate(given, shape, path, context) : given;
+function check(rawValue: unknown, shape: Shape, path: string, context: Context): unknown {
+  const value =
+    typeof rawValue === "string" ? interpolate(rawValue, shape, path, context) : rawValue;
   if (!shape.kinds.some((kind) => isKind(value, kind, shape))) {
     const [first, ...others] = shape.kinds;
     const kinds =
       others.length === 0 ? first : `${shape.kinds.slice(0, -1).join(", ")} or ${others.at(-1)}`;
     const isScalar = value !== null && !isDict(value) && !Array.isArray(value);
     const hint = isScalar && shape.kinds.includes("string") ? "; put the value in quotes" : "";
-    throw refusal(path, `must be a ${kinds}${hint}`);
+    throw validationError(path, `must be a ${kinds}${hint}`);
   }
   if (Array.isArray(value)) return checkList(value, shape, path, context);
   if (isDict(value)) return checkMapping(value, shape, path, context);
   if (shape.unsigned && Number(value) < 0)
-    throw refusal(path, "Must be greater than or equal to 0");
+    throw validationError(path, "Must be greater than or equal to 0");
   if (shape.duration && goDurationNs(String(value)) === null) {
-    throw refusal(path, `Does not match format 'duration': "${value}" is not like 30s or 1m30s`);
+    throw validationError(
+      path,
+      `Does not match format 'duration': "${value}" is not a duration such as 30s or 1m30s`,
+    );
   }
   if (shape.choices?.includes(String(value)) === false) {
     const choices = shape.choices.map((choice) => `"${choice}"`).join(", ");
-    throw refusal(path, `must be one of the following: ${choices}`);
+    throw validationError(path, `must be one of the following: ${choices}`);
   }
   return value;
 }
@@ -107,8 +111,8 @@ function checkList(
   context: Context,
 ): unknown[] {
   const seen = new Map<string, number>();
-  return list.map((given, index) => {
-    const item = check(given, shape.items ?? shape, `${path}.${index}`, context);
+  return list.map((rawValue, index) => {
+    const item = check(rawValue, shape.items ?? shape, `${path}.${index}`, context);
     if (!shape.unique) return item;
     const identity = JSON.stringify(item, (_key, value: unknown) => {
       if (isDict(value))
@@ -118,34 +122,39 @@ function checkList(
       return typeof value === "bigint" ? [String(value)] : value;
     });
     const first = seen.get(identity);
-    if (first !== undefined) throw refusal(path, `array items[${first},${index}] must be unique`);
+    if (first !== undefined)
+      throw validationError(path, `array items[${first},${index}] must be unique`);
     seen.set(identity, index);
     return item;
   });
 }
 
 function checkMapping(mapping: Dict, shape: Shape, path: string, context: Context): Dict {
-  const needs = (minor: number) => `requires version "3.${minor}" or later`;
+  const requiresVersion = (minor: number) => `requires version "3.${minor}" or later`;
   if ((shape.mappingSince ?? 0) > context.minor) {
-    throw refusal(path, `must be a string; the long syntax ${needs(shape.mappingSince ?? 0)}`);
+    throw validationError(
+      path,
+      `must be a string; the long syntax ${requiresVersion(shape.mappingSince ?? 0)}`,
+    );
   }
   const entries = Object.entries(mapping).flatMap(([key, value]): [string, unknown][] => {
-    const inner = path === "" ? key : `${path}.${key}`;
-    const known = shapeOfKey(shape, key);
+    const childPath = path === "" ? key : `${path}.${key}`;
+    const keyShape = shapeOfKey(shape, key);
     const notAllowed = `Additional property ${key} is not allowed`;
-    if (known !== undefined) {
-      if ((known.since ?? 0) <= context.minor) return [[key, check(value, known, inner, context)]];
-      throw refusal(path, `${notAllowed}; it ${needs(known.since ?? 0)}`);
+    if (keyShape !== undefined) {
+      if ((keyShape.since ?? 0) <= context.minor)
+        return [[key, check(value, keyShape, childPath, context)]];
+      throw validationError(path, `${notAllowed}; it ${requiresVersion(keyShape.since ?? 0)}`);
     }
     if (shape.others === undefined || (shape.others === "extensions" && !key.startsWith("x-"))) {
-      throw refusal(path, notAllowed);
+      throw validationError(path, notAllowed);
     }
-    if (shape.others === "ignored") context.ignore(inner);
-    checkVariables(value, inner, context.environment ?? {});
+    if (shape.others === "ignored") context.ignore(childPath);
+    checkVariables(value, childPath, context.environment ?? {});
     return [];
   });
   const missing = shape.required?.find((key) => !Object.hasOwn(mapping, key));
-  if (missing !== undefined) throw refusal(path, `${missing} is required`);
+  if (missing !== undefined) throw validationError(path, `${missing} is required`);
   return Object.fromEntries(entries);
 }
 
@@ -158,7 +167,7 @@ function shapeOfKey({ keys = {}, names, values }: Shape, key: string): Shape | u
 function checkVariables(value: unknown, path: string, environment: Environment): void {
   if (typeof value === "string") substitute(value, environment, path, () => {});
   if (!isDict(value) && !Array.isArray(value)) return;
-  for (const [key, inner] of Object.entries(value)) {
-    checkVariables(inner, `${path}.${key}`, environment);
+  for (const [key, child] of Object.entries(value)) {
+    checkVariables(child, `${path}.${key}`, environment);
   }
 }
