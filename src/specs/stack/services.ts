@@ -271,7 +271,7 @@ function parseCpus(resources: YamlNode): number {
 function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
   const policy = service.at("deploy").at("restart_policy");
   if (policy.isSet) {
-    return given({
+    return omitNulls({
       Condition: policy.at("condition").text() || null,
       Delay: policy.at("delay").duration(),
       MaxAttempts: policy.at("max_attempts").numberOrNull(),
@@ -289,11 +289,14 @@ function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["Restart
   if (policyName === "always" || policyName === "unless-stopped") return { Condition: "any" };
   if (policyName !== "on-failure")
     throw restart.invalid(`: unknown restart policy: ${restart.text()}`);
-  return given({ Condition: "on-failure", MaxAttempts: attempts === "" ? null : Number(attempts) });
+  return omitNulls({
+    Condition: "on-failure",
+    MaxAttempts: attempts === "" ? null : Number(attempts),
+  });
 }
 
 /** Omits the fields that are null. */
-function given<T extends object>(fields: T): { [K in keyof T]?: NonNullable<T[K]> } {
+function omitNulls<T extends object>(fields: T): { [K in keyof T]?: NonNullable<T[K]> } {
   const kept = Object.entries(fields).filter(([, value]) => value !== null);
   return Object.fromEntries(kept) as { [K in keyof T]?: NonNullable<T[K]> };
 }

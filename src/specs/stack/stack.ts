@@ -12,7 +12,7 @@ export const imageLabel = "com.docker.stack.image";
 export interface Stack {
   readonly file: StackFile;
   /** Resolves a path from the stack file to an absolute path. */
-  readonly path: (given: string) => string;
+  readonly path: (path: string) => string;
   scoped(name: string): string;
   labels(labels: Readonly<Record<string, string>>): Record<string, string>;
 }
