@@ -1,6 +1,6 @@
 /** Goal: clients reach a service by its virtual address and by its published port on every node, and an update costs none of them an answer. How: three netns machines, clients on a network outside them, in a task, and on the machines themselves. */
 import { beforeAll, describe, expect, test } from "vitest";
-import { inside, machineNetnsName, switchName } from "../src/machine/netns/network.ts";
+import { machineNetnsName, runInNamespace, switchName } from "../src/machine/netns/network.ts";
 import { MachineStore } from "../src/machine/store.ts";
 import { until } from "./lib/command.ts";
 import { startLoad } from "./lib/load.ts";
@@ -32,7 +32,7 @@ beforeAll(async () => {
 /** A web server's answer to one client in the namespace; null when there is no answer. */
 async function ask(netns: string, host: string, port = 8080): Promise<string | null> {
   const client = ["busybox", "nc", "-w", "2", host, String(port)];
-  const answer = await inside(netns, client, httpRequest);
+  const answer = await runInNamespace(netns, client, httpRequest);
   return /\n([0-9a-f]{12})\s*$/.exec(answer.stdout)?.[1] ?? null;
 }
 const httpRequest = "GET / HTTP/1.0\r\n\r\n";
@@ -108,13 +108,13 @@ describe("ports that show the client's address", () => {
   /** The address that a task saw, and the task. */
   async function whoIs(netns: string, host: string): Promise<readonly [string, string] | null> {
     const client = ["busybox", "nc", "-w", "2", host, "8081"];
-    const { stdout } = await inside(netns, client, "GET /cgi-bin/who HTTP/1.0\r\n\r\n");
+    const { stdout } = await runInNamespace(netns, client, "GET /cgi-bin/who HTTP/1.0\r\n\r\n");
     const [, address, task] =
       /seen \[?(?:::ffff:)?([0-9.]+)\]? by ([0-9a-f]{12})/.exec(stdout) ?? [];
     return address === undefined || task === undefined ? null : [address, task];
   }
   async function addressFor(netns: string, host: string): Promise<string> {
-    const { stdout } = await inside(netns, ["ip", "route", "get", host]);
+    const { stdout } = await runInNamespace(netns, ["ip", "route", "get", host]);
     return /src ([0-9.]+)/.exec(stdout)?.[1] ?? "";
   }
 
@@ -185,9 +185,9 @@ test("the doctor finds nothing, and then a firewall that drops what a machine sh
   expect(await examine()).toEqual({ count: 27, failed: [] });
   const [{ name, netns } = { name: "", netns: "" }] = machines;
   const rules = "table ip fw { chain f { type filter hook forward priority 10; policy drop; }; }";
-  await inside(netns, ["nft", rules]);
+  await runInNamespace(netns, ["nft", rules]);
   expect((await examine()).failed).toEqual([`${name} forwarding`]);
-  await inside(netns, ["nft", "delete table ip fw"]);
+  await runInNamespace(netns, ["nft", "delete table ip fw"]);
 });
 interface Check {
   readonly Node: string;
@@ -223,7 +223,7 @@ describe("ports of one node", () => {
 
   test("one that a process of the machine has fails the task, in docker's words", async () => {
     const [{ name, netns } = { name: "", netns: "" }] = machines;
-    const held = inside(netns, ["timeout", "20", "busybox", "nc", "-l", "-p", "8091"]);
+    const held = runInNamespace(netns, ["timeout", "20", "busybox", "nc", "-l", "-p", "8091"]);
     const flags = ["--constraint", `node.hostname==${name}`, "--restart-condition", "none"];
     const port = ["--publish", "mode=host,target=80,published=8091"];
     await services.create("late", [...flags, ...port], ...webCommand);

@@ -264,7 +264,7 @@ it("machine commands report what is missing", async () => {
   });
   expect((await runCli(["machine", "create", "a b"], env)).err).toContain("invalid machine name");
   expect((await runCli(["machine", "create", "-d", "vbox", "a"], env)).err).toContain(
-    "known are netns",
+    "the supported drivers are netns",
   );
   expect((await runCli(["machine", "ls"], env)).out).toBe(
     "NAME      ACTIVE    DRIVER    STATE     URL       SWARM     DOCKER    ERRORS\n",

@@ -63,7 +63,7 @@ export interface DriverDependencies {
  * fault.
  */
 export interface FaultInjector {
-  make(machine: MachineRecord, fault: Fault): Promise<void>;
+  inject(machine: MachineRecord, fault: Fault): Promise<void>;
   heal(machine: MachineRecord): Promise<void>;
 }
 

@@ -2,7 +2,7 @@
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { failure } from "../lib/errors.ts";
-import { must, run } from "./process.ts";
+import { run, runOrThrow } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import { sshOptions } from "./remote/ssh-command.ts";
 
@@ -32,7 +32,7 @@ export async function mountDirectory(
       );
     }
     await mkdir(directory, { recursive: true });
-    await must(operation, ["mount", "--bind", source, directory]);
+    await runOrThrow(operation, ["mount", "--bind", source, directory]);
     return;
   }
   if ((await run(["sh", "-c", "command -v sshfs"])).code !== 0) {
@@ -42,7 +42,7 @@ export async function mountDirectory(
     );
   }
   await mkdir(directory, { recursive: true });
-  await must(operation, [
+  await runOrThrow(operation, [
     ...["sshfs", ...sshOptions(target), "-p", String(target.port), "-o", "reconnect"],
     ...[`${target.user}@${target.address}:${path}`, directory],
   ]);
@@ -50,5 +50,5 @@ export async function mountDirectory(
 
 /** Unmounts a directory that mountDirectory mounted. */
 export async function unmountDirectory(directory: string): Promise<void> {
-  await must(`unmounting ${directory}`, ["umount", directory]);
+  await runOrThrow(`unmounting ${directory}`, ["umount", directory]);
 }

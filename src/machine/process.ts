@@ -1,40 +1,52 @@
-/** Runs a program and waits for its end. */
+/** Runs child processes and waits for them to exit. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { failure } from "../lib/errors.ts";
 
-export interface Finished {
-  /** Exit code; 128 and the signal's number when a signal ended it, as a shell has it. */
+export interface ProcessResult {
+  /**
+   * The exit code. As in a shell, it is 128 plus the signal number if the process was killed by a
+   * signal.
+   */
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** Runs `argv` to its end with `input` as its standard input. Throws only when it cannot be started. */
-export function run(argv: readonly string[], input: string = ""): Promise<Finished> {
+/** Runs `argv` to completion with `input` as its stdin. Throws only if it cannot be started. */
+export function run(argv: readonly string[], input: string = ""): Promise<ProcessResult> {
   const [program = "", ...rest] = argv;
   const child = spawn(program, rest, { stdio: ["pipe", "pipe", "pipe"] });
   const output = [collect(child.stdout), collect(child.stderr)] as const;
-  // A program that does not read its input closes it; its exit code says the rest.
+  // Ignore EPIPE from a process that does not read its input. Its exit code reports any failure.
   child.stdin.on("error", () => child.stdin.destroy());
   child.stdin.end(input);
   return exitCode(child).then((code) => ({ code, stdout: output[0](), stderr: output[1]() }));
 }
 
-/** Runs `argv`, which must succeed. Throws `internal` with what was being done and what the program said. */
-export async function must(
-  doing: string,
+/**
+ * Runs `argv` and returns its stdout. If it fails, throws `internal` with `operation` and the
+ * command's output.
+ */
+export async function runOrThrow(
+  operation: string,
   argv: readonly string[],
   input: string = "",
 ): Promise<string> {
-  const finished = await run(argv, input);
-  if (finished.code !== 0) {
-    const said = (finished.stderr || finished.stdout).trim() || "it said nothing";
-    throw failure("internal", `${doing}: ${argv.join(" ")} ended with ${finished.code}: ${said}`);
+  const result = await run(argv, input);
+  if (result.code !== 0) {
+    const output = (result.stderr || result.stdout).trim() || "no output";
+    throw failure(
+      "internal",
+      `${operation}: ${argv.join(" ")} exited with code ${result.code}: ${output}`,
+    );
   }
-  return finished.stdout;
+  return result.stdout;
 }
 
-/** The exit code of a child, when it has ended and its output is read. Rejects when it could not start. */
+/**
+ * Resolves to a child's exit code after it has exited and its streams have closed. Rejects if it
+ * could not be started.
+ */
 export function exitCode(child: ChildProcess): Promise<number> {
   return new Promise((resolve, reject) => {
     child.once("error", (error) =>
@@ -61,7 +73,7 @@ const signalNumbers: Readonly<Record<string, number>> = {
 };
 
 function collect(stream: NodeJS.ReadableStream): () => string {
-  const pieces: Buffer[] = [];
-  stream.on("data", (piece: Buffer) => pieces.push(piece));
-  return () => Buffer.concat(pieces).toString("utf8");
+  const chunks: Buffer[] = [];
+  stream.on("data", (chunk: Buffer) => chunks.push(chunk));
+  return () => Buffer.concat(chunks).toString("utf8");
 }

@@ -1,4 +1,7 @@
-/** Operations on machines: create in saved steps, start, stop, inspect, remove. */
+/**
+ * The operations on machines: create, start, stop, inspect and remove. Creation runs in steps that
+ * are saved, so that it can be resumed.
+ */
 import { errorMessage, failure } from "../lib/errors.ts";
 import {
   chooseAddress,
@@ -43,9 +46,12 @@ import type { MachineStore } from "./store.ts";
 export interface CreateRequest {
   readonly name: string;
   readonly driver: string;
-  /** A fixed address; null for the next free one. */
+  /** A fixed address, or null for the next free one. */
   readonly address: string | null;
-  /** `A.B.C.D/N`; null for that of the storage path, which the first machine chooses. */
+  /**
+   * The subnet as `A.B.C.D/N`. Null selects the storage path's subnet, which is set by its first
+   * machine.
+   */
   readonly subnet: string | null;
   readonly swarm: SwarmPlan | null;
   readonly cluster: string | null;
@@ -54,36 +60,36 @@ export interface CreateRequest {
   readonly daemonEnvironment: readonly string[];
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
-  /** Of a machine that is there already; `address` is its address or name then. */
+  /** The access details of an existing host. In that case, `address` is its address or hostname. */
   readonly host?: HostAccess | null;
   readonly stock?: StockGuest | null;
 }
 
 export interface CreateOptions {
-  /** Leave a machine whose create failed running, to look at it. */
+  /** Whether to leave the machine running after a failed create, for debugging. */
   readonly keepOnFailure: boolean;
-  /** Told before each step. */
+  /** Called before each step. */
   readonly progress: (name: string, step: CreateStep) => void;
 }
 
-/** A machine as `ls` shows it. */
+/** The status of a machine, as shown by `ls`. */
 export interface MachineView {
   readonly name: string;
   readonly driver: string;
   readonly state: MachineState;
   readonly url: string;
-  /** `-` when in no swarm, "" when not known. */
+  /** The swarm status: `-` if it is not in a swarm, and "" if unknown. */
   readonly swarm: string;
-  /** Version of its engine, "" when not known. */
+  /** The engine version, or "" if unknown. */
   readonly version: string;
-  /** Of its engine. */
+  /** The engine labels. */
   readonly labels: readonly string[];
-  /** "" when all is well. */
+  /** The error messages, or "" if there are none. */
   readonly errors: string;
   readonly responseMs: number;
 }
 
-export interface MachinesParts {
+export interface MachinesDependencies {
   readonly store: MachineStore;
   readonly drivers: readonly Driver[];
   readonly api: EngineApi;
@@ -95,16 +101,17 @@ export class Machines {
   readonly faults: Faults;
   readonly #drivers: readonly Driver[];
 
-  constructor(parts: MachinesParts) {
-    this.store = parts.store;
-    this.api = parts.api;
-    this.#drivers = parts.drivers;
-    this.faults = new Faults(parts.store, (name) => this.driver(name));
+  constructor(dependencies: MachinesDependencies) {
+    this.store = dependencies.store;
+    this.api = dependencies.api;
+    this.#drivers = dependencies.drivers;
+    this.faults = new Faults(dependencies.store, (name) => this.driver(name));
   }
 
   /**
-   * Makes a machine. Each step is saved when it is done. When one fails the machine stays as `Error(step)`:
-   * `resume` goes on there, `remove` takes it away. Throws `conflict` when the name is taken, `PreCreateFailure` from the check.
+   * Creates a machine and saves its progress after each step. If a step fails, the machine stays in
+   * the `Error` state until it is resumed or removed. Throws `conflict` if the name is taken, and
+   * `PreCreateFailure` if the pre-create check fails.
    */
   async create(request: CreateRequest, options: CreateOptions): Promise<MachineRecord> {
     checkMachineName(request.name);
@@ -114,55 +121,60 @@ export class Machines {
       try {
         await this.driver(record.driver).preCreateCheck(record);
       } catch (error) {
-        // Nothing exists yet, so nothing needs to stay.
-        await this.#forget(record);
+        // No resources exist yet, so only the record has to be removed.
+        await this.#removeRecord(record);
         throw new PreCreateFailure(record.name, error);
       }
-      return await this.#goOn(record, options);
+      return await this.#runRemainingSteps(record, options);
     });
   }
 
-  /** Goes on with a create that failed or was interrupted. Throws `conflict` when there is nothing left to do. */
+  /**
+   * Resumes a create that failed or was interrupted. Throws `conflict` if it is already complete.
+   */
   async resume(name: string, options: CreateOptions): Promise<MachineRecord> {
     return await this.store.locked(name, async () => {
       const record = await this.store.get(name);
       if (record.step === null) {
         throw failure("conflict", `machine ${name} has been created completely; nothing to resume`);
       }
-      return await this.#goOn(record, options);
+      return await this.#runRemainingSteps(record, options);
     });
   }
 
-  /** Starts a stopped machine and waits until its API answers. Throws `conflict` when it runs. */
+  /**
+   * Starts a stopped machine and waits until its API responds. Throws `conflict` if it is already
+   * running.
+   */
   async start(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Running");
+      await this.#rejectIfInState(record, "Running");
       if ((await this.driver(record.driver).state(record)) === "Paused") {
         await this.faults.beforePowerOff(name);
       }
       await this.#powerOn(record);
     });
   }
-  /** Throws `conflict` when it is stopped. */
+  /** Throws `conflict` if the machine is already stopped. */
   async stop(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Stopped");
+      await this.#rejectIfInState(record, "Stopped");
       await this.faults.beforePowerOff(name);
       await this.driver(record.driver).stop(record);
     });
   }
-  /** Throws `conflict` when it is stopped. */
+  /** Throws `conflict` if the machine is already stopped. */
   async kill(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Stopped");
+      await this.#rejectIfInState(record, "Stopped");
       await this.faults.beforePowerOff(name);
       await this.driver(record.driver).kill(record);
     });
   }
-  /** Stops it if it runs, then starts it. */
+  /** Stops the machine if it is running, then starts it. */
   async restart(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
@@ -171,11 +183,14 @@ export class Machines {
       await this.#powerOn(record);
     });
   }
-  /** Installs Shoal again where a machine has a system of its own; else starts shoald when its API does not answer. */
+  /**
+   * Reinstalls Shoal on a machine with its own operating system. On other machines, it starts
+   * shoald if the API does not respond.
+   */
   async provision(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Stopped");
+      await this.#rejectIfInState(record, "Stopped");
       const driver = this.driver(record.driver);
       if (driver.features.system) {
         await driver.upgrade(record);
@@ -183,44 +198,50 @@ export class Machines {
           ? { ...record, stock: { ...record.stock, provision: true } }
           : record;
         await this.store.save(managed);
-        return await this.#untilReady(managed);
+        return await this.#waitUntilReady(managed);
       }
       if (await this.api.ping(driver.url(record), pingMs)) return;
       if ((await driver.daemonPid(record)) === null) await driver.startDaemon(record);
-      await this.#untilReady(record);
+      await this.#waitUntilReady(record);
     });
   }
 
-  /** Gives a running machine this box's Shoal; its containers go on. */
+  /** Upgrades a running machine to this host's build of Shoal. Its containers keep running. */
   async upgrade(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Stopped");
+      await this.#rejectIfInState(record, "Stopped");
       requireProvisioned(record);
       await this.driver(record.driver).upgrade(record);
-      await this.#untilReady(record);
+      await this.#waitUntilReady(record);
     });
   }
 
-  /** Gives a running machine's API another certificate. Throws `failed-precondition` when it has none. */
+  /**
+   * Issues a new API certificate for a running machine. Throws `failed-precondition` if its API
+   * does not use TLS.
+   */
   async renewCertificates(name: string): Promise<void> {
     await this.store.locked(name, async () => {
       const record = await this.store.get(name);
-      await this.#refuse(record, "Stopped");
+      await this.#rejectIfInState(record, "Stopped");
       const driver = this.driver(record.driver);
       if (driver.renewCertificates === undefined) {
         throw failure(
           "failed-precondition",
-          `machine ${name}: the API of the ${driver.name} driver is a socket of this box and has no certificate`,
+          `machine ${name}: the API of the ${driver.name} driver is a local socket and has no certificate`,
         );
       }
       requireProvisioned(record);
       await driver.renewCertificates(record);
-      await this.#untilReady(record);
+      await this.#waitUntilReady(record);
     });
   }
 
-  /** Takes a machine away. Works from any state and again after a failure. With `force` its record goes even when the rest does not. */
+  /**
+   * Removes a machine in any state, and can be retried after a failure. With `force`, the record is
+   * removed even if the cleanup fails.
+   */
   async remove(name: string, force: boolean): Promise<void> {
     checkMachineName(name);
     await this.store.locked(name, async () => {
@@ -256,7 +277,7 @@ export class Machines {
     return await this.driver(record.driver).state(record);
   }
 
-  /** A machine as `ls` shows it, asked within `timeoutMs`. */
+  /** Returns a machine's status for `ls`. Its API must respond within `timeoutMs`. */
   async view(record: MachineRecord, timeoutMs: number = listTimeoutMs): Promise<MachineView> {
     const driver = this.driver(record.driver);
     const startedAt = Date.now();
@@ -266,7 +287,7 @@ export class Machines {
         ? ""
         : `create stopped at step ${record.step}: ${record.error ?? "interrupted"}`;
     const hasApi = power === "Running" && isProvisioned(record);
-    const known = {
+    const base = {
       name: record.name,
       driver: record.driver,
       state: record.error === null ? power : ("Error" as const),
@@ -276,38 +297,38 @@ export class Machines {
       labels: labelsOf(record),
       errors: unfinished,
     };
-    if (!hasApi) return { ...known, responseMs: Date.now() - startedAt };
+    if (!hasApi) return { ...base, responseMs: Date.now() - startedAt };
     try {
-      const summary = await inTime(this.api.summary(driver.url(record)), timeoutMs);
+      const summary = await withTimeout(this.api.summary(driver.url(record)), timeoutMs);
       const responseMs = Date.now() - startedAt;
-      if (summary === null) return { ...known, state: "Timeout", responseMs };
-      return { ...known, swarm: summary.swarm, version: summary.version, responseMs };
+      if (summary === null) return { ...base, state: "Timeout", responseMs };
+      return { ...base, swarm: summary.swarm, version: summary.version, responseMs };
     } catch (error) {
       const errors = [unfinished, errorMessage(error)].filter((text) => text !== "").join("; ");
-      return { ...known, errors, responseMs: Date.now() - startedAt };
+      return { ...base, errors, responseMs: Date.now() - startedAt };
     }
   }
 
-  /** The driver of that name. Throws `invalid`. */
+  /** Returns the driver with the given name. Throws `invalid` if there is none. */
   driver(name: string): Driver {
     const found = this.#drivers.find((driver) => driver.name === name);
     if (found === undefined) {
-      const known = this.#drivers.map((driver) => driver.name).join(", ");
+      const names = this.#drivers.map((driver) => driver.name).join(", ");
       throw failure(
         "invalid",
-        `unknown machine driver ${JSON.stringify(name)}: known are ${known}`,
+        `unknown machine driver ${JSON.stringify(name)}: the supported drivers are ${names}`,
       );
     }
     return found;
   }
 
-  /** Takes the name and an address, and saves them. */
+  /** Reserves the name and an address by saving the machine's record. */
   async #reserve(request: CreateRequest): Promise<MachineRecord> {
     return await this.store.networkLocked(async () => {
       if ((await this.store.names()).includes(request.name)) {
         throw failure(
           "conflict",
-          `Docker machine "${request.name}" already exists; remove it with "shoal machine rm ${request.name}", or go on with an interrupted create with --resume`,
+          `Docker machine "${request.name}" already exists; remove it with "shoal machine rm ${request.name}", or continue an interrupted create with --resume`,
         );
       }
       const network = await this.store.network();
@@ -315,7 +336,7 @@ export class Machines {
       if (request.subnet !== null && request.subnet !== subnetText) {
         throw failure(
           "conflict",
-          `subnet ${request.subnet}: the machines in ${this.store.path} live in ${subnetText}; use another --storage-path for another subnet`,
+          `subnet ${request.subnet}: the machines in ${this.store.path} are in ${subnetText}; use another --storage-path for another subnet`,
         );
       }
       const subnet = parseSubnet(subnetText);
@@ -357,15 +378,15 @@ export class Machines {
     });
   }
 
-  async #forget(record: MachineRecord): Promise<void> {
+  async #removeRecord(record: MachineRecord): Promise<void> {
     await this.store.networkLocked(async () => {
       await this.store.forget(record.name);
       if ((await this.store.names()).length === 0) await this.store.forgetNetwork();
     });
   }
 
-  async #goOn(start: MachineRecord, options: CreateOptions): Promise<MachineRecord> {
-    let record: MachineRecord = { ...start, error: null };
+  async #runRemainingSteps(initial: MachineRecord, options: CreateOptions): Promise<MachineRecord> {
+    let record: MachineRecord = { ...initial, error: null };
     for (;;) {
       const step = record.step;
       if (step === null) return record;
@@ -375,10 +396,10 @@ export class Machines {
       } catch (error) {
         const failed: MachineRecord = { ...record, error: errorMessage(error) };
         await this.store.save(failed);
-        if (!options.keepOnFailure) await this.#powerOffAfter(failed, error);
+        if (!options.keepOnFailure) await this.#powerOffAfterFailure(failed, error);
         throw failure(
           "internal",
-          `creating machine ${record.name}: step ${step}: ${errorMessage(error)}; go on with "shoal machine create --resume ${record.name}" or remove it with "shoal machine rm ${record.name}"`,
+          `creating machine ${record.name}: step ${step}: ${errorMessage(error)}; continue with "shoal machine create --resume ${record.name}" or remove it with "shoal machine rm ${record.name}"`,
           error,
         );
       }
@@ -388,7 +409,10 @@ export class Machines {
     }
   }
 
-  /** Does one step, which may have been done in part before. Answers what it changes in the record. */
+  /**
+   * Runs one step, which may have been partially completed before. Returns the changes to the
+   * record.
+   */
   async #doStep(record: MachineRecord, step: CreateStep): Promise<Partial<MachineRecord>> {
     const driver = this.driver(record.driver);
     switch (step) {
@@ -402,15 +426,15 @@ export class Machines {
         await driver.start(record);
         return {};
       case "ready":
-        // A create that failed later has switched the machine off.
+        // An earlier failed attempt may have powered the machine off.
         await driver.start(record);
-        await this.#untilReady(record);
+        await this.#waitUntilReady(record);
         return {};
       case "swarm":
         if (record.swarm === null) return {};
         await this.#powerOn(record);
         await this.#enterSwarm(record, record.swarm);
-        // The token is a secret and has done its work.
+        // Remove the join token from the record, because it is a secret and no longer needed.
         return { swarm: null };
       default:
         return step satisfies never;
@@ -435,9 +459,9 @@ export class Machines {
         await this.api.joinSwarm(url, request);
         return;
       } catch (error) {
-        if (tries >= joinTriesMax || !isPassing(error)) throw error;
+        if (tries >= joinTriesMax || !isTransient(error)) throw error;
         await pause(driver.features.slow ? slowJoinRetryMs : joinRetryMs);
-        // The join may have gone through although its answer did not.
+        // The join may have succeeded even though its response was lost.
         if (await this.api.inSwarm(url)) return;
       }
     }
@@ -445,66 +469,66 @@ export class Machines {
 
   async #powerOn(record: MachineRecord): Promise<void> {
     await this.driver(record.driver).start(record);
-    await this.#untilReady(record);
+    await this.#waitUntilReady(record);
   }
 
-  async #untilReady(record: MachineRecord): Promise<void> {
+  async #waitUntilReady(record: MachineRecord): Promise<void> {
     if (!isProvisioned(record)) return;
     const driver = this.driver(record.driver);
     const { readyMs, startWork, slow: isSlow } = driver.features;
     const startedAt = Date.now();
     let deadline = startedAt + readyMs;
-    const before = await driver.cpuSeconds(record);
-    let seen = 0;
-    const daemons = new Set<number>();
+    const initialCpuSeconds = await driver.cpuSeconds(record);
+    let cpuAtLastProgress = 0;
+    const daemonPids = new Set<number>();
     let lastSeen = Date.now();
     for (;;) {
       if (await this.api.ping(driver.url(record), isSlow ? slowPingMs : pingMs)) return;
       const pid = await driver.daemonPid(record);
       if (pid !== null) {
-        daemons.add(pid);
+        daemonPids.add(pid);
         lastSeen = Date.now();
       }
-      const work = (await driver.cpuSeconds(record)) - before;
-      if (startWork !== null && work - seen >= startWork.stepSeconds) {
-        seen = work;
-        if (work < startWork.maxSeconds) deadline = Date.now() + readyMs;
+      const cpuUsed = (await driver.cpuSeconds(record)) - initialCpuSeconds;
+      if (startWork !== null && cpuUsed - cpuAtLastProgress >= startWork.stepSeconds) {
+        cpuAtLastProgress = cpuUsed;
+        if (cpuUsed < startWork.maxSeconds) deadline = Date.now() + readyMs;
       }
-      const why =
+      const reason =
         (await driver.state(record)) !== "Running"
-          ? "the machine ended"
-          : daemons.size > daemonStartsMax
-            ? `shoald has ended ${daemons.size - 1} times`
+          ? "the machine stopped"
+          : daemonPids.size > daemonStartsMax
+            ? `shoald has exited ${daemonPids.size - 1} times`
             : Date.now() - lastSeen > daemonAbsentMs
-              ? "shoald has ended"
+              ? "shoald has exited"
               : Date.now() > deadline
-                ? `the API at ${driver.url(record)} does not answer after ${readyMs / 1000} s`
+                ? `the API at ${driver.url(record)} did not respond within ${readyMs / 1000} s`
                 : null;
-      if (why !== null) {
+      if (reason !== null) {
         throw failure(
           "unavailable",
-          `waiting for machine ${record.name}: ${why}. Its last words: ${await driver.logTail(record)}`,
+          `waiting for machine ${record.name}: ${reason}. Last log lines: ${await driver.logTail(record)}`,
         );
       }
-      // Each look takes time from a slow machine, so the looks get rarer.
+      // Each poll slows down an emulated machine, so poll less often over time.
       await pause(isSlow ? Math.max(slowPollMs, (Date.now() - startedAt) / 20) : pollMs);
     }
   }
 
-  async #powerOffAfter(record: MachineRecord, cause: unknown): Promise<void> {
+  async #powerOffAfterFailure(record: MachineRecord, cause: unknown): Promise<void> {
     if (!this.driver(record.driver).features.power) return;
     try {
       await this.driver(record.driver).kill(record);
     } catch (error) {
-      const both = `${errorMessage(cause)}; and switching it off again: ${errorMessage(error)}`;
-      await this.store.save({ ...record, error: both });
+      const combined = `${errorMessage(cause)}; powering it off also failed: ${errorMessage(error)}`;
+      await this.store.save({ ...record, error: combined });
     }
   }
 
-  async #refuse(record: MachineRecord, state: MachineState): Promise<void> {
+  async #rejectIfInState(record: MachineRecord, state: MachineState): Promise<void> {
     if ((await this.driver(record.driver).state(record)) !== state) return;
-    const word = state.toLowerCase();
-    throw new AlreadyInState(`Host "${record.name}" is already ${word}`, record.name);
+    const stateName = state.toLowerCase();
+    throw new AlreadyInState(`Host "${record.name}" is already ${stateName}`, record.name);
   }
 }
 
@@ -517,7 +541,10 @@ export function requireProvisioned(record: MachineRecord): void {
   );
 }
 
-/** The check before create failed: nothing was made (the command exits with 3, as docker-machine's). */
+/**
+ * The pre-create check failed, and nothing was created. As in docker-machine, the command exits
+ * with code 3.
+ */
 export class PreCreateFailure extends Error {
   override readonly name = "PreCreateFailure";
   constructor(machine: string, cause: unknown) {
@@ -525,7 +552,7 @@ export class PreCreateFailure extends Error {
   }
 }
 
-/** start of a running machine, or stop of a stopped one. */
+/** An attempt to start a running machine or to stop a stopped one. */
 export class AlreadyInState extends Error {
   override readonly name = "AlreadyInState";
   readonly machine: string;
@@ -535,8 +562,11 @@ export class AlreadyInState extends Error {
   }
 }
 
-/** Whether a join that failed so may succeed a moment later: no leader yet, members changing, a connection that broke. */
-function isPassing(error: unknown): boolean {
+/**
+ * Returns whether a join error is transient, such as a missing leader, a membership change or a
+ * broken connection.
+ */
+function isTransient(error: unknown): boolean {
   const code = (error as { code?: unknown }).code;
   return (
     code === "unavailable" ||
@@ -544,13 +574,13 @@ function isPassing(error: unknown): boolean {
   );
 }
 
-async function inTime<T>(work: Promise<T>, ms: number): Promise<T | null> {
+async function withTimeout<T>(work: Promise<T>, ms: number): Promise<T | null> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<null>((resolve) => {
+  const timeout = new Promise<null>((resolve) => {
     timer = setTimeout(() => resolve(null), ms);
   });
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([work, timeout]);
   } finally {
     clearTimeout(timer);
   }

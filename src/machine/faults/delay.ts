@@ -8,8 +8,8 @@
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { bridgeName, inside, isPinned, netnsFile } from "../netns/network.ts";
-import { must, run } from "../process.ts";
+import { bridgeName, isPinned, netnsFile, runInNamespace } from "../netns/network.ts";
+import { run, runOrThrow } from "../process.ts";
 
 export interface DelayedPort {
   /** The network namespace of the switch. */
@@ -42,7 +42,7 @@ export async function startDelay(
   const [machineBridge, innerTap, outerTap] = [`${port}-br`, `${port}-in`, delayedPortName(port)];
   const operation = `delaying ${port}`;
   const nsenter = ["nsenter", `--net=${netnsFile(link.switchName)}`, "--"];
-  await must(
+  await runOrThrow(
     operation,
     [...nsenter, "ip", "-batch", "-"],
     [
@@ -62,7 +62,7 @@ export async function startDelay(
   const script = `cd "$1" && vde_switch --daemon --hub --tap "$2" --sock hub --pidfile "$1/hub.pid" < /dev/null > log 2>&1 &&
 setsid -f sh -c 'echo $$ > filter.pid; sleep infinity | wirefilter -v "hub:tap://$1" -d "$2"' sh "$3" "$4" < /dev/null >> log 2>&1`;
   const delay = jitterMs === 0 ? String(delayMs) : `${delayMs}+${jitterMs}`;
-  await must(operation, [
+  await runOrThrow(operation, [
     ...nsenter,
     "sh",
     "-c",
@@ -73,7 +73,7 @@ setsid -f sh -c 'echo $$ > filter.pid; sleep infinity | wirefilter -v "hub:tap:/
     outerTap,
     delay,
   ]);
-  await must(operation, [...nsenter, "ip", "link", "set", port, "master", machineBridge]);
+  await runOrThrow(operation, [...nsenter, "ip", "link", "set", port, "master", machineBridge]);
 }
 
 /** Removes the delay. Does nothing if there is none. */
@@ -84,12 +84,12 @@ export async function stopDelay(link: DelayedPort): Promise<void> {
 [ ! -s filter.pid ] || kill -- -"$(cat filter.pid)" 2>/dev/null
 [ ! -s hub.pid ] || kill "$(cat hub.pid)" 2>/dev/null
 exit 0`;
-  await must(`ending the delay of ${port}`, ["sh", "-c", script, "sh", directory]);
+  await runOrThrow(`ending the delay of ${port}`, ["sh", "-c", script, "sh", directory]);
   await rm(directory, { recursive: true, force: true });
   if (!isPinned(switchName)) return;
   // Ignore failures, because the machine may be stopped and its port gone.
-  await inside(switchName, ["ip", "link", "set", port, "master", bridgeName]);
+  await runInNamespace(switchName, ["ip", "link", "set", port, "master", bridgeName]);
   for (const name of [`${port}-br`, `${port}-in`, delayedPortName(port)]) {
-    await inside(switchName, ["ip", "link", "del", name]);
+    await runInNamespace(switchName, ["ip", "link", "del", name]);
   }
 }

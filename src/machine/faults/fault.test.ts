@@ -27,8 +27,8 @@ test.each([
 test.each([
   ["slow", "unknown fault"],
   ["toString", "unknown fault"],
-  ["partition now", 'say "partition"'],
-  ["loss", 'say "loss PERCENT%", not nothing'],
+  ["partition now", 'expected "partition"'],
+  ["loss", 'expected "loss PERCENT%", not nothing'],
   ["loss 0%", "PERCENT%"],
   ["loss 101%", "PERCENT%"],
   ["delay 50", "TIME [JITTER]"],

@@ -6,7 +6,7 @@ import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import type { Driver } from "../driver.ts";
-import { inside, isPinned, switchName } from "../netns/network.ts";
+import { isPinned, runInNamespace, switchName } from "../netns/network.ts";
 import type { MachineRecord } from "../record.ts";
 import { isMissing, type MachineStore, saveAtomically } from "../store.ts";
 import { type DelayedPort, delayedPortName, startDelay, stopDelay } from "./delay.ts";
@@ -54,7 +54,7 @@ export class Faults {
       if (injector === undefined) throw unsupportedFault(record, fault.kind);
       // Save the fault first, so that a partially injected fault can be healed.
       await this.#change((faults) => addFault(faults, fault));
-      await injector.make(record, fault);
+      await injector.inject(record, fault);
       return;
     }
     for (const entry of [record, ...others]) {
@@ -115,7 +115,7 @@ export class Faults {
       });
       const namespace = switchName(this.#store.hash);
       if (isPinned(namespace)) {
-        const loaded = await inside(namespace, ["nft", "-f", "-"], rules);
+        const loaded = await runInNamespace(namespace, ["nft", "-f", "-"], rules);
         if (loaded.code !== 0) {
           throw failure(
             "internal",

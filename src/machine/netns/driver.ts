@@ -1,4 +1,7 @@
-/** Machines out of Linux namespaces: each has its own network, mounts, processes, host name, IPC and cgroups, and the box's kernel and files. */
+/**
+ * A driver that builds machines from Linux namespaces. Each machine has its own network, mounts,
+ * processes, hostname, IPC and cgroups, and shares the host's kernel and files.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
 import { access, mkdir, rename, rm, stat } from "node:fs/promises";
@@ -19,7 +22,7 @@ import {
   stopGraceMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
-import { exitCode, must, pause, run } from "../process.ts";
+import { exitCode, pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
 import { isMissing, type MachineStore } from "../store.ts";
@@ -43,31 +46,37 @@ import {
   updateCpuWeights,
 } from "./cgroups.ts";
 import {
-  boxInterface,
-  cutPort,
-  linkBox,
+  connectHost,
+  createSwitch,
+  disablePort,
+  disconnectHost,
+  hostInterface,
   machineMac,
   machineNetnsName,
-  makeSwitch,
   netnsFile,
   plugIn,
   portName,
   switchName,
-  unlinkBox,
   unpin,
   unplug,
 } from "./network.ts";
 
 export interface NetnsPrograms {
-  /** Argv of pid 1, before `-- DAEMON…`: normally `shoal-core init --keep`. */
+  /**
+   * The command line of PID 1, which is followed by `-- DAEMON…`. Normally `shoal-core init
+   * --keep`.
+   */
   readonly init: readonly string[];
-  /** Argv of the daemon, before its flags: normally `bin/shoald`. */
+  /** The command line of the daemon without its flags. Normally `bin/shoald`. */
   readonly daemon: readonly string[];
 }
 
-/** A log is put aside at the machine's start when it has more than this. */
+/** A log that is larger than this is rotated when the machine starts. */
 const logBytesMax = 16 * 1024 * 1024;
-/** Holds a group for each storage path, and that one for each of its machines. */
+/**
+ * The parent cgroup of all machines. It has a child for each storage path, which has a child for
+ * each machine.
+ */
 const machinesCgroup = "/shoal-machines";
 const neededTools = ["nsenter", "unshare", "ip", "mount", "umount", "hostname"];
 
@@ -85,28 +94,28 @@ export class NetnsDriver implements Driver {
   };
   readonly faults: Driver["faults"] = {
     freeze: {
-      make: async (machine) => freezeCgroup(this.#cgroup(machine), true),
+      inject: async (machine) => freezeCgroup(this.#cgroup(machine), true),
       heal: async (machine) => {
         if (isFrozen(this.#cgroup(machine))) freezeCgroup(this.#cgroup(machine), false);
       },
     },
     "full-disk": {
-      make: async (machine) => {
+      inject: async (machine) => {
         if (!machine.diskMb) {
           throw failure(
             "failed-precondition",
-            `machine ${machine.name} has no disk of its own to fill: make it with --disk SIZE`,
+            `machine ${machine.name} has no disk of its own to fill: create it with --disk SIZE`,
           );
         }
-        await this.#inData(machine, "filling its disk", fillDiskScript);
+        await this.#runInDataDirectory(machine, "filling its disk", fillDiskScript);
       },
       heal: async (machine) => {
-        if (this.#running(machine) === null) return;
-        await this.#inData(machine, "freeing its disk", freeDiskScript);
+        if (this.#findRunningInit(machine) === null) return;
+        await this.#runInDataDirectory(machine, "freeing its disk", freeDiskScript);
       },
     },
     "failing-sync": {
-      make: async (machine) =>
+      inject: async (machine) =>
         await failSyncs(this.#file(machine, "failing-sync.pid"), await this.daemonPid(machine)),
       heal: async (machine) => await endFailingSyncs(this.#file(machine, "failing-sync.pid")),
     },
@@ -127,15 +136,15 @@ export class NetnsDriver implements Driver {
       );
     }
     if (process.geteuid?.() !== 0) {
-      throw failure("failed-precondition", "the netns driver makes namespaces: run it as root");
+      throw failure("failed-precondition", "the netns driver creates namespaces: run it as root");
     }
     this.#store.checkSocketPath(machine.name);
-    // Each of these is covered by a mount of the machine's own, which would hide its state from it.
+    // Each machine mounts over these directories, which would hide a storage path below them.
     for (const hidden of ["/run", "/var/run", "/proc", "/dev/shm"]) {
       if (`${this.#store.path}/`.startsWith(`${hidden}/`)) {
         throw failure(
           "failed-precondition",
-          `storage path ${this.#store.path} is below ${hidden}, which every machine has for itself; choose another --storage-path`,
+          `storage path ${this.#store.path} is below ${hidden}, which is private to each machine; choose another --storage-path`,
         );
       }
     }
@@ -165,20 +174,20 @@ export class NetnsDriver implements Driver {
   async create(machine: MachineRecord): Promise<void> {
     await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o711 });
     await mkdir(this.#file(machine, "run"), { recursive: true, mode: 0o711 });
-    await this.#makeDisk(machine);
+    await this.#createDisk(machine);
     await this.#store.networkLocked(async () => {
       const { hash } = this.#store;
-      await makeSwitch(switchName(hash), machine.gateway, machine.prefixLength);
-      // The gateway is the first address of the subnet.
+      await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
+      // The gateway is the first usable address of the subnet.
       const base = parseAddress(machine.gateway) - 1;
       const subnet = { base, prefixLength: machine.prefixLength };
-      await linkBox(switchName(hash), boxInterface(hash), subnet);
+      await connectHost(switchName(hash), hostInterface(hash), subnet);
     });
   }
 
   async start(machine: MachineRecord): Promise<void> {
-    if (this.#running(machine) !== null) return;
-    await this.#clear(machine);
+    if (this.#findRunningInit(machine) !== null) return;
+    await this.#removeRuntimeState(machine);
     await this.create(machine);
     await this.#store.networkLocked(() =>
       plugIn({
@@ -198,35 +207,38 @@ export class NetnsDriver implements Driver {
   }
 
   async stop(machine: MachineRecord): Promise<void> {
-    const init = this.#running(machine);
+    const init = this.#findRunningInit(machine);
     if (init !== null) {
-      // A pid 1 that has just begun ignores SIGTERM until it asks for it. It passes the signal on to the daemon, and ends
-      // everything else when the daemon has ended.
-      const isReady = await until(initGraceMs, async () => handlesSigterm(init));
+      // PID 1 ignores SIGTERM until it has set up its signal handling, so wait for that. It
+      // forwards the signal to the daemon, and kills all other processes when the daemon has
+      // exited.
+      const isReady = await waitUntil(initGraceMs, async () => handlesSigterm(init));
       if (isReady) {
         signal(init, "SIGTERM");
-        await until(stopGraceMs, async () => !isAlive(init));
+        await waitUntil(stopGraceMs, async () => !isAlive(init));
       }
     }
     await this.kill(machine);
   }
 
   async kill(machine: MachineRecord): Promise<void> {
-    const init = this.#running(machine);
+    const init = this.#findRunningInit(machine);
     if (init !== null) {
-      // The kernel outlives the machine and closes its sockets. After a power cut, no peer may see that.
-      await cutPort(switchName(this.#store.hash), portName(machine.index));
+      // Disconnect the machine first. The shared kernel closes its sockets, which peers must not
+      // see after a simulated power loss.
+      await disablePort(switchName(this.#store.hash), portName(machine.index));
       signal(init, "SIGKILL");
-      if (!(await until(killWaitMs, async () => !isAlive(init)))) {
+      if (!(await waitUntil(killWaitMs, async () => !isAlive(init)))) {
         throw failure(
           "internal",
-          `killing machine ${machine.name}: pid ${init.pid} still runs ${killWaitMs / 1000} s after SIGKILL; try again later`,
+          `killing machine ${machine.name}: PID ${init.pid} is still running ${killWaitMs / 1000} s after SIGKILL; try again later`,
         );
       }
     }
-    // The processes that wait for pid 1 outside (unshare, nsenter) end by themselves now, after they took its exit status.
-    await until(initGraceMs, async () => processesIn(this.#cgroup(machine)).size === 0);
-    await this.#clear(machine);
+    // The parents of PID 1 (unshare, nsenter) exit on their own after they have collected its exit
+    // status.
+    await waitUntil(initGraceMs, async () => processesIn(this.#cgroup(machine)).size === 0);
+    await this.#removeRuntimeState(machine);
   }
 
   async remove(machine: MachineRecord): Promise<void> {
@@ -237,12 +249,12 @@ export class NetnsDriver implements Driver {
   }
 
   async removeShared(): Promise<void> {
-    await unlinkBox(boxInterface(this.#store.hash));
+    await disconnectHost(hostInterface(this.#store.hash));
     await unpin(switchName(this.#store.hash));
   }
 
   async state(machine: MachineRecord): Promise<MachineState> {
-    if (this.#running(machine) === null) return "Stopped";
+    if (this.#findRunningInit(machine) === null) return "Stopped";
     return isFrozen(this.#cgroup(machine)) ? "Paused" : "Running";
   }
 
@@ -250,13 +262,14 @@ export class NetnsDriver implements Driver {
     const dataRoot = this.#file(machine, "data");
     for (const pid of processesIn(`${this.#cgroup(machine)}/init`)) {
       try {
-        const inner = /^NSpid:\t\d+\t(?:\d+\t)*(\d+)$/m.exec(
+        const namespacePid = /^NSpid:\t\d+\t(?:\d+\t)*(\d+)$/m.exec(
           readFileSync(`/proc/${pid}/status`, "utf8"),
         );
-        const words = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0");
-        // Init has the daemon's words among its own; it is pid 1 inside.
-        const isInside = inner !== null && inner[1] !== "1";
-        if (isInside && words[words.indexOf("--data-root") + 1] === dataRoot) return pid;
+        const args = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0");
+        // Skip init, whose command line includes the daemon's arguments. It is PID 1 in the
+        // machine.
+        const isDaemonCandidate = namespacePid !== null && namespacePid[1] !== "1";
+        if (isDaemonCandidate && args[args.indexOf("--data-root") + 1] === dataRoot) return pid;
       } catch (error) {
         const code = (error as NodeJS.ErrnoException).code ?? "";
         if (code !== "ENOENT" && code !== "ESRCH") throw error;
@@ -270,11 +283,11 @@ export class NetnsDriver implements Driver {
   }
 
   async startDaemon(machine: MachineRecord): Promise<void> {
-    const line = [...this.#daemon(machine)].map(shellQuote).join(" ");
+    const line = [...this.#daemonCommand(machine)].map(shellQuote).join(" ");
     const log = shellQuote(this.#file(machine, "machine.log"));
     const child = this.spawn(
       machine,
-      // In its own session and without its parent: pid 1 of the machine takes it over.
+      // Detach the daemon into its own session, so that the machine's PID 1 adopts it.
       ["sh", "-c", `setsid ${line} >> ${log} 2>&1 < /dev/null &`],
       { stdio: ["ignore", "ignore", "ignore"], tty: false, directory: "/" },
     );
@@ -284,29 +297,34 @@ export class NetnsDriver implements Driver {
     });
   }
 
-  /** Its programs are this box's: a daemon that ends is started again from them. */
+  /**
+   * The machine runs the host's executables, so upgrading only requires a restart of the daemon.
+   */
   async upgrade(machine: MachineRecord): Promise<void> {
-    this.#requireOwnPrograms(machine);
+    this.#requireSameInstallation(machine);
     const pid = await this.daemonPid(machine);
     if (pid === null) return await this.startDaemon(machine);
     process.kill(pid, "SIGTERM");
-    const isGone = await until(stopGraceMs, async () => !existsSync(`/proc/${pid}`));
+    const isGone = await waitUntil(stopGraceMs, async () => !existsSync(`/proc/${pid}`));
     if (!isGone) {
-      throw failure("internal", `upgrading machine ${machine.name}: its shoald does not end`);
+      throw failure("internal", `upgrading machine ${machine.name}: its shoald did not exit`);
     }
   }
 
-  /** A daemon that ends is started again from where it was, which may be another installation. */
-  #requireOwnPrograms(machine: MachineRecord): void {
-    const init = this.#running(machine);
+  /**
+   * Throws if the machine runs the daemon of another installation, which a restart would not
+   * replace.
+   */
+  #requireSameInstallation(machine: MachineRecord): void {
+    const init = this.#findRunningInit(machine);
     if (init === null) return;
-    const words = readFileSync(`/proc/${init.pid}/cmdline`, "utf8").split("\0");
-    const program = words[words.indexOf("--") + 1];
-    const [own] = this.#programs.daemon;
-    if (program === own) return;
+    const args = readFileSync(`/proc/${init.pid}/cmdline`, "utf8").split("\0");
+    const program = args[args.indexOf("--") + 1];
+    const [expected] = this.#programs.daemon;
+    if (program === expected) return;
     throw failure(
       "failed-precondition",
-      `machine ${machine.name} runs ${program}, not ${own}: install this Shoal there, or restart the machine, which ends its containers`,
+      `machine ${machine.name} runs ${program}, not ${expected}: install this Shoal there, or restart the machine, which stops its containers`,
     );
   }
 
@@ -327,24 +345,25 @@ export class NetnsDriver implements Driver {
   }
 
   spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess {
-    const init = this.#running(machine);
+    const init = this.#findRunningInit(machine);
     if (init === null) {
       throw failure(
         "failed-precondition",
         `machine ${machine.name} is not running; start it with "shoal machine start ${machine.name}"`,
       );
     }
-    // A program in a fresh pid namespace cannot own the caller's terminal: script(1) gives it one of its own.
+    // A process in another PID namespace cannot control the caller's terminal, so script(1)
+    // allocates a new one.
     const program = options.tty
       ? ["script", "--quiet", "--return", "--command", argv.map(shellQuote).join(" "), "/dev/null"]
       : argv;
     const target = String(init.pid);
-    const enter = ["nsenter", "--target", target, "--mount", "--uts", "--ipc", "--net", "--pid"];
+    const nsenter = ["nsenter", "--target", target, "--mount", "--uts", "--ipc", "--net", "--pid"];
     const environment = [...this.#environment(machine), `TERM=${process.env["TERM"] ?? "dumb"}`];
-    return this.#inCgroup(
+    return this.#spawnInCgroup(
       machine,
       [
-        ...enter,
+        ...nsenter,
         "--",
         "env",
         "-i",
@@ -357,34 +376,38 @@ export class NetnsDriver implements Driver {
     );
   }
 
-  /** Makes the machine's own disk, unless it has one or was created without. */
-  async #makeDisk(machine: MachineRecord): Promise<void> {
+  /** Creates the machine's disk image, unless it exists or the machine has no disk. */
+  async #createDisk(machine: MachineRecord): Promise<void> {
     const disk = this.#file(machine, "disk.img");
     if (!machine.diskMb || existsSync(disk)) return;
     const size = `${machine.diskMb}M`;
-    // The file is sparse, and root may use all of it.
-    await must(`making the disk of ${machine.name}`, [
+    // The file is sparse, and no blocks are reserved for root.
+    await runOrThrow(`creating the disk of ${machine.name}`, [
       ...["mkfs.ext4", "-q", "-F", "-m", "0", `${disk}.new`, size],
     ]);
     await rename(`${disk}.new`, disk);
   }
 
-  async #inData(machine: MachineRecord, doing: string, script: string): Promise<void> {
+  async #runInDataDirectory(
+    machine: MachineRecord,
+    operation: string,
+    script: string,
+  ): Promise<void> {
     const directory = this.#file(machine, "data");
     const options = { stdio: "ignore", tty: false, directory } as const;
     const code = await exitCode(this.spawn(machine, ["sh", "-c", script], options));
-    if (code !== 0) throw failure("internal", `machine ${machine.name}: ${doing} failed`);
+    if (code !== 0) throw failure("internal", `machine ${machine.name}: ${operation} failed`);
   }
 
   async #boot(machine: MachineRecord): Promise<void> {
     const identity = this.#file(machine, "init.identity");
     const logFile = this.#file(machine, "machine.log");
     await rm(identity, { force: true });
-    await this.#putLogAside(logFile);
+    await this.#rotateLog(logFile);
     const log = openSync(logFile, "a", 0o600);
     let child: ChildProcess;
     try {
-      child = this.#inCgroup(
+      child = this.#spawnInCgroup(
         machine,
         [
           ...["nsenter", `--net=${netnsFile(this.#netns(machine))}`, "--"],
@@ -398,32 +421,36 @@ export class NetnsDriver implements Driver {
           ...["env", "-i", ...this.#environment(machine)],
           ...this.#programs.init,
           "--",
-          ...this.#daemon(machine),
+          ...this.#daemonCommand(machine),
         ],
         { stdio: ["ignore", log, log], detached: true },
       );
     } finally {
       closeSync(log);
     }
-    let ended: string | null = null;
-    child.once("exit", (code, by) => {
-      ended = by === null ? `ended with ${code}` : `was ended by ${by}`;
+    let exitDescription: string | null = null;
+    child.once("exit", (code, killSignal) => {
+      exitDescription =
+        killSignal === null ? `exited with code ${code}` : `was killed by ${killSignal}`;
     });
     child.once("error", (error) => {
-      ended = error.message;
+      exitDescription = error.message;
     });
-    const up = await until(bootMs, async () => ended !== null || this.#running(machine) !== null);
+    const hasBooted = await waitUntil(
+      bootMs,
+      async () => exitDescription !== null || this.#findRunningInit(machine) !== null,
+    );
     child.unref();
-    if (ended !== null || !up) {
-      const why = ended ?? `did not say who it is within ${bootMs / 1000} s`;
+    if (exitDescription !== null || !hasBooted) {
+      const reason = exitDescription ?? `did not write its identity file within ${bootMs / 1000} s`;
       throw failure(
         "internal",
-        `starting machine ${machine.name}: its first process ${why}: ${await this.logTail(machine)}`,
+        `starting machine ${machine.name}: its first process ${reason}: ${await this.logTail(machine)}`,
       );
     }
   }
 
-  #inCgroup(
+  #spawnInCgroup(
     machine: MachineRecord,
     argv: readonly string[],
     options: { readonly stdio: SpawnOptions["stdio"]; readonly detached?: boolean },
@@ -436,8 +463,8 @@ export class NetnsDriver implements Driver {
     });
   }
 
-  /** Takes away what a machine has only while it runs. Fine when it is not there. */
-  async #clear(machine: MachineRecord): Promise<void> {
+  /** Removes the resources that exist only while a machine is running. Missing ones are ignored. */
+  async #removeRuntimeState(machine: MachineRecord): Promise<void> {
     await killAll(this.#cgroup(machine));
     await removeCgroup(this.#cgroup(machine));
     updateCpuWeights(machinesCgroup);
@@ -449,7 +476,7 @@ export class NetnsDriver implements Driver {
     await rm(this.#file(machine, "run"), { recursive: true, force: true });
   }
 
-  #running(machine: MachineRecord): InitIdentity | null {
+  #findRunningInit(machine: MachineRecord): InitIdentity | null {
     let text: string;
     try {
       text = readFileSync(this.#file(machine, "init.identity"), "utf8");
@@ -461,7 +488,7 @@ export class NetnsDriver implements Driver {
     return identity !== null && isAlive(identity) ? identity : null;
   }
 
-  #daemon(machine: MachineRecord): string[] {
+  #daemonCommand(machine: MachineRecord): string[] {
     return [
       ...this.#programs.daemon,
       ...["--data-root", this.#file(machine, "data")],
@@ -487,7 +514,7 @@ export class NetnsDriver implements Driver {
     ];
   }
 
-  async #putLogAside(file: string): Promise<void> {
+  async #rotateLog(file: string): Promise<void> {
     try {
       if ((await stat(file)).size > logBytesMax) await rename(file, `${file}.1`);
     } catch (error) {
@@ -511,13 +538,13 @@ function signal(init: InitIdentity, name: NodeJS.Signals): void {
   try {
     process.kill(init.pid, name);
   } catch (error) {
-    // ESRCH: it ended between the look and the signal.
+    // ESRCH means that the process exited after the check.
     if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
   }
 }
 
-/** Looks every pollMs until `done`; false when that has not come true within `ms`. */
-async function until(ms: number, done: () => Promise<boolean>): Promise<boolean> {
+/** Polls until `done` returns true. Returns false if that does not happen within `ms`. */
+async function waitUntil(ms: number, done: () => Promise<boolean>): Promise<boolean> {
   const deadline = Date.now() + ms;
   for (;;) {
     if (await done()) return true;

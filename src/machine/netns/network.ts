@@ -1,49 +1,58 @@
 /**
- * The network of netns machines: one switch namespace for each storage path, a veth from each machine into its bridge.
+ * The network of netns machines. Each storage path has one switch namespace, and each machine
+ * connects to its bridge with a veth pair.
  *
- * The box itself has one link to the switch, so that its browser and its tools reach the machines' addresses: the one thing that is
- * made in its own namespace, and only while nothing else there uses the subnet.
- * Namespaces are pinned under /run/netns, so that `nsenter --net=/run/netns/NAME` reaches them; `ip netns add` is not used,
- * because it would leave /run/netns mounted on itself.
+ * The host also has a link to the switch, so that its browser and tools can reach the machines.
+ * That link is the only change to the host's namespace, and it is created only if no host route
+ * overlaps the subnet.
+ *
+ * Namespaces are pinned under /run/netns, so that `nsenter --net=/run/netns/NAME` can enter them.
+ * `ip netns add` is not used, because it would leave /run/netns mounted on itself.
  */
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { getHostAddress, overlap, parseAddress, type Subnet } from "../address-pool.ts";
-import { must, run } from "../process.ts";
+import { run, runOrThrow } from "../process.ts";
 
 const pinDirectory = "/run/netns";
 
 /** The bridge inside the switch namespace. */
 export const bridgeName = "br0";
-/** The machine's interface inside the machine. */
+/** The name of the network interface inside a machine. */
 const machineInterface = "eth0";
 
-/** The switch's end of the link to the box. */
-const boxPort = "box";
+/** The switch's end of the link to the host. */
+const hostPort = "box";
 
-/** Name of the box's own interface to a switch. */
-export function boxInterface(storageHash: string): string {
+/** Returns the name of the host's interface to a switch. */
+export function hostInterface(storageHash: string): string {
   return `shoal-${storageHash}`;
 }
-/** Name of the switch namespace of a storage path. */
+/** Returns the name of the switch namespace of a storage path. */
 export function switchName(storageHash: string): string {
   return `shsw-${storageHash}`;
 }
-/** Name of a machine's namespace. */
+/** Returns the name of a machine's network namespace. */
 export function machineNetnsName(storageHash: string, index: number): string {
   return `shm-${storageHash}-${index}`;
 }
-/** Name of the switch's end of a machine's veth: by index, for an interface name has at most 15 bytes. */
+/**
+ * Returns the name of the switch's end of a machine's veth pair. It uses the index because
+ * interface names are limited to 15 bytes.
+ */
 export function portName(index: number): string {
   return `v${index}`;
 }
-/** File to give to nsenter. */
+/** Returns the path of a pinned namespace, for nsenter. */
 export function netnsFile(name: string): string {
   return join(pinDirectory, name);
 }
-/** Fixed for a machine's life, so that its neighbours find it again at once after a power cut. */
+/**
+ * Returns a machine's MAC address. It never changes, so that neighbors can reach the machine
+ * immediately after a restart.
+ */
 export function machineMac(storageHash: string, index: number): string {
   const bytes = [
     0x02,
@@ -56,31 +65,44 @@ export function machineMac(storageHash: string, index: number): string {
   return bytes.map((byte) => byte.toString(16).padStart(2, "0")).join(":");
 }
 
-/** Makes the switch when it is not there. `gateway` is its address, with the prefix length of the subnet. */
-export async function makeSwitch(
+/** Creates the switch unless it exists. `gateway` and `prefixLength` form its address. */
+export async function createSwitch(
   name: string,
   gateway: string,
   prefixLength: number,
 ): Promise<void> {
   await pin(name);
-  const links = await inside(name, ["ip", "-o", "link", "show", "dev", bridgeName]);
+  const links = await runInNamespace(name, ["ip", "-o", "link", "show", "dev", bridgeName]);
   if (links.code === 0) return;
-  await batch(name, `making switch ${name}`, [
+  await runIpBatch(name, `creating switch ${name}`, [
     "link set lo up",
     `link add ${bridgeName} type bridge forward_delay 0`,
     `addr add ${gateway}/${prefixLength} dev ${bridgeName}`,
     `link set ${bridgeName} up`,
   ]);
-  // Says at once that there is no way to the rest of the world: names and registries would otherwise be waited for.
+  // Make the switch reject external destinations immediately. DNS and registry requests would
+  // otherwise wait for a timeout.
   const settings = "echo 1 > ip_forward; echo 0 > icmp_ratelimit";
   const shell = ["sh", "-c", `cd /proc/sys/net/ipv4 && { ${settings}; }`];
-  await must(`making switch ${name}`, ["nsenter", `--net=${netnsFile(name)}`, "--", ...shell]);
+  await runOrThrow(`creating switch ${name}`, [
+    "nsenter",
+    `--net=${netnsFile(name)}`,
+    "--",
+    ...shell,
+  ]);
 }
 
-/** Connects the box to the switch, unless it is or one of its own routes uses the subnet. */
-export async function linkBox(switchNetns: string, device: string, subnet: Subnet): Promise<void> {
-  const doing = `connecting this box to ${switchNetns}`;
-  const routes = await must(doing, ["ip", "-4", "-o", "route", "show", "table", "all"]);
+/**
+ * Connects the host to the switch, unless it is already connected or one of its routes overlaps the
+ * subnet.
+ */
+export async function connectHost(
+  switchNetns: string,
+  device: string,
+  subnet: Subnet,
+): Promise<void> {
+  const operation = `connecting this host to ${switchNetns}`;
+  const routes = await runOrThrow(operation, ["ip", "-4", "-o", "route", "show", "table", "all"]);
   const isUsed = routes.split("\n").some((line) => {
     const target = /^(?:local |broadcast |unreachable )?([\d.]+)(?:\/(\d+))?/.exec(line);
     if (target?.[1] === undefined) return false;
@@ -90,12 +112,12 @@ export async function linkBox(switchNetns: string, device: string, subnet: Subne
     });
   });
   if (isUsed) return;
-  await must(doing, [
+  await runOrThrow(operation, [
     ...["ip", "link", "add", "name", device, "type", "veth"],
-    ...["peer", "name", boxPort, "netns", netnsFile(switchNetns)],
+    ...["peer", "name", hostPort, "netns", netnsFile(switchNetns)],
   ]);
-  await batch(switchNetns, doing, [`link set ${boxPort} master ${bridgeName} up`]);
-  await must(doing, [
+  await runIpBatch(switchNetns, operation, [`link set ${hostPort} master ${bridgeName} up`]);
+  await runOrThrow(operation, [
     "ip",
     "addr",
     "add",
@@ -103,11 +125,11 @@ export async function linkBox(switchNetns: string, device: string, subnet: Subne
     "dev",
     device,
   ]);
-  await must(doing, ["ip", "link", "set", device, "up"]);
+  await runOrThrow(operation, ["ip", "link", "set", device, "up"]);
 }
 
-/** Takes the box's link away. Fine when there is none. */
-export async function unlinkBox(device: string): Promise<void> {
+/** Removes the host's link, if it exists. */
+export async function disconnectHost(device: string): Promise<void> {
   const removed = await run(["ip", "link", "del", device]);
   if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
     throw failure("internal", `removing ${device}: ${removed.stderr.trim()}`);
@@ -124,16 +146,19 @@ export interface MachinePort {
   readonly mac: string;
 }
 
-/** A fresh namespace for a machine, connected to the switch and addressed. What was there before is taken away. */
+/**
+ * Creates a machine's namespace, connects it to the switch and assigns its address. Any previous
+ * namespace and port are removed first.
+ */
 export async function plugIn(port: MachinePort): Promise<void> {
   await unplug(port.switchName, port.netns, port.index);
   await pin(port.netns);
   const outer = portName(port.index);
-  await batch(port.switchName, `connecting ${port.netns} to ${port.switchName}`, [
+  await runIpBatch(port.switchName, `connecting ${port.netns} to ${port.switchName}`, [
     `link add name ${outer} type veth peer name ${machineInterface} address ${port.mac} netns ${netnsFile(port.netns)}`,
     `link set ${outer} master ${bridgeName} up`,
   ]);
-  await batch(port.netns, `addressing ${port.netns}`, [
+  await runIpBatch(port.netns, `assigning the address of ${port.netns}`, [
     "link set lo up",
     `addr add ${port.address}/${port.prefixLength} dev ${machineInterface}`,
     `link set ${machineInterface} up`,
@@ -141,49 +166,51 @@ export async function plugIn(port: MachinePort): Promise<void> {
   ]);
 }
 
-/** A fresh port for a virtual machine: a tap, which QEMU opens by its name. */
+/** Creates a tap port for a virtual machine, which QEMU opens by name. */
 export async function plugInTap(switchNetns: string, port: string): Promise<void> {
   await unplugPort(switchNetns, port);
-  await batch(switchNetns, `making port ${port} of ${switchNetns}`, [
+  await runIpBatch(switchNetns, `creating port ${port} of ${switchNetns}`, [
     `tuntap add dev ${port} mode tap`,
     `link set ${port} master ${bridgeName} up`,
   ]);
 }
 
-/** Takes a machine's port and namespace away. Fine when they are not there. */
+/** Removes a machine's port and namespace, if they exist. */
 export async function unplug(switchNetns: string, netns: string, index: number): Promise<void> {
   await unplugPort(switchNetns, portName(index));
   await unpin(netns);
 }
 
-/** Sets a port down, so that nothing more leaves its machine. It is not an error if the port is gone. */
-export async function cutPort(switchNetns: string, port: string): Promise<void> {
+/**
+ * Brings a port down, so that its machine can send no more packets. A missing port is not an error.
+ */
+export async function disablePort(switchNetns: string, port: string): Promise<void> {
   if (!isPinned(switchNetns)) return;
-  const cut = await inside(switchNetns, ["ip", "link", "set", port, "down"]);
-  if (cut.code !== 0 && !cut.stderr.includes("Cannot find device")) {
-    throw failure("internal", `disconnecting ${port} from ${switchNetns}: ${cut.stderr.trim()}`);
+  const result = await runInNamespace(switchNetns, ["ip", "link", "set", port, "down"]);
+  if (result.code !== 0 && !result.stderr.includes("Cannot find device")) {
+    throw failure("internal", `disconnecting ${port} from ${switchNetns}: ${result.stderr.trim()}`);
   }
 }
 
-/** Takes a port away. Fine when it is not there. */
+/** Removes a port, if it exists. */
 export async function unplugPort(switchNetns: string, port: string): Promise<void> {
   if (!isPinned(switchNetns)) return;
-  const removed = await inside(switchNetns, ["ip", "link", "del", port]);
+  const removed = await runInNamespace(switchNetns, ["ip", "link", "del", port]);
   if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
     throw failure("internal", `removing ${port} from ${switchNetns}: ${removed.stderr.trim()}`);
   }
 }
 
-/** Takes a pinned namespace away. Fine when it is not there. */
+/** Removes a pinned namespace, if it exists. */
 export async function unpin(name: string): Promise<void> {
   const file = netnsFile(name);
   if (!existsSync(file)) return;
   if (isPinned(name)) await run(["umount", "--lazy", file]);
   if (isPinned(name)) {
-    // The box's first `ip netns add` mounts the directory on itself, which hides the mounts below. A file that is removed
-    // from another mount namespace loses those, too.
+    // The first `ip netns add` on the host mounts the directory on itself, which hides the mounts
+    // below it. Removing the file from another mount namespace also detaches those hidden mounts.
     const script = 'umount --lazy "$1"; while umount --lazy "$2"; do :; done; rm "$2"';
-    await must(`unpinning ${file}`, [
+    await runOrThrow(`unpinning ${file}`, [
       "unshare",
       "--mount",
       "sh",
@@ -198,13 +225,16 @@ export async function unpin(name: string): Promise<void> {
   try {
     rmdirSync(pinDirectory);
   } catch (error) {
-    // Others' namespaces, or somebody's mount: the directory is theirs then.
+    // Keep the directory if it holds other namespaces or is a mount point.
     const code = (error as NodeJS.ErrnoException).code ?? "";
     if (!["ENOTEMPTY", "EBUSY", "ENOENT"].includes(code)) throw error;
   }
 }
 
-/** Whether a namespace is mounted on its file (a crash can leave the file alone). */
+/**
+ * Returns whether a namespace is mounted on its file. After a crash, the file can exist without the
+ * mount.
+ */
 export function isPinned(name: string): boolean {
   const file = netnsFile(name);
   return readFileSync("/proc/self/mountinfo", "utf8")
@@ -212,8 +242,8 @@ export function isPinned(name: string): boolean {
     .some((line) => line.split(" ")[4] === file);
 }
 
-/** Runs a program of this box in the named namespace, and nothing but its network changed. */
-export async function inside(
+/** Runs a host command in the given network namespace. All other namespaces are unchanged. */
+export async function runInNamespace(
   name: string,
   argv: readonly string[],
   input: string = "",
@@ -221,9 +251,13 @@ export async function inside(
   return await run(["nsenter", `--net=${netnsFile(name)}`, "--", ...argv], input);
 }
 
-async function batch(name: string, doing: string, lines: readonly string[]): Promise<void> {
-  await must(
-    doing,
+async function runIpBatch(
+  name: string,
+  operation: string,
+  lines: readonly string[],
+): Promise<void> {
+  await runOrThrow(
+    operation,
     ["nsenter", `--net=${netnsFile(name)}`, "--", "ip", "-batch", "-"],
     `${lines.join("\n")}\n`,
   );
@@ -233,7 +267,7 @@ async function pin(name: string): Promise<void> {
   if (isPinned(name)) return;
   mkdirSync(pinDirectory, { recursive: true, mode: 0o755 });
   closeSync(openSync(netnsFile(name), "a", 0o444));
-  await must(`making network namespace ${name}`, [
+  await runOrThrow(`creating network namespace ${name}`, [
     "unshare",
     `--net=${netnsFile(name)}`,
     "--",

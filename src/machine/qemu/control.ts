@@ -1,30 +1,33 @@
-/** QEMU's control protocol (QMP): one command over a unix socket. */
+/** A client for the QEMU Machine Protocol (QMP) that runs one command over a Unix socket. */
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { failure } from "../../lib/errors.ts";
 import { controlMs } from "../limits.ts";
 
-/** Runs a command without arguments. Answers what it returned. Throws `unavailable` when QEMU does not answer. */
-export async function control(
+/**
+ * Runs a command without arguments and returns its result. Throws `unavailable` if QEMU does not
+ * respond.
+ */
+export async function runQmpCommand(
   socketPath: string,
   command: "stop" | "cont" | "quit" | "query-status",
 ): Promise<{ readonly status?: string }> {
   const socket = connect(socketPath);
-  socket.setTimeout(controlMs, () => socket.destroy(new Error("it does not answer")));
+  socket.setTimeout(controlMs, () => socket.destroy(new Error("it did not respond")));
   try {
     const failed = new Promise<never>((_, reject) => socket.once("error", reject));
-    const answered = answerOf(
+    const response = exchange(
       createInterface(socket),
       (request) => {
         socket.write(`${JSON.stringify({ execute: request })}\n`);
       },
       command,
     );
-    return await Promise.race([answered, failed]);
+    return await Promise.race([response, failed]);
   } catch (error) {
     throw failure(
       "unavailable",
-      `telling QEMU at ${socketPath} to ${command}: ${String(error)}`,
+      `sending ${command} to QEMU at ${socketPath}: ${String(error)}`,
       error,
     );
   } finally {
@@ -32,9 +35,9 @@ export async function control(
   }
 }
 
-async function answerOf(
+async function exchange(
   lines: AsyncIterable<string>,
-  ask: (command: string) => void,
+  send: (command: string) => void,
   command: string,
 ): Promise<{ readonly status?: string }> {
   let isReady = false;
@@ -45,15 +48,15 @@ async function answerOf(
       error?: { desc?: string };
     };
     if (message.error !== undefined) throw new Error(message.error.desc ?? "it refused");
-    if (message.QMP !== undefined) ask("qmp_capabilities");
+    if (message.QMP !== undefined) send("qmp_capabilities");
     else if (message.return !== undefined) {
       if (isReady) return message.return;
       isReady = true;
-      ask(command);
+      send(command);
     }
-    // Anything else is an event.
+    // Other messages are events, which are ignored.
   }
-  // quit may end the connection before its answer.
+  // QEMU may close the connection before it responds to quit.
   if (command === "quit") return {};
   throw new Error("it closed the connection");
 }

@@ -1,4 +1,7 @@
-/** Machines out of QEMU: each has its own kernel, disk and address, on the same switch as the netns machines. */
+/**
+ * A driver that runs machines in QEMU. Each has its own kernel, disk and address, and connects to
+ * the same switch as netns machines.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { chmod, copyFile, mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -20,26 +23,26 @@ import {
 import { logTail } from "../log-tail.ts";
 import { type InitIdentity, isAlive, parseIdentity, processCpuSeconds } from "../netns/boot.ts";
 import {
-  boxInterface,
-  cutPort,
-  linkBox,
+  connectHost,
+  createSwitch,
+  disablePort,
+  disconnectHost,
+  hostInterface,
   machineMac,
-  makeSwitch,
   netnsFile,
   plugInTap,
   portName,
   switchName,
-  unlinkBox,
   unpin,
   unplugPort,
 } from "../netns/network.ts";
-import { must, pause, run } from "../process.ts";
+import { pause, run, runOrThrow } from "../process.ts";
 import { isProvisioned, type MachineRecord, type MachineState } from "../record.ts";
 import { defaultApiPort, hostFolder, writeHostFiles } from "../remote/host-files.ts";
 import { copyTree, installShoal, onHost, startShoal } from "../remote/install.ts";
 import { ensureKey, knownHostsLine, type SshTarget, sshCommand } from "../remote/ssh-command.ts";
 import { isMissing, type MachineStore } from "../store.ts";
-import { control } from "./control.ts";
+import { runQmpCommand } from "./control.ts";
 import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts";
 import { guestStartScript } from "./guest-scripts.ts";
 import { ensureImage, type GuestImage, imageIn, recipeForPackage } from "./image.ts";
@@ -59,7 +62,7 @@ const neededTools: Readonly<Record<string, string>> = {
 };
 const defaultMemoryMb = 512;
 
-const diskFolder = "/var/lib/shoal-machine";
+const diskDirectory = "/var/lib/shoal-machine";
 
 export class QemuDriver implements Driver {
   readonly name = "qemu";
@@ -71,25 +74,34 @@ export class QemuDriver implements Driver {
     readyMs: guestIdleMs,
     startWork: guestWork,
     slow: true,
-    // More at a time than there are processors would only make each of them slower.
+    // Starting more machines than there are CPUs would only slow each one down.
     startsAtOnce: availableParallelism(),
   };
   readonly faults: Driver["faults"] = {
     freeze: {
-      make: async (machine) => void (await control(this.#file(machine, "qemu.sock"), "stop")),
+      inject: async (machine) =>
+        void (await runQmpCommand(this.#file(machine, "qemu.sock"), "stop")),
       heal: async (machine) => {
-        if (this.#running(machine) === null) return;
-        await control(this.#file(machine, "qemu.sock"), "cont");
+        if (this.#findRunningQemu(machine) === null) return;
+        await runQmpCommand(this.#file(machine, "qemu.sock"), "cont");
       },
     },
     "full-disk": {
-      make: async (machine) =>
-        await this.#inside(machine, "filling its disk", `cd ${diskFolder}; ${fillDiskScript}`),
+      inject: async (machine) =>
+        await this.#runScript(
+          machine,
+          "filling its disk",
+          `cd ${diskDirectory}; ${fillDiskScript}`,
+        ),
       heal: async (machine) =>
-        await this.#inside(machine, "freeing its disk", `cd ${diskFolder} && ${freeDiskScript}`),
+        await this.#runScript(
+          machine,
+          "freeing its disk",
+          `cd ${diskDirectory} && ${freeDiskScript}`,
+        ),
     },
     clock: {
-      make: async (machine, fault) => {
+      inject: async (machine, fault) => {
         const seconds = fault.kind === "clock" ? fault.seconds : 0;
         await this.#setClock(machine, seconds);
       },
@@ -97,25 +109,28 @@ export class QemuDriver implements Driver {
     },
   };
   readonly #store: MachineStore;
-  readonly #parts: DriverDependencies;
+  readonly #dependencies: DriverDependencies;
 
-  constructor(store: MachineStore, parts: DriverDependencies) {
+  constructor(store: MachineStore, dependencies: DriverDependencies) {
     this.#store = store;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   async preCreateCheck(machine: MachineRecord): Promise<void> {
     if (process.platform !== "linux" || process.arch !== "x64") {
-      const here = `${process.platform} on ${process.arch}`;
-      throw failure("failed-precondition", `the qemu driver needs Linux on x64, this is ${here}`);
+      const platform = `${process.platform} on ${process.arch}`;
+      throw failure(
+        "failed-precondition",
+        `the qemu driver needs Linux on x64, this is ${platform}`,
+      );
     }
     if (process.geteuid?.() !== 0) {
-      throw failure("failed-precondition", "the qemu driver makes a network: run it as root");
+      throw failure("failed-precondition", "the qemu driver creates a network: run it as root");
     }
     this.#store.checkSocketPath(machine.name);
     const missing: string[] = [];
-    for (const [tool, from] of Object.entries(neededTools)) {
-      if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0) missing.push(from);
+    for (const [tool, packageName] of Object.entries(neededTools)) {
+      if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0) missing.push(packageName);
     }
     if (missing.length > 0) {
       const packages = [...new Set(missing)].join(" ");
@@ -127,14 +142,14 @@ export class QemuDriver implements Driver {
   }
 
   async create(machine: MachineRecord): Promise<void> {
-    await this.#connectBox(machine);
+    await this.#connectHost(machine);
     const disk = this.#file(machine, "disk.qcow2");
     if (existsSync(disk)) return;
-    // The disk comes last: with it everything is there.
+    // The disk is created last, so its existence shows that creation is complete.
     const image = await this.#prepareImage(machine);
     const accelerator = await this.#chooseAccelerator(image);
     await writeFile(this.#file(machine, "accelerator"), accelerator);
-    await must(`making the disk of ${machine.name}`, [
+    await runOrThrow(`creating the disk of ${machine.name}`, [
       ...["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.disk, `${disk}.new`],
     ]);
     await rename(`${disk}.new`, disk);
@@ -144,14 +159,18 @@ export class QemuDriver implements Driver {
   async #prepareImage(machine: MachineRecord): Promise<GuestImage> {
     const cache = join(this.#store.path, "cache");
     if (machine.stock) {
-      // A missing package is reported before the image is built and booted.
-      if (machine.stock.provision) await this.#parts.packageFile();
-      return await ensureImage(cache, stockRecipe(machine.stock.system), this.#parts.say);
+      // Report a missing package before spending time on building and booting the image.
+      if (machine.stock.provision) await this.#dependencies.packageFile();
+      return await ensureImage(cache, stockRecipe(machine.stock.system), this.#dependencies.say);
     }
-    const packageFile = await this.#parts.packageFile();
-    const image = await ensureImage(cache, await recipeForPackage(packageFile), this.#parts.say);
-    await must(`unpacking Shoal's package for ${machine.name}`, [
-      // Its units are for systemd; their folder ./lib would replace the guest's link of that name.
+    const packageFile = await this.#dependencies.packageFile();
+    const image = await ensureImage(
+      cache,
+      await recipeForPackage(packageFile),
+      this.#dependencies.say,
+    );
+    await runOrThrow(`unpacking Shoal's package for ${machine.name}`, [
+      // Drop ./lib, which holds only systemd units and would replace the guest's /lib symlink.
       ...["sh", "-c", 'dpkg-deb --fsys-tarfile "$1" > "$2" && tar --delete -f "$2" ./lib', "sh"],
       packageFile,
       this.#file(machine, "shoal.tar"),
@@ -159,17 +178,20 @@ export class QemuDriver implements Driver {
     return image;
   }
 
-  /** For a stock guest, this also waits for the end of the boot and installs Shoal the first time. */
+  /**
+   * For a stock guest, this also waits for the boot to finish and installs Shoal on the first
+   * start.
+   */
   async start(machine: MachineRecord): Promise<void> {
-    const wasRunning = this.#running(machine) !== null;
+    const wasRunning = this.#findRunningQemu(machine) !== null;
     if (!wasRunning) await this.#launch(machine);
     if (!machine.stock) return;
     const failed = await untilBooted(machine.name, this.ssh(machine), {
-      isRunning: () => this.#running(machine) !== null,
+      isRunning: () => this.#findRunningQemu(machine) !== null,
       logTail: () => this.logTail(machine),
     });
     if (!wasRunning && failed.length > 0) {
-      this.#parts.say(`(${machine.name}) These systemd units failed: ${failed.join(", ")}`);
+      this.#dependencies.say(`(${machine.name}) These systemd units failed: ${failed.join(", ")}`);
     }
     if (isProvisioned(machine) && !existsSync(this.#file(machine, "installed"))) {
       await this.upgrade(machine);
@@ -178,11 +200,11 @@ export class QemuDriver implements Driver {
 
   async #launch(machine: MachineRecord): Promise<void> {
     await this.create(machine);
-    await this.#writeOwnFiles(machine);
+    await this.#writeMachineArchive(machine);
     const port = portName(machine.index);
-    const where = switchName(this.#store.hash);
-    await this.#store.networkLocked(() => plugInTap(where, port));
-    const image = imageIn(await this.#imageFolder(machine));
+    const namespace = switchName(this.#store.hash);
+    await this.#store.networkLocked(() => plugInTap(namespace, port));
+    const image = imageIn(await this.#imageDirectory(machine));
     const pidFile = this.#file(machine, "qemu.pid");
     await rm(pidFile, { force: true });
     const accelerator = (await readFile(this.#file(machine, "accelerator"), "utf8")) as Accelerator;
@@ -205,8 +227,8 @@ export class QemuDriver implements Driver {
       control: this.#file(machine, "qemu.sock"),
       pidFile,
     });
-    await must(`starting ${machine.name}`, [
-      ...["nsenter", `--net=${netnsFile(where)}`, "--", ...command],
+    await runOrThrow(`starting ${machine.name}`, [
+      ...["nsenter", `--net=${netnsFile(namespace)}`, "--", ...command],
     ]);
     const pid = (await readFile(pidFile, "utf8")).trim();
     const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
@@ -214,30 +236,33 @@ export class QemuDriver implements Driver {
   }
 
   async stop(machine: MachineRecord): Promise<void> {
-    const guest = this.#running(machine);
+    const guest = this.#findRunningQemu(machine);
     if (guest !== null) {
       const powerOff = machine.stock
         ? ["systemctl", "--no-block", "poweroff"]
         : ["kill", "-TERM", "1"];
-      const asked = this.spawn(machine, powerOff, { stdio: "ignore", tty: false });
-      const ended = new Promise<number>((resolve) => {
-        asked.once("error", () => resolve(1));
-        asked.once("close", (code) => resolve(code ?? 1));
+      const child = this.spawn(machine, powerOff, { stdio: "ignore", tty: false });
+      const exited = new Promise<number>((resolve) => {
+        child.once("error", () => resolve(1));
+        child.once("close", (code) => resolve(code ?? 1));
       });
-      // A guest that nobody can ask is switched off at once.
-      if ((await ended) === 0) await untilGone(guest, machine.stock ? stockStopMs : guestStopMs);
+      // If the shutdown request fails, power the guest off immediately.
+      if ((await exited) === 0) await waitForExit(guest, machine.stock ? stockStopMs : guestStopMs);
     }
     await this.kill(machine);
   }
 
   async kill(machine: MachineRecord): Promise<void> {
-    const guest = this.#running(machine);
+    const guest = this.#findRunningQemu(machine);
     if (guest !== null) {
-      await cutPort(switchName(this.#store.hash), portName(machine.index));
+      await disablePort(switchName(this.#store.hash), portName(machine.index));
       process.kill(guest.pid, "SIGKILL");
-      if (!(await untilGone(guest, killWaitMs))) {
+      if (!(await waitForExit(guest, killWaitMs))) {
         const waited = `${killWaitMs / 1000} s after SIGKILL`;
-        throw failure("internal", `killing machine ${machine.name}: QEMU still runs ${waited}`);
+        throw failure(
+          "internal",
+          `killing machine ${machine.name}: QEMU is still running ${waited}`,
+        );
       }
     }
     await this.#store.networkLocked(() =>
@@ -256,22 +281,22 @@ export class QemuDriver implements Driver {
   }
 
   async removeShared(): Promise<void> {
-    await unlinkBox(boxInterface(this.#store.hash));
+    await disconnectHost(hostInterface(this.#store.hash));
     await unpin(switchName(this.#store.hash));
   }
 
   async state(machine: MachineRecord): Promise<MachineState> {
-    if (this.#running(machine) === null) return "Stopped";
-    const { status } = await control(this.#file(machine, "qemu.sock"), "query-status");
+    if (this.#findRunningQemu(machine) === null) return "Stopped";
+    const { status } = await runQmpCommand(this.#file(machine, "qemu.sock"), "query-status");
     return status === "paused" ? "Paused" : "Running";
   }
 
   async daemonPid(machine: MachineRecord): Promise<number | null> {
-    return this.#running(machine)?.pid ?? null;
+    return this.#findRunningQemu(machine)?.pid ?? null;
   }
 
   async cpuSeconds(machine: MachineRecord): Promise<number> {
-    const guest = this.#running(machine);
+    const guest = this.#findRunningQemu(machine);
     return guest === null ? 0 : processCpuSeconds(guest);
   }
 
@@ -280,8 +305,8 @@ export class QemuDriver implements Driver {
   }
 
   async upgrade(machine: MachineRecord): Promise<void> {
-    const root = await this.#ownFiles(machine);
-    await installShoal(this.ssh(machine), root, await this.#parts.packageFile());
+    const root = await this.#stageMachineFiles(machine);
+    await installShoal(this.ssh(machine), root, await this.#dependencies.packageFile());
     await rm(root, { recursive: true, force: true });
     await writeFile(this.#file(machine, "installed"), "");
   }
@@ -300,41 +325,47 @@ export class QemuDriver implements Driver {
   }
 
   spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess {
-    if (this.#running(machine) === null) {
+    if (this.#findRunningQemu(machine) === null) {
       throw failure(
         "failed-precondition",
         `machine ${machine.name} is not running; start it with "shoal machine start ${machine.name}"`,
       );
     }
     const { directory } = options;
-    const inside = directory === undefined ? argv : ["env", `--chdir=${directory}`, ...argv];
-    const [program = "", ...words] = sshCommand(this.ssh(machine), inside, options.tty);
-    return spawn(program, words, { stdio: options.stdio });
+    const command = directory === undefined ? argv : ["env", `--chdir=${directory}`, ...argv];
+    const [program = "", ...args] = sshCommand(this.ssh(machine), command, options.tty);
+    return spawn(program, args, { stdio: options.stdio });
   }
 
   async renewCertificates(machine: MachineRecord): Promise<void> {
-    const root = await this.#ownFiles(machine);
+    const root = await this.#stageMachineFiles(machine);
     await copyTree(this.ssh(machine), root);
     await rm(root, { recursive: true, force: true });
     await startShoal(this.ssh(machine));
   }
 
-  /** The files that a guest takes over at each start: a new certificate or setting counts from then on. */
-  async #writeOwnFiles(machine: MachineRecord): Promise<void> {
+  /**
+   * Writes the archive that the guest unpacks on each boot, so that new certificates and settings
+   * take effect.
+   */
+  async #writeMachineArchive(machine: MachineRecord): Promise<void> {
     if (machine.stock) {
       const files = firstBootFiles(machine, await this.#keys(machine));
       return await writeArchive(this.#file(machine, "own.tar"), files);
     }
-    const root = await this.#ownFiles(machine);
-    await must(`writing the settings of ${machine.name}`, [
+    const root = await this.#stageMachineFiles(machine);
+    await runOrThrow(`writing the settings of ${machine.name}`, [
       ...["tar", "-C", root, "--owner=0", "--group=0", "-cf", this.#file(machine, "own.tar"), "."],
     ]);
     await chmod(this.#file(machine, "own.tar"), 0o600);
     await rm(root, { recursive: true, force: true });
   }
 
-  /** Answers a folder with the files as they are to be in the guest. */
-  async #ownFiles(machine: MachineRecord): Promise<string> {
+  /**
+   * Stages the machine-specific files in a directory that mirrors the guest's root, and returns its
+   * path.
+   */
+  async #stageMachineFiles(machine: MachineRecord): Promise<string> {
     const root = this.#file(machine, "own");
     await rm(root, { recursive: true, force: true });
     // The guest's root directory gets the mode of this directory.
@@ -369,54 +400,54 @@ export class QemuDriver implements Driver {
     return { authorizedKey, hostKey, hostPublicKey };
   }
 
-  async #connectBox(machine: MachineRecord): Promise<void> {
+  async #connectHost(machine: MachineRecord): Promise<void> {
     const { hash } = this.#store;
     await this.#store.networkLocked(async () => {
-      await makeSwitch(switchName(hash), machine.gateway, machine.prefixLength);
+      await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
       const base = parseAddress(machine.gateway) - 1;
-      await linkBox(switchName(hash), boxInterface(hash), {
+      await connectHost(switchName(hash), hostInterface(hash), {
         base,
         prefixLength: machine.prefixLength,
       });
     });
-    if ((await run(["ip", "link", "show", "dev", boxInterface(hash)])).code === 0) return;
+    if ((await run(["ip", "link", "show", "dev", hostInterface(hash)])).code === 0) return;
     throw failure(
       "conflict",
-      `this box has no way to machine ${machine.name}: something else on it uses ${machine.gateway}/${machine.prefixLength}; choose another --subnet with another --storage-path`,
+      `this host has no route to machine ${machine.name}: another interface or route uses ${machine.gateway}/${machine.prefixLength}; choose another --subnet with another --storage-path`,
     );
   }
 
   async #chooseAccelerator(image: GuestImage): Promise<Accelerator> {
-    let why = "there is no /dev/kvm";
+    let reason = "there is no /dev/kvm";
     try {
       accessSync("/dev/kvm", constants.R_OK | constants.W_OK);
-      if (await runsKernel("kvm", image)) return "kvm";
-      why = "/dev/kvm is there but did not run a kernel in time";
+      if (await canBootKernel("kvm", image)) return "kvm";
+      reason = "/dev/kvm exists, but a test kernel did not boot in time";
     } catch {
-      // Not there, or not for us.
+      // /dev/kvm is missing or not accessible.
     }
-    this.#parts.say(`Its processor is emulated, which is many times slower: ${why}.`);
+    this.#dependencies.say(`The machine's CPU is emulated, which is many times slower: ${reason}.`);
     return "tcg";
   }
 
-  /** The image that the machine's disk was made on. */
-  async #imageFolder(machine: MachineRecord): Promise<string> {
-    const described = await must(`reading the disk of ${machine.name}`, [
+  /** Returns the directory of the image that backs the machine's disk. */
+  async #imageDirectory(machine: MachineRecord): Promise<string> {
+    const info = await runOrThrow(`reading the disk of ${machine.name}`, [
       ...["qemu-img", "info", "--output=json", this.#file(machine, "disk.qcow2")],
     ]);
-    const file = (JSON.parse(described) as { "backing-filename"?: string })["backing-filename"];
+    const file = (JSON.parse(info) as { "backing-filename"?: string })["backing-filename"];
     return join(file ?? "", "..");
   }
 
-  /** Sets the guest's clock to this box's, and `seconds` more. */
+  /** Sets the guest's clock to the host's time plus `seconds`. */
   async #setClock(machine: MachineRecord, seconds: number): Promise<void> {
-    const wanted = Math.round(Date.now() / 1000) + seconds;
-    await this.#inside(machine, "setting its clock", `date -s @${wanted}`);
+    const time = Math.round(Date.now() / 1000) + seconds;
+    await this.#runScript(machine, "setting its clock", `date -s @${time}`);
   }
 
-  async #inside(machine: MachineRecord, doing: string, script: string): Promise<void> {
-    if (this.#running(machine) === null) return;
-    await onHost(this.ssh(machine), doing, ["sh", "-c", script]);
+  async #runScript(machine: MachineRecord, operation: string, script: string): Promise<void> {
+    if (this.#findRunningQemu(machine) === null) return;
+    await onHost(this.ssh(machine), operation, ["sh", "-c", script]);
   }
 
   ssh(machine: MachineRecord): SshTarget {
@@ -429,7 +460,7 @@ export class QemuDriver implements Driver {
     };
   }
 
-  #running(machine: MachineRecord): InitIdentity | null {
+  #findRunningQemu(machine: MachineRecord): InitIdentity | null {
     try {
       const text = readFileSync(this.#file(machine, "init.identity"), "utf8");
       const identity = parseIdentity(text);
@@ -445,18 +476,18 @@ export class QemuDriver implements Driver {
   }
 }
 
-/** Whether a kernel starts and switches off under this accelerator in probeMs. */
-export async function runsKernel(
+/** Returns whether a kernel boots and powers off within `waitMs` using this accelerator. */
+export async function canBootKernel(
   accelerator: Accelerator,
   image: { readonly kernel: string; readonly ramdisk: string },
   waitMs: number = probeMs,
 ): Promise<boolean> {
   const probe = probeCommand(accelerator, image.kernel, image.ramdisk);
-  const ended = await run(["timeout", "--signal=KILL", String(waitMs / 1000), ...probe]);
-  return ended.code === 0;
+  const result = await run(["timeout", "--signal=KILL", String(waitMs / 1000), ...probe]);
+  return result.code === 0;
 }
 
-async function untilGone(guest: InitIdentity, ms: number): Promise<boolean> {
+async function waitForExit(guest: InitIdentity, ms: number): Promise<boolean> {
   const deadline = Date.now() + ms;
   while (isAlive(guest)) {
     if (Date.now() > deadline) return false;

@@ -19,7 +19,7 @@ const plan: GuestPlan = {
 const after = (words: readonly string[], flag: string): string[] =>
   words.filter((_, index) => words[index - 1] === flag);
 
-test("only the machine's own disk is written to, and a comma in its path is no end of it", () => {
+test("only the machine's disk is writable, and commas in its path are escaped", () => {
   expect(after(guestCommand(plan), "-drive")).toEqual([
     "if=none,id=disk0,file=/m/a,,b/disk.qcow2,format=qcow2,discard=unmap",
     "if=none,id=disk1,file=/m/own.tar,format=raw,readonly=on",
@@ -30,7 +30,7 @@ test("only the machine's own disk is written to, and a comma in its path is no e
 test.each([
   ["tcg", "tcg,thread=multi", "max"],
   ["kvm", "kvm", "host"],
-] as const)("%s is asked for alike by the machine and its probe", (accelerator, accel, cpu) => {
+] as const)("the machine and its probe both use %s", (accelerator, accel, cpu) => {
   for (const words of [
     guestCommand({ ...plan, accelerator }),
     probeCommand(accelerator, "/c/kernel", "/c/ramdisk"),
@@ -42,11 +42,11 @@ test.each([
 test.each([
   [false, true],
   [true, false],
-])("if isStock is %s, QEMU exits at a reboot: %s", (isStock, exits) => {
+])("if isStock is %s, QEMU exits on reboot: %s", (isStock, exits) => {
   expect(guestCommand({ ...plan, isStock }).includes("-no-reboot")).toBe(exits);
 });
 
-test("a probe has no disk and no network, and tells the kernel's first program to switch off", () => {
+test("a probe has no disk or network, and tells init to power off", () => {
   const words = probeCommand("kvm", "/c/kernel", "/c/ramdisk");
   expect(after(words, "-append")[0]).toMatch(/ shoal\.probe$/);
   expect([...after(words, "-drive"), ...after(words, "-netdev")]).toEqual([]);

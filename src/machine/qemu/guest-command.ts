@@ -1,6 +1,6 @@
-/** The command line of a guest: decided here, run by the driver. */
+/** Builds the QEMU command lines that the driver runs. */
 
-/** How a guest's processor is had: by the kernel, or emulated, which is many times slower. */
+/** How the guest's CPU is run: with KVM, or with TCG emulation, which is many times slower. */
 export type Accelerator = "kvm" | "tcg";
 
 export interface GuestPlan {
@@ -10,71 +10,77 @@ export interface GuestPlan {
   readonly memoryMb: number;
   readonly kernel: string;
   readonly ramdisk: string;
-  /** Files of its disks, in the order /dev/vda, vdb, vdc; only the first is written to. */
+  /** The disk files for /dev/vda, vdb and vdc. Only the first is writable. */
   readonly disks: readonly [disk: string, ...archives: string[]];
-  /** Whether the guest boots systemd. Such a guest can reboot; QEMU exits when any other guest does. */
+  /**
+   * Whether the guest boots systemd. Such a guest can reboot, whereas QEMU exits when any other
+   * guest reboots.
+   */
   readonly isStock: boolean;
   readonly port: string;
   readonly mac: string;
   readonly console: string;
-  /** Unix socket of QEMU's control protocol. */
+  /** The path of the QMP socket. */
   readonly control: string;
   readonly pidFile: string;
 }
 
-const kernelWords = "console=ttyS0 loglevel=4 mitigations=off net.ifnames=0";
+const kernelArguments = "console=ttyS0 loglevel=4 mitigations=off net.ifnames=0";
 /** Makes QEMU exit after a kernel panic, together with -no-reboot. */
 const exitOnPanic = "panic=-1";
 
-/** Argv that starts the guest in the background. */
+/** Returns the command line that starts the guest in the background. */
 export function guestCommand(plan: GuestPlan): readonly string[] {
   const disks = plan.disks.flatMap((file, index) => [
     ...[
       "-drive",
-      `if=none,id=disk${index},file=${escaped(file)},${index === 0 ? "format=qcow2,discard=unmap" : "format=raw,readonly=on"}`,
+      `if=none,id=disk${index},file=${escapeCommas(file)},${index === 0 ? "format=qcow2,discard=unmap" : "format=raw,readonly=on"}`,
     ],
     ...["-device", `virtio-blk-pci,drive=disk${index}`],
   ]);
   const append = [
-    kernelWords,
+    kernelArguments,
     ...(plan.isStock ? [] : [exitOnPanic]),
     // QEMU reuses translated code only at the same address, so programs start much faster without address randomization.
     ...(plan.accelerator === "tcg" ? ["norandmaps"] : []),
   ];
   return [
-    ...machineWords(plan.name, plan.accelerator, plan.memoryMb, plan.processors),
+    ...machineArguments(plan.name, plan.accelerator, plan.memoryMb, plan.processors),
     ...["-kernel", plan.kernel, "-initrd", plan.ramdisk, "-append", append.join(" ")],
     ...(plan.isStock ? [] : ["-no-reboot"]),
     ...disks,
     ...["-netdev", `tap,id=net0,ifname=${plan.port},script=no,downscript=no`],
     ...["-device", `virtio-net-pci,netdev=net0,mac=${plan.mac},romfile=`],
     ...["-device", "virtio-rng-pci", "-serial", `file:${plan.console}`],
-    ...["-qmp", `unix:${escaped(plan.control)},server=on,wait=off`],
+    ...["-qmp", `unix:${escapeCommas(plan.control)},server=on,wait=off`],
     ...["-daemonize", "-pidfile", plan.pidFile],
   ];
 }
 
-/** Argv of a guest that only starts its kernel and switches off: proves that the accelerator runs one, which /dev/kvm alone does not. */
+/**
+ * Returns the command line of a guest that only boots its kernel and powers off. This proves that
+ * the accelerator works, which the existence of /dev/kvm does not.
+ */
 export function probeCommand(
   accelerator: Accelerator,
   kernel: string,
   ramdisk: string,
 ): readonly string[] {
   return [
-    ...machineWords("probe", accelerator, 128, 1),
+    ...machineArguments("probe", accelerator, 128, 1),
     ...[
       "-kernel",
       kernel,
       "-initrd",
       ramdisk,
       "-append",
-      `${kernelWords} ${exitOnPanic} shoal.probe`,
+      `${kernelArguments} ${exitOnPanic} shoal.probe`,
     ],
     "-no-reboot",
   ];
 }
 
-function machineWords(
+function machineArguments(
   name: string,
   accelerator: Accelerator,
   memoryMb: number,
@@ -89,7 +95,7 @@ function machineWords(
   ];
 }
 
-/** A comma ends a value on QEMU's command line, two are one. */
-function escaped(value: string): string {
+/** Escapes commas by doubling them, because QEMU uses them to separate options. */
+function escapeCommas(value: string): string {
   return value.replaceAll(",", ",,");
 }

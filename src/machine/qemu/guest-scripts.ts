@@ -1,10 +1,15 @@
 /**
- * Programs of a guest before shoald: the RAM disk's, then pid 1 on the machine's disk.
+ * The scripts that run in a guest before shoald: first the RAM disk's init, then PID 1 on the
+ * machine's disk.
  *
- * There is no systemd and no udev: on an emulated processor each would cost more time than all the rest of the start.
+ * The guest has no systemd or udev. On an emulated CPU, each would take longer than the rest of the
+ * boot.
  */
 
-/** Program of the RAM disk. Loads the disk's drivers in the order of /modules; `shoal.probe` on the command line only proves that the accelerator runs a kernel. */
+/**
+ * The RAM disk's init. It loads the disk drivers in the order listed in /modules. With
+ * `shoal.probe` on the kernel command line, it powers off immediately.
+ */
 export const ramdiskScript = `#!/bin/busybox sh
 /bin/busybox mount -t proc proc /proc
 case " $(/bin/busybox cat /proc/cmdline) " in *" shoal.probe "*) /bin/busybox poweroff -f ;; esac
@@ -17,8 +22,9 @@ exec /bin/busybox switch_root /root /usr/lib/shoal-guest/init
 `;
 
 /**
- * Pid 1 of a guest until it has its own files: the second disk is a tar archive with them. The third one has Shoal's, which are
- * unpacked once, because an upgrade changes them on the machine's disk.
+ * The first stage of PID 1. It unpacks the machine-specific files from the second disk, which is a
+ * tar archive. Shoal's files on the third disk are unpacked only once, because an upgrade replaces
+ * them on the machine's disk.
  */
 export const guestInitScript = `#!/bin/sh
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8
@@ -38,7 +44,10 @@ fi
 exec sh /etc/shoal/machine/start
 `;
 
-/** Pid 1 from then on: network, ssh, shoald. SIGTERM ends shoald in order, then everything. Arguments of the text: none; it reads \`settings\` beside it. */
+/**
+ * The second stage of PID 1. It reads the `settings` file, configures the network, and starts SSH
+ * and shoald. On SIGTERM, it stops shoald gracefully and then powers off.
+ */
 export const guestStartScript = `cd /etc/shoal/machine
 . ./settings
 hostname "$NAME"

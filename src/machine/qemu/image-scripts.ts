@@ -1,4 +1,4 @@
-/** Commands that make the disk of all guests out of Debian's packages. */
+/** The commands that build the base disk image of guests from Debian packages. */
 import { guestInitScript, ramdiskScript } from "./guest-scripts.ts";
 
 /** Describes how an image is built. Two images with the same recipe are interchangeable. */
@@ -7,21 +7,21 @@ export interface ImageRecipe {
   readonly name: string;
   /** Files that the setup script finds in /usr/lib/shoal-guest. */
   readonly files: Readonly<Record<string, string>>;
-  /** Returns the command that installs the system in `root`. `folder` contains the files. */
-  command(root: string, folder: string): readonly string[];
+  /** Returns the command that installs the system in `root`. `filesDirectory` contains `files`. */
+  command(root: string, filesDirectory: string): readonly string[];
 }
 
-/** Of Debian; the first one whose nodejs package is new enough for shoald. */
+/** The first Debian release whose nodejs package is new enough for shoald. */
 export const debianSuite = "trixie";
 
 const packages = [
   ...["iproute2", "nftables", "kmod", "busybox-static", "dropbear-bin", "openssh-sftp-server"],
   ...["ca-certificates", "mount", "procps"],
 ];
-/** Documentation below /usr/share that a guest does without: each file costs time when the disk is made. */
-const leftOut = ["doc/*", "man/*", "locale/*", "info/*", "lintian/*"];
+/** Paths below /usr/share that are excluded, because every file slows down building the image. */
+const excludedPaths = ["doc/*", "man/*", "locale/*", "info/*", "lintian/*"];
 
-/** Files that makeKernelScript finds in the new system, by their names below /usr/lib/shoal-guest. */
+/** The files that makeKernelScript expects in /usr/lib/shoal-guest, keyed by name. */
 const guestFiles: Readonly<Record<string, string>> = {
   init: guestInitScript,
   ramdisk: ramdiskScript,
@@ -43,8 +43,9 @@ done
 rm -r ram`;
 
 /**
- * Run in the new system. The kernel's package is unpacked, not installed: it would bring a RAM disk with udev and systemd, which
- * takes longer to start than all the rest. Ours has the modules for the disk, unpacked, in the order in which they are loaded.
+ * Runs inside the new system. It unpacks the kernel package instead of installing it, because
+ * installation would add a RAM disk with udev and systemd, which boots much more slowly. The custom
+ * RAM disk contains only the uncompressed disk modules, in load order.
  */
 const makeKernelScript = `set -e
 chmod 755 /usr/lib/shoal-guest/*
@@ -75,7 +76,7 @@ export function minimalRecipe(withNode: boolean): ImageRecipe {
   return {
     name: "debian",
     files: guestFiles,
-    command: (root, folder) => mmdebstrapCommand(system, root, folder),
+    command: (root, filesDirectory) => mmdebstrapCommand(system, root, filesDirectory),
   };
 }
 
@@ -88,14 +89,14 @@ export function mmdebstrapCommand(
     readonly setupScript: string;
   },
   root: string,
-  folder: string,
+  filesDirectory: string,
 ): readonly string[] {
   return [
     ...["mmdebstrap", "--variant=apt", `--include=${system.packages.join(",")}`],
-    ...leftOut.map((path) => `--dpkgopt=path-exclude=/usr/share/${path}`),
+    ...excludedPaths.map((path) => `--dpkgopt=path-exclude=/usr/share/${path}`),
     '--customize-hook=mkdir -p "$1/usr/lib/shoal-guest"',
     ...Object.keys(system.files).map(
-      (name) => `--customize-hook=copy-in ${folder}/${name} /usr/lib/shoal-guest`,
+      (name) => `--customize-hook=copy-in ${filesDirectory}/${name} /usr/lib/shoal-guest`,
     ),
     `--customize-hook=chroot "$1" sh -c '${system.setupScript}'`,
     system.suite,

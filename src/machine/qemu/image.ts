@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { imageLockWaitMs } from "../limits.ts";
 import { withLock } from "../lock.ts";
-import { must, run } from "../process.ts";
+import { run, runOrThrow } from "../process.ts";
 import { type ImageRecipe, minimalRecipe, needsDebianNode } from "./image-scripts.ts";
 
 export interface GuestImage {
@@ -23,7 +23,7 @@ const diskSize = "20G";
 /** Returns the recipe of the default image, with Debian's Node.js if Shoal's package needs it. */
 export async function recipeForPackage(packageFile: string): Promise<ImageRecipe> {
   const fields = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
-  const relations = await must("reading the dependencies of Shoal's package", fields);
+  const relations = await runOrThrow("reading the dependencies of Shoal's package", fields);
   return minimalRecipe(needsDebianNode(relations));
 }
 
@@ -78,7 +78,7 @@ async function make(
   }
   say("Making the image of virtual machines from Debian's packages, once (some minutes)...");
   const root = join(work, "root");
-  await must("making the image: installing Debian", [
+  await runOrThrow("making the image: installing Debian", [
     // Its mounts of this box's /dev and /sys end with it, however it ends: else the next call would remove what is in them.
     ...["unshare", "--mount", "--propagation", "private"],
     ...recipe.command(root, join(work, "files")),
@@ -87,7 +87,7 @@ async function make(
   const image = imageIn(work);
   await rename(join(root, "boot/kernel"), image.kernel);
   await rename(join(root, "boot/ramdisk"), image.ramdisk);
-  await must("making the image: writing its disk", [
+  await runOrThrow("making the image: writing its disk", [
     ...["mke2fs", "-q", "-t", "ext4", "-E", "nodiscard", "-d", root, image.disk, diskSize],
   ]);
   await rm(root, { recursive: true, force: true });

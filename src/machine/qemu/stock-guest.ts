@@ -3,7 +3,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { slowJoinRetryMs, stockBootMs } from "../limits.ts";
-import { must, pause, run } from "../process.ts";
+import { pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord } from "../record.ts";
 import { type SshTarget, sshCommand } from "../remote/ssh-command.ts";
 
@@ -66,7 +66,7 @@ export async function writeArchive(
     await writeFile(join(root, path), text);
   }
   for (const mode of new Set(Object.values(files).map((file) => file.mode))) {
-    await must(`writing ${archive}`, [
+    await runOrThrow(`writing ${archive}`, [
       ...["tar", "-C", root, "--owner=0", "--group=0", `--mode=${mode.toString(8)}`],
       ...["-rf", archive, ...Object.keys(files).filter((path) => files[path]?.mode === mode)],
     ]);

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { withLock } from "../lock.ts";
-import { must } from "../process.ts";
+import { runOrThrow } from "../process.ts";
 
 const authorityDays = 3650;
 const certificateDays = 1095;
@@ -79,7 +79,7 @@ async function issue(
   const [certificate, key] = [join(target, `${name}.pem`), join(target, `${name}-key.pem`)];
   const settings = `${certificate}.request`;
   await writeFile(settings, request);
-  await must(`making certificate ${certificate}`, [
+  await runOrThrow(`making certificate ${certificate}`, [
     ...["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"],
     ...["-noenc", "-sha256", "-days", String(days), "-config", settings, ...signer],
     ...["-keyout", `${key}.new`, "-out", `${certificate}.new`],

@@ -1,7 +1,7 @@
 /** ssh(1) to a machine: which words it is called with, and the keys of both sides. */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { must } from "../process.ts";
+import { runOrThrow } from "../process.ts";
 import { shellQuote } from "../shell-quote.ts";
 
 export interface SshTarget {
@@ -50,7 +50,7 @@ export async function ensureKey(file: string, comment: string): Promise<string> 
   if (!existsSync(`${file}.pub`)) {
     const words = ["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f", file];
     // A key without its other half is from a call that was interrupted.
-    await must(`making key ${file}`, [
+    await runOrThrow(`making key ${file}`, [
       ...["sh", "-c", 'rm -f "$1"; shift; exec "$@"', "sh", file],
       ...["ssh-keygen", ...words],
     ]);
