@@ -92,7 +92,7 @@ export interface RebalanceView {
   /** The number of tasks that are currently moving. */
   readonly moving: number;
   /** Whether a rebalance has been requested. The managers continue it until no moves remain. */
-  readonly isAsked: boolean;
+  readonly isRequested: boolean;
 }
 /** The simulated placement of a service's tasks. */
 export interface TrialView {

@@ -188,7 +188,7 @@ export class NodeMetrics {
         {
           view,
           raft: manager.raft.status(),
-          leads: manager.raft.isLeader(),
+          isLeader: manager.raft.isLeader(),
           proposals: manager.raft.latency,
           counts: (id) => present(counts.get(id), `the task counts of service ${id}`),
           now: clock.now(),

@@ -12,7 +12,7 @@ import {
   type MachineRecord,
   type MachineSize,
   type SwarmPlan,
-  stepWords,
+  stepMessages,
 } from "./record.ts";
 import { SavedHeartbeat } from "./saved-heartbeat.ts";
 
@@ -91,10 +91,10 @@ export async function createCluster(
     keepOnFailure: options.keepOnFailure,
     // Report each step for machines with their own operating system, which take minutes to create.
     progress: (name: string, step: CreateStep): void => {
-      if (features.system) options.say(`(${name}) ${stepWords[step]}...`);
+      if (features.system) options.say(`(${name}) ${stepMessages[step]}...`);
     },
   };
-  await forEachConcurrently(planned, features.startsAtOnce, async ({ name, role }) => {
+  await forEachConcurrently(planned, features.concurrentStarts, async ({ name, role }) => {
     const startedAt = Date.now();
     const settings = request.roles?.[role];
     const host = settings?.hosts[Number(/\d+$/.exec(name)?.[0]) - 1];
@@ -124,7 +124,7 @@ export async function createCluster(
   const driver = machines.driver(first.driver);
   const tokens = await machines.api.joinTokens(driver.url(first));
   const remote = `${driver.address(first)}:${swarmPort}`;
-  await forEachConcurrently(others, features.startsAtOnce, async (record) => {
+  await forEachConcurrently(others, features.concurrentStarts, async (record) => {
     const startedAt = Date.now();
     const token = record.role === "manager" ? tokens.manager : tokens.worker;
     await addToSwarm(machines, record, createOptions, async () => ({

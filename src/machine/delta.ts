@@ -5,7 +5,7 @@
 import { spawn } from "node:child_process";
 import { failure } from "../lib/errors.ts";
 import { exitCode, run } from "./process.ts";
-import type { CopyPlace } from "./scp.ts";
+import type { CopyLocation } from "./scp.ts";
 import { shellQuote } from "./shell-quote.ts";
 
 export interface DeltaOptions {
@@ -18,8 +18,8 @@ export interface DeltaOptions {
 
 /** Returns the rsync command line. */
 export function deltaCommand(
-  from: CopyPlace,
-  to: CopyPlace,
+  from: CopyLocation,
+  to: CopyLocation,
   options: DeltaOptions,
 ): readonly string[] {
   return [
@@ -34,8 +34,8 @@ export function deltaCommand(
 
 /** Runs rsync and returns its exit code. rsync prints its own error messages. */
 export async function copyDelta(
-  from: CopyPlace,
-  to: CopyPlace,
+  from: CopyLocation,
+  to: CopyLocation,
   options: DeltaOptions,
 ): Promise<number> {
   if ((await run(["sh", "-c", "command -v rsync"])).code !== 0) {

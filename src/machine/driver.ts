@@ -36,7 +36,7 @@ export interface DriverFeatures {
    */
   readonly slow: boolean;
   /** The number of machines to start concurrently. */
-  readonly startsAtOnce: number;
+  readonly concurrentStarts: number;
 }
 
 export interface SpawnOptions {

@@ -31,9 +31,9 @@ import {
   type CreateStep,
   checkMachineName,
   createSteps,
+  getEngineLabels,
   type HostAccess,
   isProvisioned,
-  labelsOf,
   type MachineRecord,
   type MachineSize,
   type MachineState,
@@ -253,7 +253,7 @@ export class Machines {
       }
       if (record === null) {
         if (!force && !(await this.store.names()).includes(name)) await this.store.get(name);
-        await this.store.refuseForeign(name);
+        await this.store.rejectForeignDirectory(name);
       } else {
         try {
           await this.faults.heal([name]);
@@ -263,10 +263,10 @@ export class Machines {
         }
       }
       await this.store.networkLocked(async () => {
-        await this.store.forget(name);
+        await this.store.remove(name);
         if ((await this.store.names()).length > 0) return;
         for (const driver of this.#drivers) await driver.removeShared();
-        await this.store.forgetNetwork();
+        await this.store.removeNetwork();
       });
     });
   }
@@ -294,7 +294,7 @@ export class Machines {
       url: hasApi ? driver.url(record) : "",
       swarm: "",
       version: "",
-      labels: labelsOf(record),
+      labels: getEngineLabels(record),
       errors: unfinished,
     };
     if (!hasApi) return { ...base, responseMs: Date.now() - startedAt };
@@ -380,8 +380,8 @@ export class Machines {
 
   async #removeRecord(record: MachineRecord): Promise<void> {
     await this.store.networkLocked(async () => {
-      await this.store.forget(record.name);
-      if ((await this.store.names()).length === 0) await this.store.forgetNetwork();
+      await this.store.remove(record.name);
+      if ((await this.store.names()).length === 0) await this.store.removeNetwork();
     });
   }
 

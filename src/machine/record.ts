@@ -1,15 +1,18 @@
-/** The saved record of a machine: `machines/NAME/machine.json`. */
+/** The persistent record of a machine, stored in `machines/NAME/machine.json`. */
 import { failure } from "../lib/errors.ts";
 import { diskMbMin, machineNameLengthMax, memoryMbMin } from "./limits.ts";
 
-/** Of the file format; a file with another version is refused, never guessed at. */
+/** The version of the file format. A file with any other version is rejected. */
 export const recordVersion = 1;
 
-/** Steps of create in their order; each is saved when it is done, so that create can go on where it stopped. */
+/**
+ * The creation steps, in order. Progress is saved after each one, so that an interrupted create can
+ * resume.
+ */
 export const createSteps = ["check", "resources", "start", "ready", "swarm"] as const;
 export type CreateStep = (typeof createSteps)[number];
-/** Words for users before each step. */
-export const stepWords: Readonly<Record<CreateStep, string>> = {
+/** The progress message that is shown before each step. */
+export const stepMessages: Readonly<Record<CreateStep, string>> = {
   check: "Running pre-create checks",
   resources: "Creating machine",
   start: "Starting machine",
@@ -17,7 +20,7 @@ export const stepWords: Readonly<Record<CreateStep, string>> = {
   swarm: "Configuring swarm",
 };
 
-/** The swarm settings of a machine at its creation. */
+/** How a new machine enters a swarm. */
 export type SwarmPlan =
   | { readonly kind: "init" }
   | { readonly kind: "join"; readonly token: string; readonly remote: string };
@@ -26,32 +29,38 @@ export interface MachineRecord {
   readonly version: typeof recordVersion;
   readonly name: string;
   readonly driver: string;
-  /** RFC 3339. */
+  /** The creation time in RFC 3339 format. */
   readonly createdAt: string;
-  /** The step of create that is to be done next; null when create is done. */
+  /** The next creation step to run, or null if creation is complete. */
   readonly step: CreateStep | null;
-  /** Why `step` failed; null when it did not. */
+  /** The error message if `step` failed, or null. */
   readonly error: string | null;
-  /** Smallest free number among the machines of one storage path; names of its interfaces come from it. */
+  /**
+   * A number that is unique among the machines of a storage path. Interface names are derived from
+   * it.
+   */
   readonly index: number;
-  /** Dotted IPv4, fixed for the machine's life. */
+  /** The machine's IPv4 address, which never changes. */
   readonly address: string;
   readonly prefixLength: number;
   readonly gateway: string;
-  /** Name of the cluster that `cluster create` made it for; null when made alone. */
+  /** The name of the machine's cluster, or null for a standalone machine. */
   readonly cluster: string | null;
   readonly role: "manager" | "worker" | null;
-  /** Null when nothing is (or remains) to be done about a swarm. */
+  /** The pending swarm init or join, or null if there is none. */
   readonly swarm: SwarmPlan | null;
-  /** More arguments for shoald. */
+  /** Additional arguments for shoald. */
   readonly daemonArguments: readonly string[];
-  /** `NAME=VALUE` for shoald. */
+  /** Environment variables for shoald, as `NAME=VALUE`. */
   readonly daemonEnvironment: readonly string[];
-  /** Of a machine with hardware of its own; null or absent for the driver's choice. */
+  /** The CPUs and memory of a virtual machine. If null or absent, the driver's defaults apply. */
   readonly size?: MachineSize | null;
-  /** Size of a netns machine's own disk; null or absent: its state is on the box's. */
+  /**
+   * The disk size of a netns machine. If null or absent, its state is stored on the host's
+   * filesystem.
+   */
   readonly diskMb?: number | null;
-  /** How ssh reaches a machine that was there before; null or absent for all others. */
+  /** The SSH access details of an existing host. Null or absent for all other machines. */
   readonly host?: HostAccess | null;
   /** Set for a virtual machine that boots a stock operating system; null or absent for all others. */
   readonly stock?: StockGuest | null;
@@ -76,7 +85,7 @@ export function isProvisioned(machine: MachineRecord): boolean {
 export interface HostAccess {
   readonly user: string;
   readonly sshPort: number;
-  /** Null for the keys that ssh finds by itself. */
+  /** The private key file, or null to use ssh's default keys. */
   readonly keyFile: string | null;
   readonly apiPort: number;
 }
@@ -86,31 +95,37 @@ export interface MachineSize {
   readonly memoryMb: number;
 }
 
-/** States of a machine, in docker-machine's words (libmachine/state). */
+/** The machine states, named as in docker-machine (libmachine/state). */
 export type MachineState = "Running" | "Paused" | "Stopped" | "Error" | "Timeout";
 
-/** Throws `invalid` unless `name` can be a machine: docker-machine's characters, and short enough for a host name. */
+/**
+ * Throws `invalid` unless `name` uses only the characters that docker-machine allows and is short
+ * enough for a hostname.
+ */
 export function checkMachineName(name: string): void {
   if (!/^[a-zA-Z0-9][a-zA-Z0-9\-.]*$/.test(name)) {
     throw failure(
       "invalid",
-      `invalid machine name ${JSON.stringify(name)}: names are letters, digits, "-" and ".", and start with a letter or digit`,
+      `invalid machine name ${JSON.stringify(name)}: names may contain only letters, digits, "-" and ".", and must start with a letter or digit`,
     );
   }
   if (name.length > machineNameLengthMax) {
     throw failure(
       "invalid",
-      `invalid machine name ${JSON.stringify(name)}: ${name.length} characters, at most ${machineNameLengthMax} fit a host name`,
+      `invalid machine name ${JSON.stringify(name)}: it has ${name.length} characters, but a hostname allows at most ${machineNameLengthMax}`,
     );
   }
 }
 
-/** Labels of the machine's engine, as `NAME=VALUE`. */
-export function labelsOf({ daemonArguments }: MachineRecord): readonly string[] {
-  return daemonArguments.flatMap((word) => /^--label=(.*)$/s.exec(word)?.[1] ?? []);
+/** Returns the machine's engine labels as `NAME=VALUE`. */
+export function getEngineLabels({ daemonArguments }: MachineRecord): readonly string[] {
+  return daemonArguments.flatMap((argument) => /^--label=(.*)$/s.exec(argument)?.[1] ?? []);
 }
 
-/** Reads `1g` or `768m` and a number of processors; null when neither is said. Throws `invalid`. */
+/**
+ * Parses a memory size such as `1g` or `768m` and a CPU count. Returns null if neither is
+ * specified. Throws `invalid`.
+ */
 export function parseSize(memory: string | null, processors: number | null): MachineSize | null {
   if (memory === null && processors === null) return null;
   const [, number, unit] = /^(\d{1,7})([mg])b?$/i.exec(memory ?? "512m") ?? [];
@@ -118,11 +133,11 @@ export function parseSize(memory: string | null, processors: number | null): Mac
   if (!(memoryMb >= memoryMbMin)) {
     throw failure(
       "invalid",
-      `memory ${memory}: say it as 1g or 768m, and at least ${memoryMbMin}m, which a kernel and shoald need`,
+      `memory ${memory}: use a size such as 1g or 768m; a kernel and shoald need at least ${memoryMbMin}m`,
     );
   }
   if (processors !== null && (processors < 1 || processors > 64)) {
-    throw failure("invalid", `${processors} processors: say 1 to 64`);
+    throw failure("invalid", `${processors} CPUs: use a number from 1 to 64`);
   }
   return { memoryMb, processors: processors ?? 1 };
 }
@@ -134,54 +149,63 @@ export function parseStockSystem(text: string): StockSystem {
   throw failure("invalid", `--os ${text} is not supported: use ${stockSystems.join(" or ")}`);
 }
 
-/** Reads the size of a disk, as `2g`. Throws `invalid`. */
+/** Parses a disk size such as `2g` into megabytes. Throws `invalid`. */
 export function parseDisk(text: string | null): number | null {
   if (text === null) return null;
   const [, number, unit] = /^(\d{1,7})([mg])b?$/i.exec(text) ?? [];
   const diskMb = Number(number) * (unit?.toLowerCase() === "g" ? 1024 : 1);
   if (diskMb >= diskMbMin) return diskMb;
-  throw failure("invalid", `disk ${text}: say it as 2g or 512m, and at least ${diskMbMin}m`);
+  throw failure(
+    "invalid",
+    `disk ${text}: use a size such as 2g or 512m, with a minimum of ${diskMbMin}m`,
+  );
 }
 
-/** Reads a record from the text of `file`. Throws `internal` with the file's name when it is not one. */
+/**
+ * Parses a record from the contents of `file`. Throws `internal` with the file name if it is
+ * invalid.
+ */
 export function parseRecord(text: string, file: string): MachineRecord {
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw broken(file, "it is not JSON", error);
+    throw corruptRecordError(file, "it is not JSON", error);
   }
-  if (typeof value !== "object" || value === null) throw broken(file, "it is not an object");
+  if (typeof value !== "object" || value === null)
+    throw corruptRecordError(file, "it is not an object");
   const record = value as Partial<Record<keyof MachineRecord, unknown>>;
   if (record.version !== recordVersion) {
-    throw broken(
+    throw corruptRecordError(
       file,
       `its version is ${String(record.version)}, this program reads ${recordVersion}`,
     );
   }
   for (const key of ["name", "driver", "createdAt", "address", "gateway"] as const) {
-    if (typeof record[key] !== "string") throw broken(file, `field ${key} is not a string`);
+    if (typeof record[key] !== "string")
+      throw corruptRecordError(file, `field ${key} is not a string`);
   }
   for (const key of ["index", "prefixLength"] as const) {
-    if (!Number.isSafeInteger(record[key])) throw broken(file, `field ${key} is not a number`);
+    if (!Number.isSafeInteger(record[key]))
+      throw corruptRecordError(file, `field ${key} is not a number`);
   }
   const step = record.step;
   if (step !== null && !createSteps.some((known) => known === step)) {
-    throw broken(file, `step ${JSON.stringify(step)} is not known`);
+    throw corruptRecordError(file, `step ${JSON.stringify(step)} is not known`);
   }
   for (const key of ["daemonArguments", "daemonEnvironment"] as const) {
     const list = record[key];
     if (!Array.isArray(list) || list.some((entry) => typeof entry !== "string")) {
-      throw broken(file, `field ${key} is not a list of strings`);
+      throw corruptRecordError(file, `field ${key} is not a list of strings`);
     }
   }
   return value as MachineRecord;
 }
 
-function broken(file: string, why: string, cause?: unknown): Error {
+function corruptRecordError(file: string, reason: string, cause?: unknown): Error {
   return failure(
     "internal",
-    `reading ${file}: ${why}; repair it, or remove the machine with "shoal machine rm -f"`,
+    `reading ${file}: ${reason}; repair it, or remove the machine with "shoal machine rm -f"`,
     cause,
   );
 }

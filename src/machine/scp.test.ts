@@ -1,4 +1,7 @@
-/** Goal: what the sender wrote arrives whenever the receiver starts. Method: a receiver whose machine is found late. */
+/**
+ * Tests that the sender's output arrives even if the receiver starts late. Delays the lookup of the
+ * receiver's machine.
+ */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,10 +11,10 @@ import { deltaCommand } from "./delta.ts";
 import type { Machines } from "./provision.ts";
 import { scp } from "./scp.ts";
 
-/** Longer than it takes to send a small file: by then the sender has ended, which is what this is about. */
+/** Long enough for the sender of a small file to exit before the receiver starts. */
 const lateMs = 400;
 
-test("a sender that has ended before the receiver starts has sent all the same", async () => {
+test("delivers the data of a sender that exits before the receiver starts", async () => {
   const folder = mkdtempSync(join(tmpdir(), "shoal-scp-"));
   try {
     const from = join(folder, "from");
@@ -36,7 +39,7 @@ test("a sender that has ended before the receiver starts has sent all the same",
   }
 });
 
-test("rsync reaches machines by the words that enter them, and copies folders only when told to", () => {
+test("rsync reaches machines through the remote shell command, and copies directories only if recursive", () => {
   const enter = ["node", "/a b/shoal", "machine", "ssh"];
   const [from, to] = [
     { machine: null, path: "/x" },

@@ -1,4 +1,7 @@
-/** `shoal machine scp`: copies files and folders between this box and machines, through programs run in the machines. */
+/**
+ * Implements `shoal machine scp`, which copies files and directories between this host and machines
+ * by running a script on each side.
+ */
 import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
 import { PassThrough } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -7,27 +10,36 @@ import { exitCode } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import type { MachineRecord } from "./record.ts";
 
-/** One side of a copy; `machine` is null for this box. */
-export interface CopyPlace {
+/** The source or destination of a copy. `machine` is null for this host. */
+export interface CopyLocation {
   readonly machine: string | null;
   readonly path: string;
 }
 
-/** Reads `[NAME:]PATH`. A colon after a slash belongs to the path, and `localhost` is this box, as for docker-machine. */
-export function parsePlace(text: string): CopyPlace {
+/**
+ * Parses `[NAME:]PATH`. As in docker-machine, a colon after a slash is part of the path, and
+ * `localhost` means this host.
+ */
+export function parseCopyLocation(text: string): CopyLocation {
   const match = /^([a-zA-Z0-9][a-zA-Z0-9\-.]*):(.*)$/s.exec(text);
   const machine = match?.[1];
   if (match === null || machine === undefined) return { machine: null, path: text };
   return { machine: machine === "localhost" ? null : machine, path: match[2] || "." };
 }
 
-/** Sends a file as it is, or with -r a folder as tar; the first line says the mode. Arguments: path, "file" or "tree". */
+/**
+ * Writes a header line with the type and mode, followed by the file's contents or a tar archive of
+ * the directory. Arguments: path, and "file" or "tree".
+ */
 const sendScript = `set -e
 if [ "$2" = tree ] && [ -d "$1" ]; then echo "tree"; exec tar -C "$1" -cf - .
-elif [ -d "$1" ]; then echo "$1: is a directory (say -r to copy it)" >&2; exit 1
+elif [ -d "$1" ]; then echo "$1: is a directory (use -r to copy it)" >&2; exit 1
 else mode=$(stat -c %a "$1"); echo "file $mode"; exec cat "$1"; fi`;
 
-/** Takes what sendScript sends. A path that is a folder gets it inside, under its own name. Arguments: path, name. */
+/**
+ * Receives the output of sendScript. If the path is an existing directory, the copy is created
+ * inside it with the given name. Arguments: path, name.
+ */
 const receiveScript = `set -e
 target=$1; if [ -d "$target" ]; then target=$target/$2; fi
 kind=; mode=; c=
@@ -39,11 +51,14 @@ file*) cat > "$target"; chmod "\${kind#file }" "$target" ;;
 *) echo "not understood: $kind" >&2; exit 1 ;;
 esac`;
 
-/** Copies `from` to `to`; with `recursive` a folder too. Throws with what the programs on both sides said. */
+/**
+ * Copies `from` to `to`. Directories require `recursive`. On failure, throws with the error output
+ * of both sides.
+ */
 export async function scp(
   machines: Machines,
-  from: CopyPlace,
-  to: CopyPlace,
+  from: CopyLocation,
+  to: CopyLocation,
   recursive: boolean,
 ): Promise<void> {
   const name = from.path.replace(/\/+$/, "").split("/").at(-1) ?? "";
@@ -57,61 +72,65 @@ export async function scp(
     to.path,
     name === "" || name === ".." ? "." : name,
   ]);
-  let broken: string | null = null;
+  let pipeError: string | null = null;
   if (receiver.child.stdin !== null) {
     try {
       await pipeline(sender.output, receiver.child.stdin);
     } catch (error) {
-      // One side ended early; its exit code and words tell why.
-      broken = errorMessage(error);
+      // One side exited early. Its exit code and error output explain why.
+      pipeError = errorMessage(error);
     }
   }
-  const codes = await Promise.all([sender.ended, receiver.ended]);
-  if (codes.every((code) => code === 0) && broken === null) return;
-  const why = [sender.said(), receiver.said()].filter((text) => text !== "").join("; ");
+  const codes = await Promise.all([sender.exited, receiver.exited]);
+  if (codes.every((code) => code === 0) && pipeError === null) return;
+  const errorOutput = [sender.said(), receiver.said()].filter((text) => text !== "").join("; ");
   throw failure(
     "internal",
-    `copying ${show(from)} to ${show(to)}: ${why || broken || `exit codes ${codes.join(" and ")}`}`,
+    `copying ${formatLocation(from)} to ${formatLocation(to)}: ${errorOutput || pipeError || `exit codes ${codes.join(" and ")}`}`,
   );
 }
 
-interface Side {
+interface CopyProcess {
   readonly child: ChildProcess;
-  /** Read from the start: what a program wrote that nobody reads when it ends is thrown away by Node. */
+  /** Buffers stdout from the start, because Node discards unread output when a process exits. */
   readonly output: PassThrough;
-  /** Watched from the start: a short program ends before anybody asks. */
-  readonly ended: Promise<number>;
+  /** Created at spawn time, because a short-lived process may exit before this is awaited. */
+  readonly exited: Promise<number>;
   readonly said: () => string;
 }
 
-async function start(machines: Machines, place: CopyPlace, argv: readonly string[]): Promise<Side> {
-  const child = await startProgram(machines, place, argv);
-  const pieces: Buffer[] = [];
-  child.stderr?.on("data", (piece: Buffer) => pieces.push(piece));
-  // The sender reads nothing.
+async function start(
+  machines: Machines,
+  location: CopyLocation,
+  argv: readonly string[],
+): Promise<CopyProcess> {
+  const child = await startProgram(machines, location, argv);
+  const chunks: Buffer[] = [];
+  child.stderr?.on("data", (chunk: Buffer) => chunks.push(chunk));
+  // Ignore errors on stdin, which the sender never reads.
   child.stdin?.on("error", () => child.stdin?.destroy());
   const output = new PassThrough();
   child.stdout?.pipe(output);
-  // A program that could not be started closes it without an end.
+  // If the process could not be started, stdout closes without an "end" event.
   child.stdout?.on("close", () => output.end());
-  const ended = exitCode(child);
-  return { child, output, ended, said: () => Buffer.concat(pieces).toString("utf8").trim() };
+  const exited = exitCode(child);
+  return { child, output, exited, said: () => Buffer.concat(chunks).toString("utf8").trim() };
 }
 
 async function startProgram(
   machines: Machines,
-  place: CopyPlace,
+  location: CopyLocation,
   argv: readonly string[],
 ): Promise<ChildProcess> {
-  if (place.machine === null) {
+  if (location.machine === null) {
     const [program = "", ...rest] = argv;
     return spawn(program, rest, { stdio: ["pipe", "pipe", "pipe"] });
   }
-  const record: MachineRecord = await machines.store.get(place.machine);
+  const record: MachineRecord = await machines.store.get(location.machine);
   const options = { stdio: ["pipe", "pipe", "pipe"] as StdioOptions, tty: false };
   return machines.driver(record.driver).spawn(record, argv, options);
 }
 
-function show(place: CopyPlace): string {
-  return place.machine === null ? place.path : `${place.machine}:${place.path}`;
+function formatLocation(location: CopyLocation): string {
+  return location.machine === null ? location.path : `${location.machine}:${location.path}`;
 }

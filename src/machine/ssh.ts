@@ -1,23 +1,27 @@
-/** `shoal machine ssh`: a command or a shell in a machine, without an sshd. */
+/**
+ * Implements `shoal machine ssh`, which runs a command or a shell in a machine. The machine does
+ * not need an sshd.
+ */
 
 import { exitCode } from "./process.ts";
 import type { Machines } from "./provision.ts";
 
 /**
- * Runs `words` in the machine as ssh does: joined by spaces and read by the machine's shell; none gives a login shell.
- * The caller's input and output are the program's. Answers its exit code.
+ * Runs a command in the machine and returns its exit code. As with ssh, `args` are joined with
+ * spaces and passed to the machine's shell, and an empty list starts a login shell. The command
+ * inherits the caller's stdio.
  */
 export async function ssh(
   machines: Machines,
   name: string,
-  words: readonly string[],
+  args: readonly string[],
   tty: boolean,
 ): Promise<number> {
   const record = await machines.store.get(name);
   const argv =
-    words.length === 0
+    args.length === 0
       ? ["sh", "-c", 'exec "$(command -v bash || command -v sh)" -l']
-      : ["sh", "-c", words.join(" ")];
+      : ["sh", "-c", args.join(" ")];
   const child = machines
     .driver(record.driver)
     .spawn(record, argv, { stdio: ["inherit", "inherit", "inherit"], tty });

@@ -1,4 +1,7 @@
-/** The machine store: whole files or old files, damaged ones named, locks that a death frees. */
+/**
+ * Tests the machine store: writes are atomic, errors name corrupt files, and locks are released
+ * when their holder dies.
+ */
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,7 +19,7 @@ import { withLock } from "./lock.ts";
 import { isAlive, parseIdentity } from "./netns/boot.ts";
 import { hierarchies } from "./netns/cgroups.ts";
 import { checkMachineName, type MachineRecord } from "./record.ts";
-import { parsePlace } from "./scp.ts";
+import { parseCopyLocation } from "./scp.ts";
 import { shellQuote } from "./shell-quote.ts";
 import { MachineStore, storagePath } from "./store.ts";
 
@@ -46,7 +49,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-it("a saved record is read back, and nothing but it is left in the directory", async () => {
+it("reads back a saved record and leaves no temporary files", async () => {
   await store.save(record);
   await store.save({ ...record, step: null });
   expect(await store.get("m1")).toEqual({ ...record, step: null });
@@ -66,7 +69,7 @@ it.each([
   ['{"version":2}', "its version is 2"],
   ['{"version":1,"name":"m1"}', "field driver"],
   [JSON.stringify({ ...record, step: "nap" }), 'step "nap" is not known'],
-])("a damaged record %s is refused by the name of its file", async (text, why) => {
+])("rejects a corrupt record (%s) with an error that names its file", async (text, why) => {
   await store.save(record);
   writeFileSync(join(store.directory("m1"), "machine.json"), text);
   await expect(store.get("m1")).rejects.toThrow(why);
@@ -76,7 +79,7 @@ it.each([
   expect(broken).toEqual(["m1"]);
 });
 
-it("one holder at a time has a lock, and who waits gets it when it is let go", async () => {
+it("a lock has one holder at a time, and a waiter acquires it on release", async () => {
   const order: string[] = [];
   let inside = 0;
   await Promise.all(
@@ -93,13 +96,13 @@ it("one holder at a time has a lock, and who waits gets it when it is let go", a
   expect(order.sort()).toEqual(["a", "b", "c"]);
 });
 
-it("waiting for a lock ends after the time given, and says for what", async () => {
+it("waiting for a lock times out with an error that names the lock", async () => {
   await withLock(directory, async () => {
     await expect(withLock(directory, async () => {}, 30)).rejects.toThrow(directory);
   });
 });
 
-it("addresses are the lowest free ones, fixed ones are checked", () => {
+it("allocates the lowest free address and validates fixed addresses", () => {
   expect(getHostAddress(parseSubnet("10.77.0.0/29"))).toBe("10.77.0.6");
   expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.0.0.0/8"))).toBe(true);
   expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.77.1.0/24"))).toBe(false);
@@ -119,14 +122,14 @@ it("addresses are the lowest free ones, fixed ones are checked", () => {
   expect(() => parseAddress("1.2.3.256")).toThrow("over 255");
 });
 
-it("names are docker-machine's and fit a host name", () => {
+it("names follow docker-machine's rules and fit in a hostname", () => {
   for (const good of ["a", "m-1.x", "A1"]) expect(() => checkMachineName(good)).not.toThrow();
   for (const bad of ["", "-a", "a/b", "a b", "a".repeat(64)]) {
     expect(() => checkMachineName(bad)).toThrow("invalid machine name");
   }
 });
 
-it("env speaks the caller's shell", () => {
+it("env uses the syntax of the caller's shell", () => {
   expect(envText("sh", { DOCKER_HOST: "unix:///x" }, "shoal machine env m")).toBe(
     'export DOCKER_HOST="unix:///x"\n# Run this command to configure your shell: \n# eval $(shoal machine env m)\n',
   );
@@ -137,22 +140,22 @@ it("env speaks the caller's shell", () => {
   expect(() => shellName("nosuch", undefined)).toThrow("unknown shell");
 });
 
-it("the storage path is the flag, then the variable, then the home directory", () => {
+it("the storage path comes from the flag, then the variable, then the home directory", () => {
   expect(storagePath("/a", { MACHINE_STORAGE_PATH: "/b" })).toBe("/a");
   expect(storagePath(null, { MACHINE_STORAGE_PATH: "/b" })).toBe("/b");
   expect(storagePath(null, {})).toMatch(/\.shoal\/machine$/);
 });
 
-it("a socket path that Linux cannot bind is refused", () => {
+it("rejects a socket path that Linux cannot bind", () => {
   expect(() => store.checkSocketPath("m1")).not.toThrow();
   expect(() => store.checkSocketPath("m".repeat(90))).toThrow("Linux allows 107");
 });
 
-it("copy places, shell words, mountinfo and identities are read", () => {
-  expect(parsePlace("m1:/a:b")).toEqual({ machine: "m1", path: "/a:b" });
-  expect(parsePlace("/a:b")).toEqual({ machine: null, path: "/a:b" });
-  expect(parsePlace("m1:")).toEqual({ machine: "m1", path: "." });
-  expect(parsePlace("localhost:/a")).toEqual({ machine: null, path: "/a" });
+it("parses copy locations, mountinfo and identities, and quotes shell words", () => {
+  expect(parseCopyLocation("m1:/a:b")).toEqual({ machine: "m1", path: "/a:b" });
+  expect(parseCopyLocation("/a:b")).toEqual({ machine: null, path: "/a:b" });
+  expect(parseCopyLocation("m1:")).toEqual({ machine: "m1", path: "." });
+  expect(parseCopyLocation("localhost:/a")).toEqual({ machine: null, path: "/a" });
   expect(shellQuote("it's")).toBe("'it'\\''s'");
   expect(
     hierarchies(

@@ -1,4 +1,7 @@
-/** Machines on disk: `STORAGE/machines/NAME/machine.json`, saved atomically, and the lock of each. */
+/**
+ * Stores machine records atomically in `STORAGE/machines/NAME/machine.json`, and provides a lock
+ * for each machine.
+ */
 import { createHash } from "node:crypto";
 import { mkdirSync, realpathSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
@@ -9,7 +12,10 @@ import { socketPathBytesMax } from "./limits.ts";
 import { withLock } from "./lock.ts";
 import { checkMachineName, type MachineRecord, parseRecord } from "./record.ts";
 
-/** Where machines are kept: `option` (--storage-path), else MACHINE_STORAGE_PATH, else ~/.shoal/machine. */
+/**
+ * Returns the storage path: `option` (--storage-path), MACHINE_STORAGE_PATH or ~/.shoal/machine, in
+ * that order.
+ */
 export function storagePath(
   option: string | null,
   env: Readonly<Record<string, string | undefined>>,
@@ -24,31 +30,34 @@ export interface NetworkRecord {
 }
 
 export class MachineStore {
-  /** Absolute, without symbolic links. */
+  /** The absolute storage path, with symlinks resolved. */
   readonly path: string;
-  /** Eight hex digits that stand for the path in names of namespaces and cgroups. */
+  /** An eight-digit hex hash of the path, used in namespace and cgroup names. */
   readonly hash: string;
 
-  /** Makes the directory when it is not there. */
+  /** Creates the directory if it does not exist. */
   constructor(path: string) {
     mkdirSync(path, { recursive: true, mode: 0o711 });
     this.path = realpathSync(path);
     this.hash = createHash("sha256").update(this.path).digest("hex").slice(0, 8);
   }
 
-  /** Folder of the certificates for APIs over TCP, with docker's names for the client's. */
+  /**
+   * The directory of the TLS certificates for TCP APIs. The client files have the names that Docker
+   * expects.
+   */
   get certificates(): string {
     return join(this.path, "certs");
   }
-  /** Everything of a machine is below this. */
+  /** Returns the directory that holds all of a machine's files. */
   directory(name: string): string {
     return join(this.path, "machines", name);
   }
-  /** The machine's API on this box. */
+  /** Returns the path of the machine's API socket on this host. */
   socket(name: string): string {
     return join(this.directory(name), "docker.sock");
   }
-  /** Throws `invalid` when the machine's socket could not be bound. */
+  /** Throws `invalid` if the machine's socket path is too long to bind. */
   checkSocketPath(name: string): void {
     const bytes = Buffer.byteLength(this.socket(name));
     if (bytes > socketPathBytesMax) {
@@ -59,7 +68,7 @@ export class MachineStore {
     }
   }
 
-  /** Names of all machines that have a directory, in order. */
+  /** Returns the sorted names of all machines that have a directory. */
   async names(): Promise<string[]> {
     try {
       const entries = await readdir(join(this.path, "machines"), { withFileTypes: true });
@@ -70,7 +79,7 @@ export class MachineStore {
       throw error;
     }
   }
-  /** The record; null when there is none. Throws `internal` when the file is damaged. */
+  /** Returns the record, or null if there is none. Throws `internal` if the file is corrupt. */
   async find(name: string): Promise<MachineRecord | null> {
     const file = join(this.directory(name), "machine.json");
     let text: string;
@@ -82,7 +91,7 @@ export class MachineStore {
     }
     return parseRecord(text, file);
   }
-  /** The record. Throws `not-found` in docker-machine's words. */
+  /** Returns the record. Throws `not-found` with docker-machine's message. */
   async get(name: string): Promise<MachineRecord> {
     checkMachineName(name);
     const record = await this.find(name);
@@ -93,29 +102,35 @@ export class MachineStore {
       );
     return record;
   }
-  /** All records that can be read; `broken` gets the name and error of every other. */
-  async list(broken?: (name: string, error: Error) => void): Promise<MachineRecord[]> {
+  /**
+   * Returns all readable records. `onError` is called for each unreadable one; without it, the
+   * error is thrown.
+   */
+  async list(onError?: (name: string, error: Error) => void): Promise<MachineRecord[]> {
     const records: MachineRecord[] = [];
     for (const name of await this.names()) {
       try {
         const record = await this.find(name);
         if (record !== null) records.push(record);
       } catch (error) {
-        if (broken === undefined) throw error;
-        broken(name, error instanceof Error ? error : new Error(errorMessage(error)));
+        if (onError === undefined) throw error;
+        onError(name, error instanceof Error ? error : new Error(errorMessage(error)));
       }
     }
     return records;
   }
-  /** Durable when it returns: written beside, synced, renamed over, directory synced. */
+  /** Saves the record atomically and durably. */
   async save(record: MachineRecord): Promise<void> {
     const directory = this.directory(record.name);
-    await this.refuseForeign(record.name);
+    await this.rejectForeignDirectory(record.name);
     await mkdir(directory, { recursive: true, mode: 0o711 });
     await saveAtomically(join(directory, "machine.json"), `${JSON.stringify(record, null, 2)}\n`);
   }
-  /** Throws `conflict` when the machine's directory has files but no trace of a record, as those of docker-machine have. */
-  async refuseForeign(name: string): Promise<void> {
+  /**
+   * Throws `conflict` if the machine's directory has files but no record, for example because
+   * docker-machine created it.
+   */
+  async rejectForeignDirectory(name: string): Promise<void> {
     const directory = this.directory(name);
     const entries = await readdir(directory).catch((): string[] => []);
     if (entries.length === 0 || entries.some((entry) => entry.startsWith("machine.json"))) return;
@@ -124,10 +139,10 @@ export class MachineStore {
       `machine ${name}: ${directory} has no machine.json, so Shoal cannot tell that it created these files; move or remove the directory yourself`,
     );
   }
-  /** Forgets the machine and everything below its directory. Fine when it is not there. */
-  async forget(name: string): Promise<void> {
+  /** Removes the machine's directory and its contents, if it exists. */
+  async remove(name: string): Promise<void> {
     const directory = this.directory(name);
-    // The record goes last, so that an interrupted removal can be repeated.
+    // Remove the record last, so that an interrupted removal can be retried.
     for (const entry of await readdir(directory).catch((): string[] => [])) {
       if (entry === "machine.json") continue;
       await rm(join(directory, entry), { recursive: true, force: true });
@@ -135,7 +150,7 @@ export class MachineStore {
     await rm(directory, { recursive: true, force: true });
   }
 
-  /** The shared network; null before the first machine. */
+  /** Returns the shared network settings, or null if no machine exists yet. */
   async network(): Promise<NetworkRecord | null> {
     const file = join(this.path, "network.json");
     let text: string;
@@ -147,28 +162,30 @@ export class MachineStore {
     }
     const value = JSON.parse(text) as Partial<NetworkRecord>;
     if (value.version !== 1 || typeof value.subnet !== "string") {
-      throw failure("internal", `reading ${file}: it is not a network of version 1; remove it`);
+      throw failure("internal", `reading ${file}: it is not a version 1 network record; remove it`);
     }
     return { version: 1, subnet: value.subnet };
   }
   async saveNetwork(network: NetworkRecord): Promise<void> {
     await saveAtomically(join(this.path, "network.json"), `${JSON.stringify(network)}\n`);
   }
-  async forgetNetwork(): Promise<void> {
+  async removeNetwork(): Promise<void> {
     await rm(join(this.path, "network.json"), { force: true });
   }
 
-  /** Runs `work` while no other command works on this machine. */
+  /** Runs `work` while holding the machine's lock. */
   async locked<T>(name: string, work: () => Promise<T>): Promise<T> {
     return await withLock(`machine ${name} in ${this.path}`, work);
   }
-  /** Runs `work` while no other command hands out addresses or touches the switch of this storage path. */
+  /**
+   * Runs `work` while holding the lock for address allocation and the switch of this storage path.
+   */
   async networkLocked<T>(work: () => Promise<T>): Promise<T> {
     return await withLock(`the machine network of ${this.path}`, work);
   }
 }
 
-/** Replaces `file` so that after a crash it holds either all of the old text or all of the new. */
+/** Replaces `file` atomically, so that after a crash it has either the old or the new contents. */
 export async function saveAtomically(file: string, text: string): Promise<void> {
   const temporary = `${file}.tmp-${process.pid}`;
   const handle = await open(temporary, "w", 0o600);
@@ -187,7 +204,7 @@ export async function saveAtomically(file: string, text: string): Promise<void> 
   }
 }
 
-/** Whether an error says that a file is not there. */
+/** Returns whether the error is ENOENT. */
 export function isMissing(error: unknown): boolean {
   return error instanceof Error && (error as NodeJS.ErrnoException).code === "ENOENT";
 }

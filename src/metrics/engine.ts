@@ -120,7 +120,7 @@ export function engineFamilies(metrics: EngineMetrics, recorder: Recorder): read
 function buildFamilies({ builds, steps }: Recorder): readonly Family[] {
   return [
     family("counter", "builder_builds_triggered_total", "Number of builds started.", [
-      ["", builds.begun],
+      ["", builds.started],
     ]),
     family("counter", "builder_builds_failed_total", "Builds that failed or were stopped.", [
       ["", builds.failed],

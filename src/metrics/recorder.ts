@@ -21,7 +21,7 @@ export interface CompletedRequest {
 /** The counters for a kind of long-running operation, including the number in progress. */
 export interface OperationStats {
   running: number;
-  begun: number;
+  started: number;
   failed: number;
   /** The durations of finished operations, both successful and failed. */
   readonly seconds: Histogram;
@@ -55,7 +55,7 @@ export class Recorder {
 
 /** Records the start of an operation, and returns a function that records its end. */
 export function begin(stats: OperationStats): (succeeded: boolean, seconds: number) => void {
-  stats.begun += 1;
+  stats.started += 1;
   stats.running += 1;
   return (succeeded, seconds) => {
     stats.running -= 1;
@@ -65,7 +65,7 @@ export function begin(stats: OperationStats): (succeeded: boolean, seconds: numb
 }
 
 function createOperationStats(): OperationStats {
-  return { running: 0, begun: 0, failed: 0, seconds: new Histogram(longOperationBuckets) };
+  return { running: 0, started: 0, failed: 0, seconds: new Histogram(longOperationBuckets) };
 }
 
 function count(byLabels: Map<string, number>, labels: string): void {

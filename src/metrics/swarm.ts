@@ -17,7 +17,7 @@ export interface ManagerMetrics {
   readonly view: View;
   readonly raft: RaftStatus;
   /** Whether this manager is the leader and has caught up with the log. */
-  readonly leads: boolean;
+  readonly isLeader: boolean;
   /** The time from a proposal to its commit on this manager, in seconds. */
   readonly proposals: Histogram;
   readonly counts: (serviceId: string) => ServiceCounts;
@@ -69,7 +69,7 @@ export function* managerFamilies(
   metrics: ManagerMetrics,
   tasks: TaskRecorder,
 ): Steps<readonly Family[]> {
-  const { view, raft, leads, proposals } = metrics;
+  const { view, raft, isLeader: leads, proposals } = metrics;
   const total = (name: TableName) =>
     gauge(`swarm_manager_${name}_total`, `Number of ${name}.`, view.table(name).size);
   return [

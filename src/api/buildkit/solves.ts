@@ -219,7 +219,7 @@ export class Solves {
     }));
     const { signal } = solve.ended;
     return await new Promise((resolve, reject) => {
-      const take = (image: BuiltImage) =>
+      const onImage = (image: BuiltImage) =>
         new Promise<void>((finish) => {
           const id = randomUUID();
           solve.built.set(id, { image, finish });
@@ -236,7 +236,7 @@ export class Solves {
         embedsCache,
         context,
         client,
-        take,
+        take: onImage,
         signal,
       };
       const running = backend.builds

@@ -40,7 +40,7 @@ export function placementRoutes(routes: RouteTable, { backend }: ApiContext): vo
   );
 }
 
-function writeRebalance({ moves, moving, isAsked }: RebalanceView): object {
+function writeRebalance({ moves, moving, isRequested: isAsked }: RebalanceView): object {
   return {
     Moves: moves.map((move) => ({
       TaskID: move.taskId,

@@ -97,7 +97,7 @@ export function fakeCluster(
       }),
       rebalance: async (services) => {
         record("placement.rebalance", services);
-        return { ...samplePlan, isAsked: true };
+        return { ...samplePlan, isRequested: true };
       },
     },
     tasks: {
@@ -144,7 +144,7 @@ export function fakeCluster(
 const samplePlan: RebalanceView = {
   moves: [{ taskId: "t3", taskName: "web.3", from: "m1", to: "m2", reason: "m1 has 3, m2 has 0" }],
   moving: 0,
-  isAsked: false,
+  isRequested: false,
 };
 
 function fakeFiles(

@@ -8,7 +8,7 @@ import {
   parseDisk,
   parseSize,
   type SwarmPlan,
-  stepWords,
+  stepMessages,
 } from "../../machine/record.ts";
 import { type Cli, warn } from "../cli.ts";
 import { CommandError, type CommandSpec } from "../command.ts";
@@ -134,7 +134,7 @@ export const create: CommandSpec = {
     const machines = open(cli, flags);
     const options = {
       keepOnFailure: flags.on("keep-on-failure"),
-      progress: (name: string, step: CreateStep) => warn(cli, `(${name}) ${stepWords[step]}...`),
+      progress: (name: string, step: CreateStep) => warn(cli, `(${name}) ${stepMessages[step]}...`),
     };
     const resumed = flags.text("resume");
     const name = resumed ?? args[0];

@@ -10,9 +10,9 @@ import { copyDelta } from "../../machine/delta.ts";
 import { concurrentStartsMax } from "../../machine/limits.ts";
 import { mountDirectory, unmountDirectory } from "../../machine/mount.ts";
 import { AlreadyInState, type Machines, requireProvisioned } from "../../machine/provision.ts";
-import { isProvisioned, labelsOf } from "../../machine/record.ts";
-import { forgetClient } from "../../machine/remote/certificates.ts";
-import { parsePlace, scp } from "../../machine/scp.ts";
+import { getEngineLabels, isProvisioned } from "../../machine/record.ts";
+import { removeClientCertificates } from "../../machine/remote/certificates.ts";
+import { parseCopyLocation, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
@@ -85,7 +85,7 @@ const inspect: CommandSpec = {
         // These fields match docker-machine's, so that existing templates keep working.
         HostOptions: {
           EngineOptions: {
-            Labels: labelsOf(record),
+            Labels: getEngineLabels(record),
             Env: record.daemonEnvironment,
             TlsVerify: driver.url(record).startsWith("tcp://"),
           },
@@ -147,7 +147,7 @@ const scpCommand: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
-    const [from, to] = [parsePlace(args[0] ?? ""), parsePlace(args[1] ?? "")];
+    const [from, to] = [parseCopyLocation(args[0] ?? ""), parseCopyLocation(args[1] ?? "")];
     const recursive = flags.on("recursive");
     if (flags.on("delta")) {
       const shoal = [process.execPath, process.argv[1] ?? "shoal"];
@@ -170,7 +170,7 @@ const mount: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
-    const { machine, path } = parsePlace(args[0] ?? "");
+    const { machine, path } = parseCopyLocation(args[0] ?? "");
     const [name = ""] = machine === null ? await namesOrDefault(machines, []) : [machine];
     const directory = resolve(args[1] ?? path);
     if (flags.on("unmount")) await unmountDirectory(directory);
@@ -307,7 +307,7 @@ const regenerateCerts: CommandSpec = {
       (record) =>
         isProvisioned(record) && machines.driver(record.driver).renewCertificates !== undefined,
     );
-    await forgetClient(machines.store.certificates);
+    await removeClientCertificates(machines.store.certificates);
     return await eachMachine(
       cli,
       all.map(({ name }) => name),

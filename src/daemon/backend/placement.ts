@@ -96,6 +96,6 @@ function* toRebalanceView(view: View, { services, moves }: Plan): Steps<Rebalanc
       reason,
     })),
     moving: yield* countMoves(view, services),
-    isAsked: services.some(({ isRebalancing }) => isRebalancing === true),
+    isRequested: services.some(({ isRebalancing }) => isRebalancing === true),
   };
 }

@@ -90,7 +90,7 @@ export class NetnsDriver implements Driver {
     readyMs: apiReadyMs,
     startWork: netnsWork,
     slow: false,
-    startsAtOnce: concurrentStartsMax,
+    concurrentStarts: concurrentStartsMax,
   };
   readonly faults: Driver["faults"] = {
     freeze: {

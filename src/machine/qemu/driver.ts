@@ -38,15 +38,15 @@ import {
 } from "../netns/network.ts";
 import { pause, run, runOrThrow } from "../process.ts";
 import { isProvisioned, type MachineRecord, type MachineState } from "../record.ts";
-import { defaultApiPort, hostFolder, writeHostFiles } from "../remote/host-files.ts";
-import { copyTree, installShoal, onHost, startShoal } from "../remote/install.ts";
+import { defaultApiPort, hostDirectory, writeHostFiles } from "../remote/host-files.ts";
+import { copyTree, installShoal, runOnHost, startShoal } from "../remote/install.ts";
 import { ensureKey, knownHostsLine, type SshTarget, sshCommand } from "../remote/ssh-command.ts";
 import { isMissing, type MachineStore } from "../store.ts";
 import { runQmpCommand } from "./control.ts";
 import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts";
 import { guestStartScript } from "./guest-scripts.ts";
-import { ensureImage, type GuestImage, imageIn, recipeForPackage } from "./image.ts";
-import { firstBootFiles, type GuestKeys, untilBooted, writeArchive } from "./stock-guest.ts";
+import { ensureImage, type GuestImage, getImagePaths, recipeForPackage } from "./image.ts";
+import { firstBootFiles, type GuestKeys, waitUntilBooted, writeArchive } from "./stock-guest.ts";
 import { stockRecipe } from "./stock-image.ts";
 
 const neededTools: Readonly<Record<string, string>> = {
@@ -75,7 +75,7 @@ export class QemuDriver implements Driver {
     startWork: guestWork,
     slow: true,
     // Starting more machines than there are CPUs would only slow each one down.
-    startsAtOnce: availableParallelism(),
+    concurrentStarts: availableParallelism(),
   };
   readonly faults: Driver["faults"] = {
     freeze: {
@@ -186,7 +186,7 @@ export class QemuDriver implements Driver {
     const wasRunning = this.#findRunningQemu(machine) !== null;
     if (!wasRunning) await this.#launch(machine);
     if (!machine.stock) return;
-    const failed = await untilBooted(machine.name, this.ssh(machine), {
+    const failed = await waitUntilBooted(machine.name, this.ssh(machine), {
       isRunning: () => this.#findRunningQemu(machine) !== null,
       logTail: () => this.logTail(machine),
     });
@@ -204,7 +204,7 @@ export class QemuDriver implements Driver {
     const port = portName(machine.index);
     const namespace = switchName(this.#store.hash);
     await this.#store.networkLocked(() => plugInTap(namespace, port));
-    const image = imageIn(await this.#imageDirectory(machine));
+    const image = getImagePaths(await this.#imageDirectory(machine));
     const pidFile = this.#file(machine, "qemu.pid");
     await rm(pidFile, { force: true });
     const accelerator = (await readFile(this.#file(machine, "accelerator"), "utf8")) as Accelerator;
@@ -384,9 +384,9 @@ export class QemuDriver implements Driver {
       GATEWAY: machine.gateway,
     };
     const lines = Object.entries(settings).map(([name, value]) => `${name}=${value}\n`);
-    await writeFile(join(root, hostFolder, "settings"), lines.join(""));
-    await writeFile(join(root, hostFolder, "start"), guestStartScript);
-    await copyFile(this.#file(machine, "host_key"), join(root, hostFolder, "host-key.pem"));
+    await writeFile(join(root, hostDirectory, "settings"), lines.join(""));
+    await writeFile(join(root, hostDirectory, "start"), guestStartScript);
+    await copyFile(this.#file(machine, "host_key"), join(root, hostDirectory, "host-key.pem"));
     return root;
   }
 
@@ -447,7 +447,7 @@ export class QemuDriver implements Driver {
 
   async #runScript(machine: MachineRecord, operation: string, script: string): Promise<void> {
     if (this.#findRunningQemu(machine) === null) return;
-    await onHost(this.ssh(machine), operation, ["sh", "-c", script]);
+    await runOnHost(this.ssh(machine), operation, ["sh", "-c", script]);
   }
 
   ssh(machine: MachineRecord): SshTarget {

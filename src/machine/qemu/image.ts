@@ -1,4 +1,7 @@
-/** The disk, kernel and RAM disk that all guests of a storage path share: made once, from Debian's packages. */
+/**
+ * Builds and caches the disk, kernel and RAM disk that all guests of a storage path share. They are
+ * built once from Debian packages.
+ */
 
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -17,7 +20,7 @@ export interface GuestImage {
   readonly ramdisk: string;
 }
 
-/** Size of a guest's disk; a file of it takes only what is written. */
+/** The size of a guest's disk. The file is sparse, so it uses only the space that is written. */
 const diskSize = "20G";
 
 /** Returns the recipe of the default image, with Debian's Node.js if Shoal's package needs it. */
@@ -27,71 +30,77 @@ export async function recipeForPackage(packageFile: string): Promise<ImageRecipe
   return minimalRecipe(needsDebianNode(relations));
 }
 
-/** The image below `cache`, made when it is not there. An image of other scripts is another one: machines keep theirs. */
+/**
+ * Returns the image in `cache`, and builds it if necessary. Its directory name includes a hash of
+ * the recipe, so existing machines keep their image when the recipe changes.
+ */
 export async function ensureImage(
   cache: string,
   recipe: ImageRecipe,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<GuestImage> {
   const scripts = JSON.stringify([recipe.files, recipe.command("", "")]);
   const name = `${recipe.name}-${createHash("sha256").update(scripts).digest("hex").slice(0, 12)}`;
-  const folder = join(cache, name);
-  const image = imageIn(folder);
-  if (existsSync(folder)) return image;
+  const directory = join(cache, name);
+  const image = getImagePaths(directory);
+  if (existsSync(directory)) return image;
   await withLock(
-    `the image ${folder}`,
+    `the image ${directory}`,
     async () => {
-      if (!existsSync(folder)) await make(cache, folder, recipe, say);
+      if (!existsSync(directory)) await buildImage(cache, directory, recipe, report);
     },
     imageLockWaitMs,
   );
   return image;
 }
 
-export function imageIn(folder: string): GuestImage {
+export function getImagePaths(directory: string): GuestImage {
   return {
-    folder,
-    disk: join(folder, "disk.ext4"),
-    kernel: join(folder, "kernel"),
-    ramdisk: join(folder, "ramdisk"),
+    folder: directory,
+    disk: join(directory, "disk.ext4"),
+    kernel: join(directory, "kernel"),
+    ramdisk: join(directory, "ramdisk"),
   };
 }
 
-async function make(
+async function buildImage(
   cache: string,
-  folder: string,
+  directory: string,
   recipe: ImageRecipe,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<void> {
   const found = await run(["sh", "-c", "command -v mmdebstrap && command -v mke2fs"]);
   if (found.code !== 0) {
     throw failure(
       "failed-precondition",
-      "the image of virtual machines is made by mmdebstrap and mke2fs; install mmdebstrap and e2fsprogs",
+      "building the virtual machine image requires mmdebstrap and mke2fs; install mmdebstrap and e2fsprogs",
     );
   }
-  const work = `${folder}.new`;
-  await rm(work, { recursive: true, force: true });
-  await mkdir(join(work, "files"), { recursive: true });
+  const staging = `${directory}.new`;
+  await rm(staging, { recursive: true, force: true });
+  await mkdir(join(staging, "files"), { recursive: true });
   for (const [name, text] of Object.entries(recipe.files)) {
-    await writeFile(join(work, "files", name), text, { mode: 0o755 });
+    await writeFile(join(staging, "files", name), text, { mode: 0o755 });
   }
-  say("Making the image of virtual machines from Debian's packages, once (some minutes)...");
-  const root = join(work, "root");
-  await runOrThrow("making the image: installing Debian", [
-    // Its mounts of this box's /dev and /sys end with it, however it ends: else the next call would remove what is in them.
+  report(
+    "Building the virtual machine image from Debian packages (only once; this takes a few minutes)...",
+  );
+  const root = join(staging, "root");
+  await runOrThrow("building the image: installing Debian", [
+    // Use a private mount namespace, so that mounts of the host's /dev and /sys disappear even
+    // after a crash. Otherwise the next run's cleanup would delete their contents.
     ...["unshare", "--mount", "--propagation", "private"],
-    ...recipe.command(root, join(work, "files")),
+    ...recipe.command(root, join(staging, "files")),
   ]);
-  say("Making its disk...");
-  const image = imageIn(work);
+  report("Creating the image's disk...");
+  const image = getImagePaths(staging);
   await rename(join(root, "boot/kernel"), image.kernel);
   await rename(join(root, "boot/ramdisk"), image.ramdisk);
-  await runOrThrow("making the image: writing its disk", [
+  await runOrThrow("building the image: writing its disk", [
     ...["mke2fs", "-q", "-t", "ext4", "-E", "nodiscard", "-d", root, image.disk, diskSize],
   ]);
   await rm(root, { recursive: true, force: true });
-  await rm(join(work, "files"), { recursive: true, force: true });
+  await rm(join(staging, "files"), { recursive: true, force: true });
   await mkdir(cache, { recursive: true });
-  await rename(work, folder);
+  await rename(staging, directory);
 }

@@ -1,4 +1,4 @@
-/** The configuration that a stock guest gets at its first boot, and the wait until it has booted. */
+/** Generates the first-boot configuration of a stock guest, and waits for the guest to boot. */
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { failure } from "../../lib/errors.ts";
@@ -19,35 +19,35 @@ interface GuestFile {
   readonly mode: number;
 }
 
-/** Returns the files by their paths below the guest's root directory. */
+/** Returns the configuration files, keyed by their path relative to the guest's root directory. */
 export function firstBootFiles(
   machine: MachineRecord,
   keys: GuestKeys,
 ): Readonly<Record<string, GuestFile>> {
-  const open = (text: string): GuestFile => ({ text, mode: 0o644 });
-  const secret = (text: string): GuestFile => ({ text, mode: 0o600 });
+  const publicFile = (text: string): GuestFile => ({ text, mode: 0o644 });
+  const privateFile = (text: string): GuestFile => ({ text, mode: 0o600 });
   const { name, address, prefixLength, gateway } = machine;
   const userData = machine.stock?.userData ?? null;
   const seed = "var/lib/cloud/seed/nocloud";
   return {
-    "etc/hostname": open(`${name}\n`),
-    "etc/hosts": open(`127.0.0.1 localhost\n127.0.1.1 ${name}\n::1 localhost\n`),
-    "etc/resolv.conf": open(`nameserver ${gateway}\n`),
-    "etc/systemd/network/10-eth0.network": open(
+    "etc/hostname": publicFile(`${name}\n`),
+    "etc/hosts": publicFile(`127.0.0.1 localhost\n127.0.1.1 ${name}\n::1 localhost\n`),
+    "etc/resolv.conf": publicFile(`nameserver ${gateway}\n`),
+    "etc/systemd/network/10-eth0.network": publicFile(
       `[Match]\nName=eth0\n\n[Network]\nAddress=${address}/${prefixLength}\nGateway=${gateway}\nIPv6AcceptRA=no\n`,
     ),
-    "etc/ssh/ssh_host_ed25519_key": secret(keys.hostKey),
-    "etc/ssh/ssh_host_ed25519_key.pub": open(keys.hostPublicKey),
+    "etc/ssh/ssh_host_ed25519_key": privateFile(keys.hostKey),
+    "etc/ssh/ssh_host_ed25519_key.pub": publicFile(keys.hostPublicKey),
     // The default key exchange takes seconds on an emulated CPU.
-    "etc/ssh/sshd_config.d/shoal-machine.conf": open("KexAlgorithms curve25519-sha256\n"),
-    "root/.ssh/authorized_keys": secret(keys.authorizedKey),
+    "etc/ssh/sshd_config.d/shoal-machine.conf": publicFile("KexAlgorithms curve25519-sha256\n"),
+    "root/.ssh/authorized_keys": privateFile(keys.authorizedKey),
     ...(userData === null
-      ? { "etc/cloud/cloud-init.disabled": open("") }
+      ? { "etc/cloud/cloud-init.disabled": publicFile("") }
       : {
-          [`${seed}/meta-data`]: open(
+          [`${seed}/meta-data`]: publicFile(
             `${JSON.stringify({ "instance-id": name, "local-hostname": name })}\n`,
           ),
-          [`${seed}/user-data`]: secret(userData),
+          [`${seed}/user-data`]: privateFile(userData),
         }),
   };
 }
@@ -78,7 +78,7 @@ export async function writeArchive(
  * Waits until systemd has finished booting, which includes cloud-init. Returns the names of the units that failed.
  * Throws `unavailable` if the guest stops or does not finish in time.
  */
-export async function untilBooted(
+export async function waitUntilBooted(
   name: string,
   target: SshTarget,
   guest: { readonly isRunning: () => boolean; readonly logTail: () => Promise<string> },
@@ -94,12 +94,12 @@ export async function untilBooted(
       return failed.map((line) => line.split(" ")[0] ?? "");
     }
     if (!guest.isRunning() || Date.now() > deadline) {
-      const why = guest.isRunning()
+      const reason = guest.isRunning()
         ? `it has not finished booting after ${stockBootMs / 1000} s (${state || stderr.trim() || "systemd is still starting units"})`
         : "QEMU exited";
       throw failure(
         "unavailable",
-        `waiting for machine ${name}: ${why}. The console's last lines: ${await guest.logTail()}`,
+        `waiting for machine ${name}: ${reason}. The console's last lines: ${await guest.logTail()}`,
       );
     }
     await pause(slowJoinRetryMs);

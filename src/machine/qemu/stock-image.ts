@@ -7,7 +7,10 @@ interface Release {
   readonly extraPackages: readonly string[];
 }
 
-/** In Debian 13, firewalld conflicts with cloud-init. Debian 12 has the docker command only in a package with dockerd. */
+/**
+ * In Debian 13, firewalld conflicts with cloud-init. In Debian 12, the Docker CLI is packaged only
+ * together with dockerd.
+ */
 const releases: Readonly<Record<StockSystem, Release>> = {
   "debian-12": { suite: "bookworm", extraPackages: ["firewalld"] },
   "debian-13": { suite: "trixie", extraPackages: ["docker-cli"] },
@@ -16,7 +19,7 @@ const releases: Readonly<Record<StockSystem, Release>> = {
 const packages = [
   ...["systemd-sysv", "udev", "dbus", "apparmor", "linux-image-cloud-amd64", "busybox-static"],
   ...["openssh-server", "cloud-init", "ca-certificates", "curl", "iproute2", "kmod", "procps"],
-  // Guests cannot download packages, so the image includes the firewalls. All of them are off.
+  // Guests cannot download packages, so the image includes the firewalls. All of them are disabled.
   ...["nftables", "ufw"],
 ];
 
@@ -83,10 +86,10 @@ export function stockRecipe(system: StockSystem): ImageRecipe {
   return {
     name: system,
     files,
-    command: (root, folder) => [
+    command: (root, filesDirectory) => [
       // The kernel's package would build an initramfs that the guests do not use.
       ...["env", "INITRD=No"],
-      ...mmdebstrapCommand(contents, root, folder),
+      ...mmdebstrapCommand(contents, root, filesDirectory),
     ],
   };
 }

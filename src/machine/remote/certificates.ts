@@ -1,4 +1,7 @@
-/** Certificates for the APIs of machines that are reached over TCP: one authority and one client for each storage path, a server's for each machine. */
+/**
+ * Issues TLS certificates for machines whose API is reached over TCP. Each storage path has one CA
+ * and one client certificate, and each machine has a server certificate.
+ */
 import { existsSync } from "node:fs";
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,14 +11,20 @@ import { runOrThrow } from "../process.ts";
 const authorityDays = 3650;
 const certificateDays = 1095;
 
-/** Names and addresses that a server's certificate holds for. */
+/** The DNS names and IP addresses for which a server certificate is valid. */
 export interface ServerNames {
   readonly names: readonly string[];
   readonly addresses: readonly string[];
 }
 
-/** Settings for openssl: `server` null makes a certificate for clients, "authority" the one that signs. */
-export function requestText(commonName: string, server: ServerNames | null | "authority"): string {
+/**
+ * Returns the openssl configuration for a certificate. `server` is null for a client certificate
+ * and "authority" for the CA.
+ */
+export function opensslConfig(
+  commonName: string,
+  server: ServerNames | null | "authority",
+): string {
   const extensions =
     server === "authority"
       ? ["basicConstraints=critical,CA:true", "keyUsage=critical,keyCertSign,cRLSign"]
@@ -35,57 +44,62 @@ export function requestText(commonName: string, server: ServerNames | null | "au
   ].join("\n");
 }
 
-/** Makes ca.pem, cert.pem and key.pem in `folder` when they are not there: docker's names for them. */
-export async function ensureClient(folder: string): Promise<void> {
-  await withLock(`certificates in ${folder}`, async () => {
-    await mkdir(folder, { recursive: true, mode: 0o700 });
-    if (!existsSync(join(folder, "ca.pem"))) {
-      await issue(folder, "ca", requestText("shoal-machine", "authority"), authorityDays);
+/**
+ * Creates ca.pem, cert.pem and key.pem in `directory` unless they exist. These are the file names
+ * that Docker clients expect.
+ */
+export async function ensureClient(directory: string): Promise<void> {
+  await withLock(`certificates in ${directory}`, async () => {
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    if (!existsSync(join(directory, "ca.pem"))) {
+      await issue(directory, "ca", opensslConfig("shoal-machine", "authority"), authorityDays);
     }
-    if (!existsSync(join(folder, "cert.pem"))) {
-      await issue(folder, "client", requestText("shoal", null), certificateDays);
-      await rename(join(folder, "client-key.pem"), join(folder, "key.pem"));
-      await rename(join(folder, "client.pem"), join(folder, "cert.pem"));
+    if (!existsSync(join(directory, "cert.pem"))) {
+      await issue(directory, "client", opensslConfig("shoal", null), certificateDays);
+      await rename(join(directory, "client-key.pem"), join(directory, "key.pem"));
+      await rename(join(directory, "client.pem"), join(directory, "cert.pem"));
     }
   });
 }
 
-/** Signs server.pem and server-key.pem in `target` by the authority in `folder`. */
+/** Creates server.pem and server-key.pem in `target`, signed by the CA in `directory`. */
 export async function issueServer(
-  folder: string,
+  directory: string,
   target: string,
   server: ServerNames,
 ): Promise<void> {
   const name = server.names[0] ?? "machine";
-  await issue(folder, "server", requestText(name, server), certificateDays, target);
+  await issue(directory, "server", opensslConfig(name, server), certificateDays, target);
 }
 
-/** Removes the authority and the client's certificate: the next ensureClient makes others. */
-export async function forgetClient(folder: string): Promise<void> {
+/** Removes the CA and the client certificate. The next call to ensureClient creates new ones. */
+export async function removeClientCertificates(directory: string): Promise<void> {
   for (const file of ["cert.pem", "key.pem", "ca.pem", "ca-key.pem"]) {
-    await rm(join(folder, file), { force: true });
+    await rm(join(directory, file), { force: true });
   }
 }
 
 async function issue(
-  folder: string,
+  directory: string,
   name: string,
   request: string,
   days: number,
-  target: string = folder,
+  target: string = directory,
 ): Promise<void> {
   const signer =
-    name === "ca" ? [] : ["-CA", join(folder, "ca.pem"), "-CAkey", join(folder, "ca-key.pem")];
+    name === "ca"
+      ? []
+      : ["-CA", join(directory, "ca.pem"), "-CAkey", join(directory, "ca-key.pem")];
   const [certificate, key] = [join(target, `${name}.pem`), join(target, `${name}-key.pem`)];
-  const settings = `${certificate}.request`;
-  await writeFile(settings, request);
-  await runOrThrow(`making certificate ${certificate}`, [
+  const configFile = `${certificate}.request`;
+  await writeFile(configFile, request);
+  await runOrThrow(`creating certificate ${certificate}`, [
     ...["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"],
-    ...["-noenc", "-sha256", "-days", String(days), "-config", settings, ...signer],
+    ...["-noenc", "-sha256", "-days", String(days), "-config", configFile, ...signer],
     ...["-keyout", `${key}.new`, "-out", `${certificate}.new`],
   ]);
-  await rm(settings);
-  // The key comes first: a certificate is never without one.
+  await rm(configFile);
+  // Move the key into place first, so that a certificate never exists without its key.
   await rename(`${key}.new`, key);
   await rename(`${certificate}.new`, certificate);
 }

@@ -1,4 +1,7 @@
-/** Machines that are there already: a Debian host that answers ssh gets Shoal. docker-machine calls this driver `generic`. */
+/**
+ * A driver that installs Shoal on an existing Debian host over SSH. docker-machine calls this
+ * driver `generic`.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
@@ -24,15 +27,15 @@ export class SshDriver implements Driver {
     readyMs: hostReadyMs,
     startWork: null,
     slow: true,
-    startsAtOnce: concurrentStartsMax,
+    concurrentStarts: concurrentStartsMax,
   };
   readonly faults: Driver["faults"] = {};
   readonly #store: MachineStore;
-  readonly #parts: DriverDependencies;
+  readonly #dependencies: DriverDependencies;
 
-  constructor(store: MachineStore, parts: DriverDependencies) {
+  constructor(store: MachineStore, dependencies: DriverDependencies) {
     this.#store = store;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   async preCreateCheck(machine: MachineRecord): Promise<void> {
@@ -48,8 +51,8 @@ export class SshDriver implements Driver {
     if (keyFile !== null && !existsSync(keyFile)) {
       throw failure("invalid", `SSH key ${keyFile}: no such file or directory`);
     }
-    if (!(await answers(address, port))) {
-      throw failure("unavailable", `nothing answers at ${address}:${port}, where ssh should`);
+    if (!(await acceptsConnections(address, port))) {
+      throw failure("unavailable", `cannot connect to SSH at ${address}:${port}`);
     }
   }
 
@@ -59,34 +62,35 @@ export class SshDriver implements Driver {
   }
 
   async upgrade(machine: MachineRecord): Promise<void> {
-    await this.#withOwnFiles(machine, async (root) => {
-      const file = await this.#parts.packageFile();
+    await this.#withMachineFiles(machine, async (root) => {
+      const file = await this.#dependencies.packageFile();
       const version = await installShoal(this.ssh(machine), root, file);
-      this.#parts.say(`(${machine.name}) ${version}`);
+      this.#dependencies.say(`(${machine.name}) ${version}`);
     });
   }
 
   async renewCertificates(machine: MachineRecord): Promise<void> {
-    await this.#withOwnFiles(machine, (root) => copyTree(this.ssh(machine), root));
+    await this.#withMachineFiles(machine, (root) => copyTree(this.ssh(machine), root));
     await startShoal(this.ssh(machine));
   }
 
   async start(machine: MachineRecord): Promise<void> {
-    if ((await this.state(machine)) === "Stopped") throw noPower(machine, "start");
+    if ((await this.state(machine)) === "Stopped")
+      throw unsupportedPowerOperation(machine, "start");
   }
   async stop(machine: MachineRecord): Promise<void> {
-    throw noPower(machine, "stop");
+    throw unsupportedPowerOperation(machine, "stop");
   }
   async kill(machine: MachineRecord): Promise<void> {
-    throw noPower(machine, "kill");
+    throw unsupportedPowerOperation(machine, "kill");
   }
-  /** The host and its Shoal stay as they are: this box forgets them. */
+  /** Leaves the host and its Shoal installation untouched. Only the local record is removed. */
   async remove(): Promise<void> {}
   async removeShared(): Promise<void> {}
 
   async state(machine: MachineRecord): Promise<MachineState> {
     const { address, port } = this.ssh(machine);
-    return (await answers(address, port)) ? "Running" : "Stopped";
+    return (await acceptsConnections(address, port)) ? "Running" : "Stopped";
   }
   async daemonPid(): Promise<number | null> {
     return 0;
@@ -109,19 +113,19 @@ export class SshDriver implements Driver {
   async logTail(machine: MachineRecord): Promise<string> {
     const script =
       "journalctl -q -n 20 -o cat -u shoal 2>/dev/null || tail -n 20 /var/log/shoald.log";
-    const words = sshCommand(this.ssh(machine), ["sh", "-c", script], false);
-    const { stdout, stderr } = await run(words);
+    const args = sshCommand(this.ssh(machine), ["sh", "-c", script], false);
+    const { stdout, stderr } = await run(args);
     return (stdout || stderr).trim();
   }
 
   spawn(machine: MachineRecord, argv: readonly string[], options: SpawnOptions): ChildProcess {
     const { directory } = options;
-    const inside = directory === undefined ? argv : ["env", `--chdir=${directory}`, ...argv];
-    const [program = "", ...words] = sshCommand(this.ssh(machine), inside, options.tty);
-    return spawn(program, words, { stdio: options.stdio });
+    const command = directory === undefined ? argv : ["env", `--chdir=${directory}`, ...argv];
+    const [program = "", ...args] = sshCommand(this.ssh(machine), command, options.tty);
+    return spawn(program, args, { stdio: options.stdio });
   }
 
-  async #withOwnFiles(
+  async #withMachineFiles(
     machine: MachineRecord,
     work: (root: string) => Promise<void>,
   ): Promise<void> {
@@ -141,26 +145,26 @@ export class SshDriver implements Driver {
     }
   }
 
-  /** Keeps the key that the host shows at its first connection; another one later is refused by ssh. */
+  /** Pins the host keys from the first connection. After that, ssh rejects any other key. */
   async #pinHostKey(machine: MachineRecord): Promise<void> {
     const { address, port, knownHosts } = this.ssh(machine);
     if (existsSync(knownHosts)) return;
     const scan = await run(["ssh-keyscan", "-T", "10", "-p", String(port), address]);
     const keys = scan.stdout.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
     if (keys.length === 0) {
-      const said = scan.stderr.trim().split("\n").at(-1) ?? "";
-      throw failure("unavailable", `asking ${address}:${port} for its host key: ${said}`);
+      const lastError = scan.stderr.trim().split("\n").at(-1) ?? "";
+      throw failure("unavailable", `fetching the host key of ${address}:${port}: ${lastError}`);
     }
     await writeFile(`${knownHosts}.new`, `${keys.join("\n")}\n`, { mode: 0o600 });
-    const shown = await run(["ssh-keygen", "-l", "-f", `${knownHosts}.new`]);
-    this.#parts.say(`(${machine.name}) From now on only these host keys are accepted:`);
-    for (const line of shown.stdout.trim().split("\n")) this.#parts.say(`  ${line}`);
+    const fingerprints = await run(["ssh-keygen", "-l", "-f", `${knownHosts}.new`]);
+    this.#dependencies.say(`(${machine.name}) From now on only these host keys are accepted:`);
+    for (const line of fingerprints.stdout.trim().split("\n")) this.#dependencies.say(`  ${line}`);
     await rename(`${knownHosts}.new`, knownHosts);
   }
 
   ssh(machine: MachineRecord): SshTarget {
     if (machine.host === undefined || machine.host === null) {
-      throw failure("invalid", "the ssh driver needs a host: say --generic-ip-address ADDRESS");
+      throw failure("invalid", "the ssh driver needs a host: specify --generic-ip-address ADDRESS");
     }
     return {
       address: machine.address,
@@ -172,21 +176,24 @@ export class SshDriver implements Driver {
   }
 }
 
-function noPower(machine: MachineRecord, verb: string): Error {
+function unsupportedPowerOperation(machine: MachineRecord, verb: string): Error {
   return failure(
     "failed-precondition",
     `machine ${machine.name}: ssh driver does not support ${verb}`,
   );
 }
 
-/** Whether something accepts connections there. */
-function answers(address: string, port: number): Promise<boolean> {
+/** Returns whether the address accepts TCP connections. */
+function acceptsConnections(address: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host: address, port, timeout: hostConnectMs });
-    const end = (result: boolean) => (): void => {
+    const finish = (result: boolean) => (): void => {
       socket.destroy();
       resolve(result);
     };
-    socket.once("connect", end(true)).once("timeout", end(false)).once("error", end(false));
+    socket
+      .once("connect", finish(true))
+      .once("timeout", finish(false))
+      .once("error", finish(false));
   });
 }

@@ -1,38 +1,44 @@
-/** Files for a host with a system of its own: certificates for its API, and the command line of its shoald. */
+/**
+ * Generates the files for a machine with its own operating system: the API certificates and the
+ * script that starts shoald.
+ */
 import { copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { MachineRecord } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
 import { ensureClient, issueServer, type ServerNames } from "./certificates.ts";
 
-/** Where the files are on the host. */
-export const hostFolder = "/etc/shoal/machine";
+/** The directory of these files on the machine. */
+export const hostDirectory = "/etc/shoal/machine";
 export const defaultApiPort = 2376;
 
-/** Writes the files below `root` as they are to be below / on the host. */
+/** Writes the files into `root`, which mirrors the machine's root directory. */
 export async function writeHostFiles(
   root: string,
   certificates: string,
   machine: MachineRecord,
   server: ServerNames,
 ): Promise<void> {
-  const folder = join(root, hostFolder);
-  await mkdir(folder, { recursive: true, mode: 0o755 });
+  const directory = join(root, hostDirectory);
+  await mkdir(directory, { recursive: true, mode: 0o755 });
   await ensureClient(certificates);
-  await copyFile(join(certificates, "ca.pem"), join(folder, "ca.pem"));
-  await issueServer(certificates, folder, server);
-  await writeFile(join(folder, "daemon"), daemonScript(machine));
+  await copyFile(join(certificates, "ca.pem"), join(directory, "ca.pem"));
+  await issueServer(certificates, directory, server);
+  await writeFile(join(directory, "daemon"), daemonScript(machine));
 }
 
-/** Becomes shoald; its argument is the address of the API for programs on the host. */
+/**
+ * Returns a script that executes shoald. Its argument is the API address for local clients on the
+ * machine.
+ */
 export function daemonScript(machine: MachineRecord): string {
-  const words = [
+  const args = [
     ...machine.daemonEnvironment,
     "shoald",
     ...["-H", `tcp://0.0.0.0:${machine.host?.apiPort ?? defaultApiPort}`],
-    ...[`--tlscacert=${hostFolder}/ca.pem`, `--tlscert=${hostFolder}/server.pem`],
-    `--tlskey=${hostFolder}/server-key.pem`,
+    ...[`--tlscacert=${hostDirectory}/ca.pem`, `--tlscert=${hostDirectory}/server.pem`],
+    `--tlskey=${hostDirectory}/server-key.pem`,
     ...machine.daemonArguments,
   ];
-  return `exec env ${words.map(shellQuote).join(" ")} -H "$1"\n`;
+  return `exec env ${args.map(shellQuote).join(" ")} -H "$1"\n`;
 }

@@ -1,19 +1,20 @@
-/** Shoal's package on a Debian host: installed, upgraded and started over ssh. */
+/** Installs, upgrades and starts Shoal's package on a Debian host over SSH. */
 import { copyFile, mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { run } from "../process.ts";
-import { hostFolder } from "./host-files.ts";
+import { hostDirectory } from "./host-files.ts";
 import { type SshTarget, sshCommand } from "./ssh-command.ts";
 
 const packagePath = "/var/cache/shoal-machine/shoal.deb";
 
 /**
- * Installs the package, after any of its dependencies that the host lacks. Only earlier packages, which contain no Node.js,
- * recommend Debian's. The package does not start the daemon, because the machine's settings are already on the host.
+ * Installs any missing dependencies and then the package. Earlier packages do not bundle Node.js
+ * and recommend Debian's, which is installed for them. The package does not start the daemon,
+ * because it finds the machine's settings on the host.
  */
 const installScript = `set -e
-command -v dpkg > /dev/null || { echo "it is no Debian: there is no dpkg" >&2; exit 1; }
+command -v dpkg > /dev/null || { echo "this is not a Debian system: dpkg is missing" >&2; exit 1; }
 missing=
 for name in $(dpkg-deb --field ${packagePath} Depends | tr , '\\n' | awk '{ print $1 }'); do
   dpkg-query --show --showformat '\${db:Status-Status}\\n' "$name" 2> /dev/null | grep -qx installed || missing="$missing $name"
@@ -31,11 +32,14 @@ rm ${packagePath}
 shoal --version
 `;
 
-/** Under systemd the package's own units, else shoal-core watches shoald. Containers go on while it starts again. */
+/**
+ * Starts or restarts shoald, with the package's units under systemd and supervised by shoal-core
+ * otherwise. Containers keep running during a restart.
+ */
 const startScript = `set -e
 if [ -d /run/systemd/system ]; then
   mkdir -p /etc/systemd/system/shoal.service.d
-  printf '[Service]\\nExecStart=\\nExecStart=/bin/sh ${hostFolder}/daemon fd://\\n' > /etc/systemd/system/shoal.service.d/machine.conf
+  printf '[Service]\\nExecStart=\\nExecStart=/bin/sh ${hostDirectory}/daemon fd://\\n' > /etc/systemd/system/shoal.service.d/machine.conf
   systemctl daemon-reload
   systemctl enable --quiet shoal.socket shoal.service
   systemctl start shoal.socket
@@ -49,13 +53,13 @@ elif pgrep -f '^shoal-core init --keep' > /dev/null; then
 else
   # An earlier installation of the package may have started a daemon without the machine's settings.
   if [ -e /run/shoald.pid ]; then /etc/init.d/shoal stop >&2; fi
-  setsid shoal-core init --keep --restart -- sh ${hostFolder}/daemon unix:///run/shoal/shoal.sock >> /var/log/shoald.log 2>&1 < /dev/null &
+  setsid shoal-core init --keep --restart -- sh ${hostDirectory}/daemon unix:///run/shoal/shoal.sock >> /var/log/shoald.log 2>&1 < /dev/null &
 fi
 `;
 
 /**
- * Copies what is below `root` to the host, installs the package and starts shoald with it. Answers the version.
- * Fine when all that was done before: then it is an upgrade.
+ * Copies the files in `root` to the host, installs the package, and starts shoald. Returns the
+ * installed version. If Shoal is already installed, this upgrades it.
  */
 export async function installShoal(
   target: SshTarget,
@@ -67,45 +71,52 @@ export async function installShoal(
   await copyFile(packageFile, copied);
   await copyTree(target, root);
   await rm(copied);
-  const version = await onHost(target, "installing Shoal", ["sh", "-c", installScript]);
+  const version = await runOnHost(target, "installing Shoal", ["sh", "-c", installScript]);
   await startShoal(target);
   return version.trim();
 }
 
-/** Starts shoald, or starts it again. */
+/** Starts or restarts shoald. */
 export async function startShoal(target: SshTarget): Promise<void> {
-  await onHost(target, "starting shoald", ["sh", "-c", startScript]);
+  await runOnHost(target, "starting shoald", ["sh", "-c", startScript]);
 }
 
-/** Everything below `root` goes below / there, as root's. */
+/** Copies the contents of `root` to the host's root directory, owned by root. */
 export async function copyTree(target: SshTarget, root: string): Promise<void> {
   const unpack = asRoot(target, ["tar", "-C", "/", "--no-overwrite-dir", "-xf", "-"]);
   const pack = 'root=$1; shift; tar -C "$root" --owner=0 --group=0 -cf - . | "$@"';
-  await must(target, "copying Shoal", [
+  await runOrThrow(target, "copying Shoal", [
     ...["sh", "-c", pack, "sh", root],
     ...sshCommand(target, unpack, false),
   ]);
 }
 
-/** Runs a program there as root. Answers its output; throws with its last words. */
-export async function onHost(
+/**
+ * Runs a command on the host as root and returns its output. If it fails, throws with its last
+ * lines of output.
+ */
+export async function runOnHost(
   target: SshTarget,
-  doing: string,
+  operation: string,
   argv: readonly string[],
 ): Promise<string> {
-  return await must(target, doing, sshCommand(target, asRoot(target, argv), false));
+  return await runOrThrow(target, operation, sshCommand(target, asRoot(target, argv), false));
 }
 
 function asRoot(target: SshTarget, argv: readonly string[]): readonly string[] {
   return target.user === "root" ? argv : ["sudo", "-n", ...argv];
 }
 
-async function must(target: SshTarget, doing: string, argv: readonly string[]): Promise<string> {
+async function runOrThrow(
+  target: SshTarget,
+  operation: string,
+  argv: readonly string[],
+): Promise<string> {
   const { code, stdout, stderr } = await run(argv);
   if (code === 0) return stdout;
-  const said = (stderr || stdout).trim().split("\n").slice(-5).join("\n");
+  const lastLines = (stderr || stdout).trim().split("\n").slice(-5).join("\n");
   throw failure(
     "internal",
-    `${doing} on ${target.user}@${target.address}: ${said || `exit code ${code}`}`,
+    `${operation} on ${target.user}@${target.address}: ${lastLines || `exit code ${code}`}`,
   );
 }

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import type { MachineRecord } from "../record.ts";
-import { requestText } from "./certificates.ts";
+import { opensslConfig } from "./certificates.ts";
 import { daemonScript } from "./host-files.ts";
 import { knownHostsLine, sshCommand } from "./ssh-command.ts";
 
 const target = { address: "10.0.0.5", port: 22, user: "root", keyFile: null, knownHosts: "/m/k" };
 
-test("every word reaches the host's shell as one word", () => {
+test("each argument reaches the host's shell as a single word", () => {
   const words = sshCommand(target, ["sh", "-c", 'echo "$1"', "it's", ""], false);
   expect(words.at(-1)).toBe(`sh -c 'echo "$1"' 'it'\\''s' ''`);
   expect(words).toContain("root@10.0.0.5");
@@ -21,15 +21,15 @@ test.each([
   expect(knownHostsLine(address, port, "ssh-ed25519 AAAA comment\n")).toBe(line);
 });
 
-test("a server's certificate holds for its names and addresses, a client's is none for a server", () => {
-  const server = requestText("m1", { names: ["m1", "localhost"], addresses: ["10.0.0.5"] });
+test("a server certificate covers its names and addresses, and a client certificate is not valid for servers", () => {
+  const server = opensslConfig("m1", { names: ["m1", "localhost"], addresses: ["10.0.0.5"] });
   expect(server).toContain("subjectAltName=DNS:m1,DNS:localhost,IP:10.0.0.5\n");
   expect(server).toContain("extendedKeyUsage=serverAuth\n");
-  expect(requestText("me", null)).toContain("extendedKeyUsage=clientAuth\n");
-  expect(requestText("ca", "authority")).toContain("CA:true");
+  expect(opensslConfig("me", null)).toContain("extendedKeyUsage=clientAuth\n");
+  expect(opensslConfig("ca", "authority")).toContain("CA:true");
 });
 
-test("a host's shoald gets the settings of its machine, quoted", () => {
+test("the daemon script quotes the machine's settings", () => {
   const machine = {
     daemonArguments: ["--label=a b"],
     daemonEnvironment: ["HTTP_PROXY=http://p/?a&b"],

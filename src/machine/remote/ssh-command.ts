@@ -1,4 +1,4 @@
-/** ssh(1) to a machine: which words it is called with, and the keys of both sides. */
+/** Builds ssh(1) command lines for machines, and manages client and host keys. */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { runOrThrow } from "../process.ts";
@@ -9,14 +9,17 @@ export interface SshTarget {
   readonly port: number;
   readonly user: string;
   readonly keyFile: string | null;
-  /** Holds the one host key that is accepted. */
+  /** The known_hosts file with the pinned host key. */
   readonly knownHosts: string;
 }
 
-/** How long a connection may take until the host answers. */
+/** The SSH connection timeout. */
 const connectSeconds = 30;
 
-/** Argv that runs `argv` on the target, each word as it is; the user's own settings of ssh do not count. */
+/**
+ * Returns the ssh command line that runs `argv` on the target, with each argument quoted. The
+ * user's SSH configuration is ignored.
+ */
 export function sshCommand(
   target: SshTarget,
   argv: readonly string[],
@@ -28,7 +31,7 @@ export function sshCommand(
   ];
 }
 
-/** Options of ssh and sshfs: the one host key that counts, and how long to wait. */
+/** Returns the options for ssh and sshfs, which pin the host key and set timeouts. */
 export function sshOptions(target: SshTarget): readonly string[] {
   const options = [
     ...["StrictHostKeyChecking=yes", `UserKnownHostsFile=${target.knownHosts}`],
@@ -39,20 +42,20 @@ export function sshOptions(target: SshTarget): readonly string[] {
   return ["-F", "/dev/null", ...options.flatMap((option) => ["-o", option])];
 }
 
-/** A line of a known_hosts file. */
+/** Formats a line of a known_hosts file. */
 export function knownHostsLine(address: string, port: number, publicKey: string): string {
   const [type = "", key = ""] = publicKey.trim().split(/\s+/);
   return `${port === 22 ? address : `[${address}]:${port}`} ${type} ${key}\n`;
 }
 
-/** Makes the key pair FILE and FILE.pub when it is not there. Answers the public key. */
+/** Creates the key pair FILE and FILE.pub unless it exists. Returns the public key. */
 export async function ensureKey(file: string, comment: string): Promise<string> {
   if (!existsSync(`${file}.pub`)) {
-    const words = ["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f", file];
-    // A key without its other half is from a call that was interrupted.
-    await runOrThrow(`making key ${file}`, [
+    const args = ["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f", file];
+    // Remove any private key that an interrupted call left without its public key.
+    await runOrThrow(`creating key ${file}`, [
       ...["sh", "-c", 'rm -f "$1"; shift; exec "$@"', "sh", file],
-      ...["ssh-keygen", ...words],
+      ...["ssh-keygen", ...args],
     ]);
   }
   return await readFile(`${file}.pub`, "utf8");

@@ -1,4 +1,7 @@
-/** The contract of machine drivers as checks. A test calls each with a driver and a machine of its own; nothing here knows a test runner. */
+/**
+ * Conformance checks for machine drivers. A test runs each one with its own driver and machine. The
+ * checks are independent of the test runner.
+ */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import type { Driver } from "../driver.ts";
 import { exitCode } from "../process.ts";
@@ -6,13 +9,13 @@ import type { MachineRecord } from "../record.ts";
 
 export interface DriverCheck {
   readonly name: string;
-  /** `machine` has a record but nothing has been made yet; the check leaves nothing behind. */
+  /** `machine` has a record but no resources yet. The check cleans up after itself. */
   run(driver: Driver, machine: MachineRecord): Promise<void>;
 }
 
 export const driverChecks: readonly DriverCheck[] = [
   {
-    name: "remove of a machine that was never made is fine",
+    name: "removing a machine that was never created succeeds",
     run: async (driver, machine) => {
       await driver.remove(machine);
       await driver.remove(machine);
@@ -20,7 +23,7 @@ export const driverChecks: readonly DriverCheck[] = [
     },
   },
   {
-    name: "create, start, stop, start, kill and remove are each fine twice",
+    name: "create, start, stop, start, kill and remove are idempotent",
     run: async (driver, machine) => {
       await driver.preCreateCheck(machine);
       const expected = [
@@ -48,19 +51,19 @@ export const driverChecks: readonly DriverCheck[] = [
     },
   },
   {
-    name: "a program's output, input, exit code and arguments come through",
+    name: "a command's output, input, exit code and arguments are preserved",
     run: async (driver, machine) => {
       await driver.create(machine);
       await driver.start(machine);
       try {
-        const said = await output(
+        const result = await runCommand(
           driver,
           machine,
           ["sh", "-c", 'cat; echo "$0|$1"; exit 7', "a b", "c'd"],
           "in\n",
         );
-        deepStrictEqual(said, { code: 7, text: "in\na b|c'd\n" });
-        const host = await output(driver, machine, ["hostname"], "");
+        deepStrictEqual(result, { code: 7, text: "in\na b|c'd\n" });
+        const host = await runCommand(driver, machine, ["hostname"], "");
         deepStrictEqual(host, { code: 0, text: `${machine.name}\n` });
       } finally {
         await driver.remove(machine);
@@ -73,12 +76,12 @@ export const driverChecks: readonly DriverCheck[] = [
       await driver.create(machine);
       await driver.start(machine);
       try {
-        const show = ["ip", "-4", "-o", "addr"];
-        const before = await output(driver, machine, show, "");
+        const listAddresses = ["ip", "-4", "-o", "addr"];
+        const before = await runCommand(driver, machine, listAddresses, "");
         ok(before.text.includes(` ${driver.address(machine)}/`), before.text);
         await driver.kill(machine);
         await driver.start(machine);
-        const later = await output(driver, machine, show, "");
+        const later = await runCommand(driver, machine, listAddresses, "");
         ok(later.text.includes(` ${driver.address(machine)}/`), later.text);
       } finally {
         await driver.remove(machine);
@@ -86,17 +89,17 @@ export const driverChecks: readonly DriverCheck[] = [
     },
   },
   {
-    name: "a stopped machine runs no program",
+    name: "a stopped machine cannot run commands",
     run: async (driver, machine) => {
       await driver.create(machine);
       try {
-        let refused: unknown = null;
+        let spawnError: unknown = null;
         try {
           driver.spawn(machine, ["true"], { stdio: "ignore", tty: false });
         } catch (error) {
-          refused = error;
+          spawnError = error;
         }
-        strictEqual((refused as { code?: unknown } | null)?.code, "failed-precondition");
+        strictEqual((spawnError as { code?: unknown } | null)?.code, "failed-precondition");
       } finally {
         await driver.remove(machine);
       }
@@ -104,18 +107,18 @@ export const driverChecks: readonly DriverCheck[] = [
   },
 ];
 
-async function output(
+async function runCommand(
   driver: Driver,
   machine: MachineRecord,
   argv: readonly string[],
   input: string,
 ): Promise<{ readonly code: number; readonly text: string }> {
   const child = driver.spawn(machine, argv, { stdio: ["pipe", "pipe", "inherit"], tty: false });
-  const pieces: Buffer[] = [];
-  child.stdout?.on("data", (piece: Buffer) => pieces.push(piece));
-  // A program that reads nothing may be gone before its input is written.
+  const chunks: Buffer[] = [];
+  child.stdout?.on("data", (chunk: Buffer) => chunks.push(chunk));
+  // A process that does not read stdin may exit before its input is written.
   child.stdin?.on("error", () => child.stdin?.destroy());
   child.stdin?.end(input);
   const code = await exitCode(child);
-  return { code, text: Buffer.concat(pieces).toString("utf8") };
+  return { code, text: Buffer.concat(chunks).toString("utf8") };
 }
