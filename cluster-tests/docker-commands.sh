@@ -161,7 +161,7 @@ expect 1 'invalid|prefix|subnet' docker network create -d overlay --subnet 10.30
 expect 0 '^[0-9a-f]{64}$' docker network create local
 expect 0 '^bridge local$' docker network inspect --format '{{.Driver}} {{.Scope}}' local
 expect 0 'local' docker network rm local
-expect 1 'networks of driver ipvlan are not supported' docker network create -d ipvlan local
+expect 1 'the ipvlan driver is not supported' docker network create -d ipvlan local
 expect 1 'encrypted' docker network create -d overlay --opt encrypted six
 expect 0 'back' docker network ls --filter label=team=a
 expect 1 "invalid filter 'bogus'" docker network ls --filter bogus=1

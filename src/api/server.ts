@@ -104,7 +104,7 @@ export function createApiServer(options: {
   readonly acceptWebSocket: AcceptWebSocket;
   readonly clock?: Pick<Clock, "now">;
   /** Called for each request after its response has been sent. */
-  readonly onAnswered?: OnResponse | null;
+  readonly onResponse?: OnResponse | null;
 }): ApiServer {
   const closing = new AbortController();
   // Every streaming request adds a listener, so disable the leak warning.
@@ -116,11 +116,11 @@ export function createApiServer(options: {
   for (const register of routeGroups) {
     register(routes, { backend, log, clock, closing: closing.signal, acceptWebSocket });
   }
-  const { onAnswered = null } = options;
-  if (onAnswered !== null) {
+  const { onResponse = null } = options;
+  if (onResponse !== null) {
     app.addHook("onResponse", async ({ method, routeOptions }, reply) => {
       const { statusCode: status } = reply.raw;
-      onAnswered({
+      onResponse({
         method,
         status,
         route: routeOptions.url ?? "",

@@ -92,8 +92,8 @@ export async function startDaemon(
     dashboard,
   } = node;
   const backend = await createBackend(environment, node);
-  const onAnswered = metrics?.onAnswered ?? null;
-  const api = createApiServer({ backend, log, clock, acceptWebSocket, onAnswered });
+  const onResponse = metrics?.onResponse ?? null;
+  const api = createApiServer({ backend, log, clock, acceptWebSocket, onResponse });
 
   await swarm.resume();
   nodeEngine.networks.start();

@@ -51,7 +51,7 @@ export class NodeMetrics {
     this.#options = options;
   }
 
-  readonly onAnswered: OnResponse = (request) => this.#recorder.recordRequest(request);
+  readonly onResponse: OnResponse = (request) => this.#recorder.recordRequest(request);
 
   /**
    * Watches the tasks of `manager` in place of the previous manager. Pass null to stop watching.

@@ -83,7 +83,9 @@ export async function scp(
   }
   const codes = await Promise.all([sender.exited, receiver.exited]);
   if (codes.every((code) => code === 0) && pipeError === null) return;
-  const errorOutput = [sender.said(), receiver.said()].filter((text) => text !== "").join("; ");
+  const errorOutput = [sender.stderrText(), receiver.stderrText()]
+    .filter((text) => text !== "")
+    .join("; ");
   throw failure(
     "internal",
     `copying ${formatLocation(from)} to ${formatLocation(to)}: ${errorOutput || pipeError || `exit codes ${codes.join(" and ")}`}`,
@@ -96,7 +98,7 @@ interface CopyProcess {
   readonly output: PassThrough;
   /** Created at spawn time, because a short-lived process may exit before this is awaited. */
   readonly exited: Promise<number>;
-  readonly said: () => string;
+  readonly stderrText: () => string;
 }
 
 async function start(
@@ -114,7 +116,7 @@ async function start(
   // If the process could not be started, stdout closes without an "end" event.
   child.stdout?.on("close", () => output.end());
   const exited = exitCode(child);
-  return { child, output, exited, said: () => Buffer.concat(chunks).toString("utf8").trim() };
+  return { child, output, exited, stderrText: () => Buffer.concat(chunks).toString("utf8").trim() };
 }
 
 async function startProgram(

@@ -111,9 +111,9 @@ test("counts a long operation when it starts, and records its result when it end
   const { pulls } = new Recorder();
   const [first, second] = [begin(pulls), begin(pulls)];
   first(true, 3);
-  expect(pulls).toMatchObject({ begun: 2, running: 1, failed: 0 });
+  expect(pulls).toMatchObject({ started: 2, running: 1, failed: 0 });
   second(false, 1);
-  expect(pulls).toMatchObject({ begun: 2, running: 0, failed: 1, seconds: { sum: 4 } });
+  expect(pulls).toMatchObject({ started: 2, running: 0, failed: 1, seconds: { sum: 4 } });
 });
 
 test("the server collects once for concurrent scrapes, supports gzip, and serves only /metrics", async () => {

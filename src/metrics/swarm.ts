@@ -69,11 +69,11 @@ export function* managerFamilies(
   metrics: ManagerMetrics,
   tasks: TaskRecorder,
 ): Steps<readonly Family[]> {
-  const { view, raft, isLeader: leads, proposals } = metrics;
+  const { view, raft, isLeader, proposals } = metrics;
   const total = (name: TableName) =>
     gauge(`swarm_manager_${name}_total`, `Number of ${name}.`, view.table(name).size);
   return [
-    gauge("swarm_manager_leader", "Whether this manager is the leader.", Number(leads)),
+    gauge("swarm_manager_leader", "Whether this manager is the leader.", Number(isLeader)),
     ...(["services", "networks", "secrets", "configs"] as const).map(total),
     ...nodeFamilies(view),
     ...(yield* taskFamilies(view, metrics.now)),

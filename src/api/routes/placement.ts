@@ -40,7 +40,7 @@ export function placementRoutes(routes: RouteTable, { backend }: ApiContext): vo
   );
 }
 
-function writeRebalance({ moves, moving, isRequested: isAsked }: RebalanceView): object {
+function writeRebalance({ moves, moving, isRequested }: RebalanceView): object {
   return {
     Moves: moves.map((move) => ({
       TaskID: move.taskId,
@@ -50,6 +50,6 @@ function writeRebalance({ moves, moving, isRequested: isAsked }: RebalanceView):
       Reason: move.reason,
     })),
     Moving: moving,
-    Asked: isAsked,
+    Asked: isRequested,
   };
 }

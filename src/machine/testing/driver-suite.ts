@@ -71,7 +71,7 @@ export const driverChecks: readonly DriverCheck[] = [
     },
   },
   {
-    name: "a machine's address is its own, and the same after a power cut",
+    name: "a machine keeps its assigned address after a power loss",
     run: async (driver, machine) => {
       await driver.create(machine);
       await driver.start(machine);
