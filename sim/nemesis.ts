@@ -1,17 +1,23 @@
-/** Does to a cluster what its mix of faults says, one fault after another, each with an end of its own. */
+/**
+ * Injects the faults of a fault mix into a cluster, one after another. Each fault is repaired on
+ * its own schedule.
+ */
 import type { Cluster } from "./cluster.ts";
 import { noTaskChaos } from "./executor.ts";
 import type { Fault } from "./fault-mix.ts";
 import type { Machine } from "./machine.ts";
 import type { SimRandom } from "./random.ts";
 
-/** Longest time that a cut, a pause or a death lasts, in ms. */
+/** The maximum durations of a partition, a pause and an outage, in ms. */
 const cutMsMax = 12_000;
 const pauseMsMax = 5_000;
 const downMsMax = 10_000;
-/** The longest silence of one node, in ms. It exceeds the waits that the workload sets. */
+/**
+ * The maximum time that a node stays silent, in ms. It exceeds the data waits that the workload
+ * configures.
+ */
 const silenceMsMax = 45_000;
-/** Jumps of a wall clock, in ms, forward or back. */
+/** The sizes of wall clock jumps, in ms. A jump may be forward or backward. */
 const jumpsMs = [5_000, 60_000, 3_600_000];
 
 export interface FaultCounts {
@@ -43,19 +49,19 @@ export class Nemesis {
     this.#random = cluster.random.fork("nemesis");
   }
 
-  /** Begins; faults come until heal(). */
+  /** Starts injecting faults until heal() is called. */
   start(): void {
     this.#active = true;
     const { mix, machines } = this.#cluster;
-    this.#drawConditions();
+    this.#randomizeConditions();
     for (const machine of machines) {
       machine.disk.slowMsMax = mix.diskMsMax;
       machine.executor.chaos = mix.tasks;
     }
-    if (mix.everyMs > 0) this.#next();
+    if (mix.everyMs > 0) this.#scheduleNextFault();
   }
 
-  /** Ends all faults: everything is up, connected and calm again. */
+  /** Repairs all faults, so that every machine is running, connected and healthy. */
   heal(): void {
     this.#active = false;
     const { network, machines } = this.#cluster;
@@ -71,48 +77,51 @@ export class Nemesis {
     }
   }
 
-  /** Powers off for good what the cluster can spare: fewer than half of the voters, any workers. Returns how many. */
+  /**
+   * Permanently powers off machines that the cluster can lose: fewer than half of the voters, and
+   * some of the workers. Returns their number.
+   */
   loseMinority(): number {
     const { machines } = this.#cluster;
     const voters = this.#cluster.leader()?.raft.status().membership.voters ?? [];
     const managers = machines.filter((machine) => machine.raftId !== null);
     const rest = machines.filter((machine) => machine.raftId === null);
-    const dying = [
-      ...this.#some(managers, Math.floor((voters.length - 1) / 2)),
-      ...this.#some(rest, rest.length - 1),
+    const victims = [
+      ...this.#pickSome(managers, Math.floor((voters.length - 1) / 2)),
+      ...this.#pickSome(rest, rest.length - 1),
     ];
-    for (const machine of dying) machine.powerOff();
-    return dying.length;
+    for (const machine of victims) machine.powerOff();
+    return victims.length;
   }
 
-  #some(machines: readonly Machine[], atMost: number): readonly Machine[] {
+  #pickSome(machines: readonly Machine[], atMost: number): readonly Machine[] {
     const count = atMost <= 0 ? 0 : this.#random.between(0, atMost);
     return this.#shuffled(machines).slice(0, count);
   }
 
   #shuffled<T>(items: readonly T[]): T[] {
     const rest = [...items];
-    const mixed: T[] = [];
-    while (rest.length > 0) mixed.push(...rest.splice(this.#random.below(rest.length), 1));
-    return mixed;
+    const shuffled: T[] = [];
+    while (rest.length > 0) shuffled.push(...rest.splice(this.#random.below(rest.length), 1));
+    return shuffled;
   }
 
-  #later(durationMs: number, what: string, work: () => void): void {
+  #schedule(durationMs: number, label: string, work: () => void): void {
     const { world } = this.#cluster;
-    world.schedule(world.after(durationMs), what, () => {
+    world.schedule(world.after(durationMs), label, () => {
       if (this.#active) work();
     });
   }
 
-  #next(): void {
+  #scheduleNextFault(): void {
     const { mix } = this.#cluster;
-    this.#later(this.#random.between(1, 2 * mix.everyMs), "nemesis", () => {
-      this.#strike(this.#random.pick(mix.faults));
-      this.#next();
+    this.#schedule(this.#random.between(1, 2 * mix.everyMs), "nemesis", () => {
+      this.#inject(this.#random.pick(mix.faults));
+      this.#scheduleNextFault();
     });
   }
 
-  #strike(fault: Fault): void {
+  #inject(fault: Fault): void {
     const { machines, world } = this.#cluster;
     const machine = this.#random.pick(machines);
     world.note(fault);
@@ -126,10 +135,10 @@ export class Nemesis {
       case "power-off":
         this.counts.powerOffs += 1;
         machine.powerOff();
-        this.#later(this.#random.between(100, downMsMax), "power-on", () => machine.start());
+        this.#schedule(this.#random.between(100, downMsMax), "power-on", () => machine.start());
         return;
       case "roll":
-        this.#roll();
+        this.#rollingRestart();
         return;
       case "stop-daemon":
       case "long-pause":
@@ -142,19 +151,19 @@ export class Nemesis {
         machine.pause(this.#random.between(50, pauseMsMax));
         return;
       case "clock-jump":
-        this.#jump(this.#random.chance(500) ? (this.#leader() ?? machine) : machine);
+        this.#jumpClock(this.#random.chance(500) ? (this.#leader() ?? machine) : machine);
         return;
       case "sync-error":
         if (machine.manager === null) return;
         this.counts.syncErrors += 1;
         machine.disk.failNextSync();
-        this.#later(this.#random.between(1_000, downMsMax), "restart", () => machine.start());
+        this.#schedule(this.#random.between(1_000, downMsMax), "restart", () => machine.start());
         return;
       case "slow-disk": {
         this.counts.others += 1;
         const before = machine.disk.slowMsMax;
         machine.disk.slowMsMax = this.#random.between(10, 500);
-        this.#later(this.#random.between(100, cutMsMax), "fast-disk", () => {
+        this.#schedule(this.#random.between(100, cutMsMax), "fast-disk", () => {
           machine.disk.slowMsMax = before;
         });
         return;
@@ -183,7 +192,7 @@ export class Nemesis {
       }
       case "conditions":
         this.counts.others += 1;
-        this.#drawConditions();
+        this.#randomizeConditions();
         return;
       case "transfer": {
         const leader = this.#cluster.leader();
@@ -194,7 +203,7 @@ export class Nemesis {
         return;
       }
       case "promote-demote":
-        // The workload does it: it is a user's request.
+        // The workload performs role changes, because they are user requests.
         return;
       default:
         fault satisfies never;
@@ -206,7 +215,7 @@ export class Nemesis {
     if (fault === "stop-daemon") {
       this.counts.crashes += 1;
       void machine.stop().then(() => {
-        if (this.#active) this.#later(durationMs, "restart", () => machine.start());
+        if (this.#active) this.#schedule(durationMs, "restart", () => machine.start());
         else machine.start();
       });
     } else if (fault === "long-pause") {
@@ -217,7 +226,7 @@ export class Nemesis {
     } else {
       const periodMs = this.#random.between(2_000, 10_000);
       for (let atMs = 0; atMs < durationMs; atMs += periodMs) {
-        this.#later(atMs, "flap", () => this.#isolate(machine, true, true, periodMs * 0.7));
+        this.#schedule(atMs, "flap", () => this.#isolate(machine, true, true, periodMs * 0.7));
       }
     }
   }
@@ -230,50 +239,53 @@ export class Nemesis {
   #crash(machine: Machine): void {
     this.counts.crashes += 1;
     machine.crash();
-    this.#later(this.#random.between(20, downMsMax), "restart", () => machine.start());
+    this.#schedule(this.#random.between(20, downMsMax), "restart", () => machine.start());
   }
 
-  #jump(machine: Machine): void {
+  #jumpClock(machine: Machine): void {
     this.counts.clockJumps += 1;
     machine.setClock(this.#random.pick(jumpsMs) * this.#random.pick([1, -1]));
-    this.#later(this.#random.between(200, cutMsMax), "clock-right", () => machine.setClock(0));
+    this.#schedule(this.#random.between(200, cutMsMax), "clock-right", () => machine.setClock(0));
   }
 
-  /** Every daemon once, one after the other, as an upgrade does it. */
-  #roll(): void {
-    for (const [at, machine] of this.#cluster.machines.entries()) {
-      this.#later(at * 1_500 + 1, "roll", () => {
+  /** Restarts every daemon in turn, as a rolling upgrade does. */
+  #rollingRestart(): void {
+    for (const [index, machine] of this.#cluster.machines.entries()) {
+      this.#schedule(index * 1_500 + 1, "roll", () => {
         this.counts.crashes += 1;
         machine.crash();
-        this.#later(this.#random.between(100, 1_000), "restart", () => machine.start());
+        this.#schedule(this.#random.between(100, 1_000), "restart", () => machine.start());
       });
     }
   }
 
-  /** Two sides at random; each direction between two machines is cut with this chance, per mille. */
+  /**
+   * Splits the machines into two random groups, and cuts each directed link between them with
+   * probability `perMille` / 1000.
+   */
   #split(perMille: number): void {
     const { machines } = this.#cluster;
-    const mixed = this.#shuffled(machines);
-    const count = this.#random.between(1, Math.max(1, mixed.length - 1));
+    const shuffled = this.#shuffled(machines);
+    const count = this.#random.between(1, Math.max(1, shuffled.length - 1));
     const pairs: [string, string][] = [];
-    for (const one of mixed.slice(0, count)) {
-      for (const other of mixed.slice(count)) {
-        if (this.#random.chance(perMille)) pairs.push([one.host, other.host]);
-        if (this.#random.chance(perMille)) pairs.push([other.host, one.host]);
+    for (const source of shuffled.slice(0, count)) {
+      for (const other of shuffled.slice(count)) {
+        if (this.#random.chance(perMille)) pairs.push([source.host, other.host]);
+        if (this.#random.chance(perMille)) pairs.push([other.host, source.host]);
       }
     }
     this.#cut(pairs);
   }
 
-  /** Two halves that see each other only through one machine. */
+  /** Splits the machines into two halves that are connected only through one machine. */
   #bridge(): void {
-    const mixed = this.#shuffled(this.#cluster.machines);
-    mixed.pop();
-    const half = Math.floor(mixed.length / 2);
+    const shuffled = this.#shuffled(this.#cluster.machines);
+    shuffled.pop();
+    const half = Math.floor(shuffled.length / 2);
     const pairs: [string, string][] = [];
-    for (const one of mixed.slice(0, half)) {
-      for (const other of mixed.slice(half)) {
-        pairs.push([one.host, other.host], [other.host, one.host]);
+    for (const source of shuffled.slice(0, half)) {
+      for (const other of shuffled.slice(half)) {
+        pairs.push([source.host, other.host], [other.host, source.host]);
       }
     }
     this.#cut(pairs);
@@ -296,12 +308,12 @@ export class Nemesis {
     const { network } = this.#cluster;
     this.counts.partitions += 1;
     for (const [from, to] of pairs) network.cut(from, to);
-    this.#later(Math.round(durationMs), "mend", () => {
-      for (const [from, to] of pairs) network.mend(from, to);
+    this.#schedule(Math.round(durationMs), "mend", () => {
+      for (const [from, to] of pairs) network.restore(from, to);
     });
   }
 
-  #drawConditions(): void {
+  #randomizeConditions(): void {
     const { mix, network } = this.#cluster;
     Object.assign(network.conditions, {
       lossPerMille: this.#random.between(0, mix.lossPerMilleMax),

@@ -1,4 +1,6 @@
-/** Goal: Raft's simulated network keeps Transport's promises. Method: the suite that the websockets run, in simulated time. */
+/**
+ * Runs the WebSocket transport's test suite against the simulated Raft network, in simulated time.
+ */
 import { transportSuite } from "../src/raft/testing/transport-suite.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { SimNetwork } from "./network.ts";

@@ -1,4 +1,7 @@
-/** A simulated network between named hosts: loss, delay, duplicates, clogs, cuts one-way or both; datagrams for Raft, streams for sessions. */
+/**
+ * A simulated network between named hosts, with loss, delay, duplication, stalled links, and
+ * one-way or two-way partitions. Raft uses datagrams, and sessions use streams.
+ */
 import { failure } from "../src/lib/errors.ts";
 import type { Message, PeerId, Transport } from "../src/raft/types.ts";
 import type { Channel } from "../src/wire/channel.ts";
@@ -8,17 +11,26 @@ import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 
 export interface NetworkConditions {
-  /** Of a thousand datagrams. */
+  /** How many of every 1,000 datagrams are lost. */
   lossPerMille: number;
   duplicatePerMille: number;
   delayMsMax: number;
-  /** Raft's messages go through the wire's encoding too: slower, and nothing is shared by accident. */
+  /**
+   * If true, Raft messages are also serialized. This is slower, but ensures that peers share no
+   * objects.
+   */
   encoded: boolean;
 }
-/** How long a dial over a cut takes to fail, and the least time before the kernel reports a broken stream. Heartbeats must notice it sooner. */
+/**
+ * The time until a dial across a partition fails, and the minimum time until the kernel reports a
+ * broken stream. Heartbeats must detect the failure sooner.
+ */
 const silentStreamMs = 4_000;
-/** When the sender of a snapshot hears that it arrived, and when that it did not, as our transport tells it. */
-const snapshotWordMs = 1;
+/**
+ * The delays until the sender learns that a snapshot was delivered or lost, as in the real
+ * transport.
+ */
+const snapshotDeliveredMs = 1;
 const snapshotLostMs = 10_000;
 
 interface Peer {
@@ -27,24 +39,24 @@ interface Peer {
   receive: ((message: Message) => void) | null;
   closed: ((peer: PeerId) => void) | null;
   snapshotSent: ((peer: PeerId, ok: boolean) => void) | null;
-  /** The last snapshot sent to each peer, until it is told how that ended. */
+  /** The last snapshot sent to each peer, kept until its outcome is reported. */
   readonly snapshots: Map<PeerId, Message>;
 }
-interface End {
+interface StreamEnd {
   readonly process: Process;
   readonly host: string;
   receive: ((message: never) => void) | null;
   waiting: unknown[];
   onClosed: ((reason: string) => void) | null;
-  over: string | null;
-  /** Nothing that is sent to this end arrives before this. */
+  closeReason: string | null;
+  /** The earliest time at which the next message can arrive at this end. */
   arrival: number;
 }
 interface Stream {
-  /** The end that dialed comes first. */
-  readonly ends: readonly [End, End];
+  /** The first end is the one that dialed. */
+  readonly ends: readonly [StreamEnd, StreamEnd];
   readonly path: string;
-  /** Something was lost on it: it carries nothing any more. */
+  /** True if data was lost. A broken stream delivers nothing further. */
   broken: boolean;
 }
 type Accept = (channel: Channel<never, never>, from: string, path: string) => void;
@@ -53,16 +65,16 @@ export class SimNetwork {
   readonly #world: World;
   readonly #random: SimRandom;
   readonly conditions: NetworkConditions;
-  /** `a>b`: what a sends does not reach b. */
+  /** The cut links. `a>b` means that messages from a do not reach b. */
   readonly #cut = new Set<string>();
-  /** `a>b`: what a sends reaches b at this time at the earliest. */
+  /** The stalled links. `a>b` maps to the earliest time at which messages from a reach b. */
   readonly #clogged = new Map<string, number>();
   readonly #peers = new Map<PeerId, Peer>();
   readonly #listeners = new Map<string, { readonly process: Process; readonly accept: Accept }>();
   readonly #streams = new Set<Stream>();
   dropped = 0;
   delivered = 0;
-  /** Told of each message that a peer sends. */
+  /** Called with each message that a peer sends. */
   onSend: (message: Message) => void = () => {};
 
   constructor(world: World, random: SimRandom, conditions: NetworkConditions) {
@@ -71,7 +83,7 @@ export class SimNetwork {
     this.conditions = conditions;
   }
 
-  /** From now on nothing that `from` sends reaches `to`. */
+  /** Cuts the link from `from` to `to`, in that direction only. */
   cut(from: string, to: string): void {
     if (from === to || this.#isCut(from, to)) return;
     this.#cut.add(`${from}>${to}`);
@@ -79,24 +91,24 @@ export class SimNetwork {
       const [a, b] = stream.ends;
       if ((a.host === from && b.host === to) || (a.host === to && b.host === from)) {
         this.#world.schedule(this.#world.after(silentStreamMs / 2), "stream:silent", () => {
-          if (this.#isCut(from, to)) this.#lose(stream);
+          if (this.#isCut(from, to)) this.#breakStream(stream);
         });
       }
     }
   }
 
-  /** Ends one cut. */
-  mend(from: string, to: string): void {
+  /** Restores one cut link. */
+  restore(from: string, to: string): void {
     this.#cut.delete(`${from}>${to}`);
   }
 
-  /** Ends all cuts and clogs. */
+  /** Restores all cut and stalled links. */
   heal(): void {
     this.#cut.clear();
     this.#clogged.clear();
   }
 
-  /** Holds messages of `from` to `to` until `until`; then they come all at once. */
+  /** Delays messages from `from` to `to` until the time `until`, when they all arrive together. */
   clog(from: string, to: string, until: number): void {
     this.#clogged.set(`${from}>${to}`, until);
   }
@@ -110,12 +122,14 @@ export class SimNetwork {
     return this.#cut.has(`${a}>${b}`);
   }
 
-  #arrival(from: string, to: string): number {
+  #arrivalTime(from: string, to: string): number {
     const delayed = this.#world.after(this.#random.between(0, this.conditions.delayMsMax));
     return Math.max(delayed, this.#clogged.get(`${from}>${to}`) ?? 0);
   }
 
-  /** `process` is dead. Where its machine is still up, the kernel tells everybody whom it was connected to. */
+  /**
+   * Handles the death of `process`. If its machine is still up, the kernel resets its connections.
+   */
   crash(process: Process, machineIsUp: boolean): void {
     for (const [id, peer] of [...this.#peers])
       if (peer.process === process) this.leave(id, machineIsUp);
@@ -125,14 +139,15 @@ export class SimNetwork {
     for (const stream of [...this.#streams]) {
       const [a, b] = stream.ends;
       if (a.process !== process && b.process !== process) continue;
-      const [own, other] = a.process === process ? [a, b] : [b, a];
+      const [local, other] = a.process === process ? [a, b] : [b, a];
       stream.broken = true;
-      if (machineIsUp && !this.#isCut(own.host, other.host)) this.#closeEnd(stream, other, "reset");
-      else this.#lose(stream);
+      if (machineIsUp && !this.#isCut(local.host, other.host))
+        this.#closeEnd(stream, other, "reset");
+      else this.#breakStream(stream);
     }
   }
 
-  /** Peer `id` is no more: its connections close. */
+  /** Removes peer `id` and closes its connections. */
   leave(id: PeerId, machineIsUp: boolean): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
@@ -140,7 +155,7 @@ export class SimNetwork {
     if (!machineIsUp) return;
     for (const other of this.#peers.values()) {
       this.#world.schedule(
-        this.#arrival(peer.host, other.host),
+        this.#arrivalTime(peer.host, other.host),
         `closed:${peer.host}>${other.host}`,
         () => {
           if (!this.#isCut(peer.host, other.host)) other.closed?.(id);
@@ -150,7 +165,7 @@ export class SimNetwork {
     }
   }
 
-  /** Raft's transport of peer `id`, which runs in `process` on `host`. */
+  /** Creates the Raft transport for peer `id`, which runs in `process` on `host`. */
   transport(id: PeerId, host: string, process: Process): Transport {
     const peer: Peer = {
       process,
@@ -167,7 +182,7 @@ export class SimNetwork {
         for (const message of messages) {
           this.onSend(message);
           if (message.kind === "snapshot") peer.snapshots.set(message.to, message);
-          this.#datagram(host, message);
+          this.#sendDatagram(host, message);
         }
       },
       onMessage: (receive) => {
@@ -192,7 +207,7 @@ export class SimNetwork {
     };
   }
 
-  #datagram(from: string, message: Message): void {
+  #sendDatagram(from: string, message: Message): void {
     const to = this.#peers.get(message.to)?.host ?? "";
     const copies = this.#random.chance(this.conditions.duplicatePerMille) ? 2 : 1;
     for (let copy = 0; copy < copies; copy += 1) {
@@ -201,12 +216,14 @@ export class SimNetwork {
         this.#reportSnapshot(message, false);
         continue;
       }
-      const what = `${from}>${to}:${message.kind}`;
-      this.#world.schedule(this.#arrival(from, to), what, () => this.#arrive(from, message, what));
+      const label = `${from}>${to}:${message.kind}`;
+      this.#world.schedule(this.#arrivalTime(from, to), label, () =>
+        this.#arrive(from, message, label),
+      );
     }
   }
 
-  #arrive(from: string, message: Message, what: string): void {
+  #arrive(from: string, message: Message, label: string): void {
     const peer = this.#peers.get(message.to);
     if (peer === undefined || this.#isCut(from, peer.host)) {
       this.dropped += 1;
@@ -214,7 +231,9 @@ export class SimNetwork {
       return;
     }
     if (peer.process.pausedUntil > this.#world.now()) {
-      this.#world.schedule(peer.process.pausedUntil, what, () => this.#arrive(from, message, what));
+      this.#world.schedule(peer.process.pausedUntil, label, () =>
+        this.#arrive(from, message, label),
+      );
       return;
     }
     this.delivered += 1;
@@ -224,18 +243,21 @@ export class SimNetwork {
     this.#reportSnapshot(message, true);
   }
 
-  /** Tells who sent a snapshot how it ended: soon when it arrived, after a while when it did not. */
+  /**
+   * Reports the outcome of a snapshot to its sender. Success is reported quickly, and loss after a
+   * timeout.
+   */
   #reportSnapshot(message: Message, ok: boolean): void {
     if (message.kind !== "snapshot") return;
     const sender = this.#peers.get(message.from);
     if (sender === undefined) return;
-    const waitMs = ok ? snapshotWordMs : snapshotLostMs;
-    const what = `snapshot:${sender.host}:${ok}`;
+    const waitMs = ok ? snapshotDeliveredMs : snapshotLostMs;
+    const label = `snapshot:${sender.host}:${ok}`;
     this.#world.schedule(
       this.#world.after(waitMs),
-      what,
+      label,
       () => {
-        // Not of one that a newer replaced, and once.
+        // Report each snapshot at most once, and not if a newer one has replaced it.
         if (sender.snapshots.get(message.to) !== message) return;
         sender.snapshots.delete(message.to);
         sender.snapshotSent?.(message.to, ok);
@@ -244,7 +266,7 @@ export class SimNetwork {
     );
   }
 
-  /** Takes streams that are opened to `host`. */
+  /** Accepts streams that are opened to `host`. */
   listen<Out, In>(
     host: string,
     process: Process,
@@ -253,7 +275,10 @@ export class SimNetwork {
     this.#listeners.set(host, { process, accept: accept as unknown as Accept });
   }
 
-  /** A stream from a process on one host to another host; rejects like a refused connection, or after a while like one that nobody answers. */
+  /**
+   * Opens a stream to another host. Rejects quickly if nothing is listening, or after a timeout if
+   * the link is cut.
+   */
   connect<Out, In>(
     process: Process,
     from: string,
@@ -261,15 +286,15 @@ export class SimNetwork {
     path = "",
   ): Promise<Channel<Out, In>> {
     return new Promise((resolve, reject) => {
-      const fail = (at: number, why: string): void => {
+      const fail = (at: number, reason: string): void => {
         this.#world.schedule(
           at,
           `refused:${from}>${to}`,
-          () => reject(failure("unavailable", `connecting to ${to}: ${why}`)),
+          () => reject(failure("unavailable", `connecting to ${to}: ${reason}`)),
           process,
         );
       };
-      this.#world.schedule(this.#arrival(from, to), `connect:${from}>${to}`, () => {
+      this.#world.schedule(this.#arrivalTime(from, to), `connect:${from}>${to}`, () => {
         if (!process.alive) return;
         const listener = this.#listeners.get(to);
         if (this.#isCut(from, to) || this.#isCut(to, from)) {
@@ -277,7 +302,7 @@ export class SimNetwork {
           return;
         }
         if (listener === undefined) {
-          fail(this.#arrival(to, from), "refused");
+          fail(this.#arrivalTime(to, from), "refused");
           return;
         }
         const near = newEnd(process, from);
@@ -290,7 +315,7 @@ export class SimNetwork {
           () => listener.accept(this.#channel(stream, far, near), from, path),
           listener.process,
         );
-        far.arrival = near.arrival = this.#arrival(to, from);
+        far.arrival = near.arrival = this.#arrivalTime(to, from);
         this.#world.schedule(
           near.arrival,
           `connected:${from}>${to}`,
@@ -301,30 +326,38 @@ export class SimNetwork {
     });
   }
 
-  /** The open streams that `from` has dialed with this path. Each keeps its `id` for as long as it lives. */
+  /**
+   * Returns the open streams that `from` has dialed with this path. Each `id` is stable for the
+   * lifetime of its stream.
+   */
   dialedBy(from: string, path = ""): readonly { readonly id: object; readonly to: string }[] {
     return [...this.#streams]
-      .filter((one) => one.path === path && one.ends[0].host === from && one.ends[0].over === null)
-      .map((one) => ({ id: one, to: one.ends[1].host }));
+      .filter(
+        (stream) =>
+          stream.path === path &&
+          stream.ends[0].host === from &&
+          stream.ends[0].closeReason === null,
+      )
+      .map((stream) => ({ id: stream, to: stream.ends[1].host }));
   }
 
-  /** The stream is dead in the net: each end finds out by itself, later. */
-  #lose(stream: Stream): void {
+  /** Breaks the stream silently. Each end detects the failure later, through its own timeout. */
+  #breakStream(stream: Stream): void {
     stream.broken = true;
     for (const end of stream.ends) {
       const at = this.#world.after(this.#random.between(silentStreamMs, 4 * silentStreamMs));
-      this.#world.schedule(at, "stream:lost", () => this.#closeEnd(stream, end, "nothing heard"));
+      this.#world.schedule(at, "stream:lost", () => this.#closeEnd(stream, end, "timed out"));
     }
   }
 
-  #closeEnd(stream: Stream, end: End, reason: string): void {
+  #closeEnd(stream: Stream, end: StreamEnd, reason: string): void {
     this.#world.schedule(
       this.#world.now(),
       "stream:closed",
       () => {
-        if (end.over !== null) return;
-        end.over = reason;
-        if (stream.ends.every((one) => one.over !== null || !one.process.alive)) {
+        if (end.closeReason !== null) return;
+        end.closeReason = reason;
+        if (stream.ends.every((stream) => stream.closeReason !== null || !stream.process.alive)) {
           this.#streams.delete(stream);
         }
         end.onClosed?.(reason);
@@ -333,29 +366,29 @@ export class SimNetwork {
     );
   }
 
-  /** Carries something from one end to the other, in order. */
-  #carry(stream: Stream, from: End, to: End, deliver: () => void): void {
-    to.arrival = Math.max(to.arrival, this.#arrival(from.host, to.host));
+  /** Delivers data from one end to the other, in order. */
+  #transmit(stream: Stream, from: StreamEnd, to: StreamEnd, deliver: () => void): void {
+    to.arrival = Math.max(to.arrival, this.#arrivalTime(from.host, to.host));
     this.#world.schedule(
       to.arrival,
       `stream:${from.host}>${to.host}`,
       () => {
         if (stream.broken) return;
-        if (this.#isCut(from.host, to.host)) this.#lose(stream);
+        if (this.#isCut(from.host, to.host)) this.#breakStream(stream);
         else deliver();
       },
       to.process,
     );
   }
 
-  #channel<Out, In>(stream: Stream, near: End, far: End): Channel<Out, In> {
+  #channel<Out, In>(stream: Stream, near: StreamEnd, far: StreamEnd): Channel<Out, In> {
     return {
       send: (message) => {
-        if (near.over !== null || !near.process.alive) return;
-        // Through the wire's encoding: two processes share no object.
+        if (near.closeReason !== null || !near.process.alive) return;
+        // Serialize the message so that the two processes share no objects.
         const bytes = encode(message);
-        this.#carry(stream, near, far, () => {
-          if (far.over !== null) return;
+        this.#transmit(stream, near, far, () => {
+          if (far.closeReason !== null) return;
           const copy = decode(bytes, "a session message");
           if (far.receive === null) far.waiting.push(copy);
           else far.receive(copy as never);
@@ -369,17 +402,25 @@ export class SimNetwork {
       },
       onClose: (closed) => {
         near.onClosed = closed;
-        if (near.over !== null) closed(near.over);
+        if (near.closeReason !== null) closed(near.closeReason);
       },
       close: (reason) => {
-        if (near.over !== null || !near.process.alive) return;
-        this.#carry(stream, near, far, () => this.#closeEnd(stream, far, reason));
+        if (near.closeReason !== null || !near.process.alive) return;
+        this.#transmit(stream, near, far, () => this.#closeEnd(stream, far, reason));
         this.#closeEnd(stream, near, reason);
       },
     };
   }
 }
 
-function newEnd(process: Process, host: string): End {
-  return { process, host, receive: null, waiting: [], onClosed: null, over: null, arrival: 0 };
+function newEnd(process: Process, host: string): StreamEnd {
+  return {
+    process,
+    host,
+    receive: null,
+    waiting: [],
+    onClosed: null,
+    closeReason: null,
+    arrival: 0,
+  };
 }

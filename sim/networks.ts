@@ -1,4 +1,7 @@
-/** Simulated container networks of one machine: up after a while, when the assignment names them. */
+/**
+ * Simulates the container networks of one machine. A network becomes ready shortly after it appears
+ * in the assignment.
+ */
 import { failure } from "../src/lib/errors.ts";
 import {
   type NetworkAssignment,
@@ -9,41 +12,41 @@ import type { AssignedTask } from "../src/wire/session.ts";
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
 
-/** Longest time that the kernel takes, in ms. */
+/** The maximum time that the simulated kernel takes to apply a change, in ms. */
 const applyMsMax = 30;
 
-/** The networks of one life of the daemon. */
+/** Creates the Networks implementation for one run of the daemon. */
 export function createSimNetworks(
   world: World,
   random: SimRandom,
   host: string,
   process: Process,
-  leadsTo: (taskIds: ReadonlySet<string>) => void,
+  onRoutesChanged: (taskIds: ReadonlySet<string>) => void,
 ): Networks {
   const listeners: ((revision: number) => void)[] = [];
   let assignment: NetworkAssignment | null = null;
   let started = false;
 
-  /** Assignments so far, and the one that is in force. */
-  let last = 0;
-  let inForce = 0;
+  /** The sequence numbers of the latest assignment and of the one that is in effect. */
+  let latestSequence = 0;
+  let appliedSequence = 0;
 
-  function applied(): void {
+  function scheduleApply(): void {
     const { revision, peers } = assignment ?? { revision: 0, peers: [] };
-    const number = ++last;
+    const sequence = ++latestSequence;
     world.schedule(
       world.after(random.between(1, applyMsMax)),
       `${host}:networks`,
       () => {
-        if (!started || number < inForce) return;
-        inForce = number;
-        leadsTo(new Set(peers.flatMap(({ named, taskId }) => (named ? [taskId] : []))));
-        for (const listen of listeners) listen(revision);
+        if (!started || sequence < appliedSequence) return;
+        appliedSequence = sequence;
+        onRoutesChanged(new Set(peers.flatMap(({ named, taskId }) => (named ? [taskId] : []))));
+        for (const listener of listeners) listener(revision);
       },
       process,
     );
   }
-  function ready(task: AssignedTask): Promise<void> {
+  function waitForNetworks(task: AssignedTask): Promise<void> {
     return new Promise((resolve, reject) => {
       world.schedule(
         world.after(random.between(0, applyMsMax)),
@@ -53,7 +56,13 @@ export function createSimNetworks(
             ({ networkId }) => !assignment?.networks.some((network) => network.id === networkId),
           );
           if (missing === undefined) resolve();
-          else reject(failure("unavailable", `network ${missing.networkId} is not known here yet`));
+          else
+            reject(
+              failure(
+                "unavailable",
+                `network ${missing.networkId} is not assigned to this node yet`,
+              ),
+            );
         },
         process,
       );
@@ -63,18 +72,18 @@ export function createSimNetworks(
     adopt: () => {},
     start: () => {
       started = true;
-      if (assignment !== null) applied();
+      if (assignment !== null) scheduleApply();
     },
     stop: () => {
       started = false;
     },
     assign: (next) => {
       assignment = next;
-      if (started) applied();
+      if (started) scheduleApply();
     },
-    prepare: ready,
+    prepare: waitForNetworks,
     connect: () => Promise.resolve(unconnected),
-    attach: (task) => ready(task),
+    attach: (task) => waitForNetworks(task),
     release: () => {},
     onApplied: (listener) => listeners.push(listener),
   };

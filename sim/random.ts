@@ -1,18 +1,20 @@
-/** Chance from a seed: the same seed gives the same run (sfc32, 128 bits of state). */
+/**
+ * A seeded random number generator (sfc32, 128 bits of state). The same seed produces the same run.
+ */
 import { assert } from "../src/lib/assert.ts";
 import type { Random } from "../src/lib/random.ts";
 
 export interface SimRandom extends Random {
-  /** True with probability `per mille` / 1000. */
+  /** Returns true with probability `perMille` / 1000. */
   chance(perMille: number): boolean;
-  /** A uniform integer in [from, to]. */
+  /** Returns a uniformly distributed integer in [from, to]. */
   between(from: number, to: number): number;
   pick<T>(items: readonly T[]): T;
-  /** A stream of its own: what it draws does not move this one. */
+  /** Creates an independent generator. Using it does not advance this one. */
   fork(name: string): SimRandom;
 }
 
-/** The stream of `seed`, any safe integer. */
+/** Creates a generator for `seed`, which can be any safe integer. */
 export function createRandom(seed: number, name = ""): SimRandom {
   let a = 0x9e3779b9 ^ seed;
   let b = 0x243f6a88 ^ Math.floor(seed / 2 ** 32);
@@ -29,11 +31,14 @@ export function createRandom(seed: number, name = ""): SimRandom {
     c = (c + sum) | 0;
     return sum >>> 0;
   }
-  for (let warm = 0; warm < 15; warm += 1) next();
+  for (let round = 0; round < 15; round += 1) next();
 
   const below = (limit: number): number => {
-    assert(Number.isSafeInteger(limit) && limit > 0, `a limit of ${limit} is a positive integer`);
-    // 53 bits: even enough for every limit that the simulator draws from.
+    assert(
+      Number.isSafeInteger(limit) && limit > 0,
+      `the limit must be a positive integer, not ${limit}`,
+    );
+    // 53 random bits make the bias negligible for every limit that the simulator uses.
     return Math.floor(((next() * 2 ** 21 + (next() >>> 11)) / 2 ** 53) * limit);
   };
   const random: SimRandom = {
@@ -49,7 +54,7 @@ export function createRandom(seed: number, name = ""): SimRandom {
     chance: (perMille) => below(1000) < perMille,
     between: (from, to) => from + below(to - from + 1),
     pick(items) {
-      assert(items.length > 0, "there is something to pick from");
+      assert(items.length > 0, "the list is not empty");
       return items[below(items.length)] as (typeof items)[number];
     },
     fork: (child) => createRandom(below(2 ** 52), child),

@@ -1,37 +1,40 @@
-/** The simulator's command line: Raft alone from seeds, or with --scenario NAME whole clusters. See `script/sim --help`. */
+/**
+ * The simulator's command line. It simulates only Raft by default, and whole clusters with
+ * --scenario NAME. See `script/sim --help`.
+ */
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { asMarkdown, asText, RaftReport } from "./raft/report.ts";
+import { formatMarkdown, formatText, RaftReport } from "./raft/report.ts";
 import { runRaftSeed } from "./raft/simulation.ts";
-import { scenarioNamed, scenarios } from "./scenarios/all.ts";
+import { findScenario, scenarios } from "./scenarios/all.ts";
 import type { Scenario } from "./scenarios/scenario.ts";
 import { type RunResult, runSeed } from "./simulation.ts";
 
 const usage = `Usage: script/sim [--seeds N] [--from S] [--minutes M] [--scenario NAME] [--stop-at-first] [--trace]
 
-Runs simulations from seeds: the same seed gives the same run. Exit code: 0 clean, 1 something that must not be was, 2 bad arguments.
-  --seeds N        how many seeds (default 1000, of whole clusters 200)
+Runs seeded simulations. The same seed produces the same run. Exit code: 0 clean, 1 invariant violated, 2 invalid arguments.
+  --seeds N        number of seeds (default 1000, or 200 for cluster scenarios)
   --from S         the first seed (default 1)
-  --minutes M      instead of --seeds: as many as go into M minutes
-  --scenario NAME  one of the below (default raft)
-  --stop-at-first  end with the first seed that fails
-  --trace          print every event; for one seed
-  --markdown       print the table of what was done as Markdown (raft)
-  --table FILE     and write it there (raft)
+  --minutes M      run seeds for M minutes; overrides --seeds
+  --scenario NAME  one of the scenarios below (default raft)
+  --stop-at-first  stop at the first failing seed
+  --trace          print every event; intended for a single seed
+  --markdown       print the summary table as Markdown (raft only)
+  --table FILE     write the Markdown table to FILE (raft only)
 
 Scenarios:
   ${"raft".padEnd(20)} Raft alone: production core, driver and log, on simulated disks, clocks and networks
 Whole clusters:
 ${scenarios.map(({ name, about }) => `  ${name.padEnd(20)} ${about}`).join("\n")}
 `;
-/** Between two lines that say how far it is, in ms. */
+/** The interval between progress lines, in ms. */
 const progressMs = 10_000;
 
 interface Options {
   readonly seeds: number;
   readonly from: number;
   readonly untilMs: number | null;
-  /** Null: Raft alone. */
+  /** The cluster scenario, or null to simulate only Raft. */
   readonly scenario: Scenario | null;
   readonly stopAtFirst: boolean;
   readonly trace: boolean;
@@ -39,11 +42,11 @@ interface Options {
   readonly table: string | null;
 }
 
-function say(line: string): void {
+function printLine(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-function optionsOf(args: readonly string[]): Options {
+function parseOptions(args: readonly string[]): Options {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -62,14 +65,16 @@ function optionsOf(args: readonly string[]): Options {
     process.stdout.write(usage);
     process.exit(0);
   }
-  const scenario = values.scenario === "raft" ? null : scenarioNamed(values.scenario);
+  const scenario = values.scenario === "raft" ? null : findScenario(values.scenario);
   if (scenario === undefined) throw new Error(`unknown scenario: ${values.scenario}`);
   const { minutes, seeds = scenario === null ? "1000" : "200" } = values;
   return {
-    seeds: minutes === undefined ? wholeNumber("--seeds", seeds) : Number.MAX_SAFE_INTEGER,
-    from: wholeNumber("--from", values.from),
+    seeds: minutes === undefined ? parseInteger("--seeds", seeds) : Number.MAX_SAFE_INTEGER,
+    from: parseInteger("--from", values.from),
     untilMs:
-      minutes === undefined ? null : performance.now() + positive("--minutes", minutes) * 60_000,
+      minutes === undefined
+        ? null
+        : performance.now() + parsePositiveNumber("--minutes", minutes) * 60_000,
     scenario,
     stopAtFirst: values["stop-at-first"],
     trace: values.trace,
@@ -78,43 +83,43 @@ function optionsOf(args: readonly string[]): Options {
   };
 }
 
-function wholeNumber(flag: string, text: string): number {
+function parseInteger(flag: string, text: string): number {
   const value = Number(text);
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(value)) {
-    throw new Error(`${flag} takes a whole number, not ${text}`);
+    throw new Error(`${flag} must be a non-negative integer, not ${text}`);
   }
   return value;
 }
 
-function positive(flag: string, text: string): number {
+function parsePositiveNumber(flag: string, text: string): number {
   const value = Number(text);
-  if (!(value > 0)) throw new Error(`${flag} takes a positive number, not ${text}`);
+  if (!(value > 0)) throw new Error(`${flag} must be a positive number, not ${text}`);
   return value;
 }
 
-interface Ran {
+interface SeedResult {
   readonly violation: string | null;
   readonly traceHash: string;
   readonly simulatedMs: number;
 }
 
-/** Runs seed after seed, saying what fails and how far it is. `name` is of the scenario. */
+/** Runs the seeds in order, and prints violations and progress. `name` is the scenario name. */
 async function runSeeds(
   options: Options,
   name: string,
-  run: (seed: number, trace: ((atMs: number, what: string) => void) | null) => Promise<Ran>,
+  run: (seed: number, trace: ((atMs: number, label: string) => void) | null) => Promise<SeedResult>,
 ): Promise<void> {
   const begin = performance.now();
-  let told = begin;
+  let lastProgressAt = begin;
   let done = 0;
   let current = options.from;
   process.on("unhandledRejection", (error) => {
-    say(`seed ${current}: VIOLATION: a promise was rejected and nobody heard: ${String(error)}`);
-    say(`  again: script/sim --scenario ${name} --from ${current} --seeds 1`);
+    printLine(`seed ${current}: VIOLATION: unhandled promise rejection: ${String(error)}`);
+    printLine(`  reproduce: script/sim --scenario ${name} --from ${current} --seeds 1`);
     process.exit(1);
   });
   const trace = options.trace
-    ? (atMs: number, what: string) => say(`${(atMs / 1_000).toFixed(3)} ${what}`)
+    ? (atMs: number, label: string) => printLine(`${(atMs / 1_000).toFixed(3)} ${label}`)
     : null;
   for (let seed = options.from; seed < options.from + options.seeds; seed += 1) {
     if (options.untilMs !== null && performance.now() >= options.untilMs) break;
@@ -122,17 +127,17 @@ async function runSeeds(
     const result = await run(seed, trace);
     done += 1;
     if (result.violation !== null) {
-      say(
+      printLine(
         `seed ${seed}: VIOLATION after ${(result.simulatedMs / 1_000).toFixed(3)} s: ${result.violation}`,
       );
-      say(`  again: script/sim --scenario ${name} --from ${seed} --seeds 1`);
+      printLine(`  reproduce: script/sim --scenario ${name} --from ${seed} --seeds 1`);
       if (options.stopAtFirst) break;
     } else if (options.seeds === 1) {
-      say(`seed ${seed}: clean, trace ${result.traceHash}`);
+      printLine(`seed ${seed}: clean, trace ${result.traceHash}`);
     }
-    if (performance.now() - told >= progressMs) {
-      told = performance.now();
-      say(`… ${done} seeds, ${Math.round((told - begin) / 1_000)} s`);
+    if (performance.now() - lastProgressAt >= progressMs) {
+      lastProgressAt = performance.now();
+      printLine(`… ${done} seeds, ${Math.round((lastProgressAt - begin) / 1_000)} s`);
     }
   }
 }
@@ -150,9 +155,9 @@ async function main(options: Options): Promise<number> {
     });
     const { user, system } = process.cpuUsage();
     const rows = report.rows(seconds(), (user + system) / 1e6);
-    say("");
-    process.stdout.write(options.markdown ? asMarkdown(rows) : asText(rows));
-    if (options.table !== null) writeFileSync(options.table, asMarkdown(rows));
+    printLine("");
+    process.stdout.write(options.markdown ? formatMarkdown(rows) : formatText(rows));
+    if (options.table !== null) writeFileSync(options.table, formatMarkdown(rows));
     return report.violations.length === 0 ? 0 : 1;
   }
   const results: RunResult[] = [];
@@ -161,61 +166,61 @@ async function main(options: Options): Promise<number> {
     results.push(result);
     return result;
   });
-  return summary(results, seconds(), scenario);
+  return printSummary(results, seconds(), scenario);
 }
 
-function summary(results: readonly RunResult[], seconds: number, scenario: Scenario): number {
-  const sum = (of: (result: RunResult) => number): number =>
-    results.reduce((total, result) => total + of(result), 0);
-  const count = (value: number): string => Math.round(value).toLocaleString("en-US");
+function printSummary(results: readonly RunResult[], seconds: number, scenario: Scenario): number {
+  const sum = (select: (result: RunResult) => number): number =>
+    results.reduce((total, result) => total + select(result), 0);
+  const formatCount = (value: number): string => Math.round(value).toLocaleString("en-US");
   const violations = results.filter((result) => result.violation !== null).length;
   const nodeTicks = sum((result) => result.nodeTicks);
-  const slowest = results.reduce((most, result) => Math.max(most, result.convergedMs), 0);
+  const slowest = results.reduce((max, result) => Math.max(max, result.convergedMs), 0);
   let traces = 0;
   for (const { traceHash } of results) {
     traces = (Math.imul(traces, 31) + Number.parseInt(traceHash, 16)) >>> 0;
   }
-  say("");
-  for (const [what, value] of [
+  printLine("");
+  for (const [label, value] of [
     ["scenario", scenario.name],
-    ["seeds", count(results.length)],
+    ["seeds", formatCount(results.length)],
     ["wall time", `${seconds.toFixed(1)} s`],
-    ["simulated time", `${count(sum((result) => result.simulatedMs) / 1_000)} s`],
-    ["node-ticks", count(nodeTicks)],
-    ["node-ticks per second", count(nodeTicks / seconds)],
+    ["simulated time", `${formatCount(sum((result) => result.simulatedMs) / 1_000)} s`],
+    ["node-ticks", formatCount(nodeTicks)],
+    ["node-ticks per second", formatCount(nodeTicks / seconds)],
     [
       "events",
-      `${count(sum((result) => result.events))} (${count(sum((result) => result.events) / seconds)} a second)`,
+      `${formatCount(sum((result) => result.events))} (${formatCount(sum((result) => result.events) / seconds)} per second)`,
     ],
-    ["log entries", count(sum((result) => result.entries))],
-    ["terms with a leader", count(sum((result) => result.terms))],
-    ["requests", count(sum((result) => result.requests))],
-    ["acknowledged writes", count(sum((result) => result.acknowledged))],
-    ["linearizable reads", count(sum((result) => result.reads))],
-    ["messages delivered", count(sum((result) => result.delivered))],
-    ["messages dropped", count(sum((result) => result.dropped))],
-    ["crashes", count(sum(({ faults }) => faults.crashes))],
-    ["power-offs", count(sum(({ faults }) => faults.powerOffs))],
-    ["pauses", count(sum(({ faults }) => faults.pauses))],
-    ["clock jumps", count(sum(({ faults }) => faults.clockJumps))],
-    ["partitions", count(sum(({ faults }) => faults.partitions))],
-    ["failed syncs", count(sum(({ faults }) => faults.syncErrors))],
-    ["other faults", count(sum(({ faults }) => faults.others))],
-    ["tasks that made room", count(sum((result) => result.madeRoom))],
-    ["tasks that continued", count(sum((result) => result.continued))],
-    ["returns to data", count(sum((result) => result.returnedToData))],
+    ["log entries", formatCount(sum((result) => result.entries))],
+    ["terms with a leader", formatCount(sum((result) => result.terms))],
+    ["requests", formatCount(sum((result) => result.requests))],
+    ["acknowledged writes", formatCount(sum((result) => result.acknowledged))],
+    ["linearizable reads", formatCount(sum((result) => result.reads))],
+    ["messages delivered", formatCount(sum((result) => result.delivered))],
+    ["messages dropped", formatCount(sum((result) => result.dropped))],
+    ["crashes", formatCount(sum(({ faults }) => faults.crashes))],
+    ["power-offs", formatCount(sum(({ faults }) => faults.powerOffs))],
+    ["pauses", formatCount(sum(({ faults }) => faults.pauses))],
+    ["clock jumps", formatCount(sum(({ faults }) => faults.clockJumps))],
+    ["partitions", formatCount(sum(({ faults }) => faults.partitions))],
+    ["failed syncs", formatCount(sum(({ faults }) => faults.syncErrors))],
+    ["other faults", formatCount(sum(({ faults }) => faults.others))],
+    ["tasks that made room", formatCount(sum((result) => result.madeRoom))],
+    ["tasks that continued", formatCount(sum((result) => result.continued))],
+    ["returns to data", formatCount(sum((result) => result.returnedToData))],
     ["slowest to converge", `${(slowest / 1_000).toFixed(1)} s`],
     ["trace of all seeds", traces.toString(16).padStart(8, "0")],
-    ["violations", count(violations)],
+    ["violations", formatCount(violations)],
   ] as const) {
-    say(`${what.padEnd(24)}${value}`);
+    printLine(`${label.padEnd(24)}${value}`);
   }
   return violations === 0 ? 0 : 1;
 }
 
 let options: Options;
 try {
-  options = optionsOf(process.argv.slice(2));
+  options = parseOptions(process.argv.slice(2));
 } catch (error) {
   process.stderr.write(`sim: ${error instanceof Error ? error.message : error}\n\n${usage}`);
   process.exit(2);

@@ -1,4 +1,4 @@
-// Goal: each scenario is clean, and does what it says. Method: two seeds of each.
+// Verifies that each scenario passes and does what it describes, using two seeds per scenario.
 import { expect, test } from "vitest";
 import { scenarios } from "./scenarios/all.ts";
 import { type RunResult, runSeed } from "./simulation.ts";
@@ -16,7 +16,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };
 
-test.each(scenarios.filter(({ name }) => name in does))("$name is clean", async (scenario) => {
+test.each(scenarios.filter(({ name }) => name in does))("$name passes", async (scenario) => {
   for (const seed of [1, 2]) {
     const result = await runSeed(seed, scenario);
     const again = `again: script/sim --scenario ${scenario.name} --from ${seed} --seeds 1`;

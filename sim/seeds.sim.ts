@@ -1,4 +1,5 @@
-// Goal: nothing that must not happen does, in full chaos. Method: SIM_SEEDS seeds from SIM_FROM on (20 from 1).
+// Verifies that no invariant is violated in the full-chaos scenario. Runs SIM_SEEDS seeds starting
+// at SIM_FROM (by default 20 from 1).
 import { expect, test } from "vitest";
 import { fullChaos } from "./scenarios/all.ts";
 import { runSeed } from "./simulation.ts";
@@ -7,7 +8,7 @@ const count = Number(process.env["SIM_SEEDS"] ?? 20);
 const from = Number(process.env["SIM_FROM"] ?? 1);
 const seeds = Array.from({ length: count }, (_, at) => from + at);
 
-test.each(seeds)("seed %i is clean", async (seed) => {
+test.each(seeds)("seed %i passes", async (seed) => {
   const result = await runSeed(seed, fullChaos);
   expect(result.violation, `again: script/sim --from ${seed} --seeds 1`).toBeNull();
   expect(result.entries).toBeGreaterThan(0);

@@ -1,5 +1,6 @@
-// Goal: a node stays Ready through any manager that it reaches, and only its own silence makes it Down.
-// Method: one directed fault for each test in a simulated swarm of three managers and six workers, with several seeds.
+// Verifies that a node stays Ready as long as it reaches any manager, and is marked Down only if it
+// is itself silent. Each test injects one specific fault into a simulated swarm of three managers
+// and six workers, with several seeds.
 import { describe, expect, test } from "vitest";
 import { present } from "../src/lib/assert.ts";
 import { Cluster } from "./cluster.ts";
@@ -20,7 +21,7 @@ async function createSwarm(seed: number, managers = 3) {
   const leader = cluster.getMachine(present(cluster.leader(), "a leader"));
   const followers = machines.slice(0, managers).filter((machine) => machine !== leader);
   const workers = machines.slice(managers);
-  /** Hosts that any manager has seen Down. */
+  /** The hosts that any manager has seen as Down. */
   const down = new Set<string>();
   for (const { store } of cluster.managers()) {
     store.watch(() => {
@@ -34,14 +35,17 @@ async function createSwarm(seed: number, managers = 3) {
     network.cut(a.host, b.host);
     network.cut(b.host, a.host);
   };
-  /** Moves the first three workers to `manager` by cutting them off from the other managers for a while. */
+  /**
+   * Moves the first three workers to `manager` by temporarily partitioning them from the other
+   * managers.
+   */
   const moveWorkersTo = async (manager: Machine): Promise<readonly Machine[]> => {
     const moved = workers.slice(0, 3);
     const others = machines.slice(0, managers).filter((other) => other !== manager);
     for (const worker of moved) for (const other of others) cut(worker, other);
     await cluster.advance(10_000);
     network.heal();
-    // A node that was late has more time for a while.
+    // A node that missed heartbeats temporarily gets a longer timeout, so wait for that to expire.
     await cluster.advance(40_000);
     expect(moved.map((worker) => connection(worker)?.to)).toEqual(moved.map(() => manager.host));
     down.clear();
@@ -76,7 +80,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     ["is cut off from the leader", ({ follower, leader, cut }) => cut(follower, leader)],
     ["is not heard by the leader", (s) => s.network.cut(s.follower.host, s.leader.host)],
     ["does not hear the leader", (s) => s.network.cut(s.leader.host, s.follower.host)],
-  ])("a follower that %s takes no other node down", async (_, fault) => {
+  ])("a follower that %s does not cause other nodes to be marked Down", async (_, fault) => {
     const swarm = await createSwarm(seed);
     const moved = await swarm.moveWorkersTo(swarm.follower);
     fault(swarm);
@@ -89,17 +93,20 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     ["crashes", ({ leader }) => leader.crash()],
     ["loses power", ({ leader }) => leader.powerOff()],
     ["hands over", (s) => s.leader.manager?.raft.transferLeadership(s.follower.raftId ?? "")],
-  ])("carried nodes keep their connections when the leader %s", async (_, fault) => {
-    const swarm = await createSwarm(seed);
-    const { cluster, leader, connection, down } = swarm;
-    const moved = await swarm.moveWorkersTo(swarm.follower);
-    const before = moved.map((worker) => connection(worker)?.id);
-    fault(swarm);
-    await cluster.advance(15_000);
-    expect(cluster.leader()?.raftId).not.toBe(leader.raftId);
-    for (const [at, worker] of moved.entries()) expect(connection(worker)?.id).toBe(before[at]);
-    expect([...down].filter((host) => host !== leader.host)).toEqual([]);
-  });
+  ])(
+    "nodes whose sessions are relayed keep their connections when the leader %s",
+    async (_, fault) => {
+      const swarm = await createSwarm(seed);
+      const { cluster, leader, connection, down } = swarm;
+      const moved = await swarm.moveWorkersTo(swarm.follower);
+      const before = moved.map((worker) => connection(worker)?.id);
+      fault(swarm);
+      await cluster.advance(15_000);
+      expect(cluster.leader()?.raftId).not.toBe(leader.raftId);
+      for (const [at, worker] of moved.entries()) expect(connection(worker)?.id).toBe(before[at]);
+      expect([...down].filter((host) => host !== leader.host)).toEqual([]);
+    },
+  );
 
   test.each(["leader", "follower"] as const)(
     "a silent node that is connected to the %s is Down after 3 s",
@@ -114,7 +121,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     },
   );
 
-  test("a leader that was frozen declares no node Down for that time", async () => {
+  test("a leader that was frozen does not count that time against other nodes", async () => {
     const { cluster, leader, down } = await createSwarm(seed, 1);
     for (const frozenMs of [2_500, 4_000, 20_000]) {
       leader.pause(frozenMs);
@@ -123,7 +130,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     expect([...down]).toEqual([]);
   });
 
-  test("a leader that is stalled again and again stays the leader", async () => {
+  test("a leader that stalls repeatedly remains the leader", async () => {
     const { cluster, leader, down } = await createSwarm(seed);
     const term = leader.manager?.raft.status().term;
     for (const stallMs of [500, 800, 1_200, 1_800, 2_500, 2_500, 2_500, 2_500]) {
@@ -144,7 +151,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     expect([...down].filter((host) => host !== leader.host)).toEqual([]);
   });
 
-  test("a node on a flapping link is Down only twice, and as quick as before a minute later", async () => {
+  test("a node on a flapping link is marked Down only twice, and its timeout is back to normal a minute later", async () => {
     const { cluster, network, workers, down, cut } = await createSwarm(seed);
     const worker = present(workers[0], "a worker");
     const outage = async (ms: number): Promise<boolean> => {

@@ -1,4 +1,7 @@
-/** One run: a seed and a scenario make a cluster, its faults, its clients, and what came of it. */
+/**
+ * Runs one cluster simulation. A seed and a scenario determine the cluster, its faults and its
+ * clients.
+ */
 import { waitForConvergence } from "./checkers/liveness.ts";
 import { Cluster } from "./cluster.ts";
 import { generateMix } from "./fault-mix.ts";
@@ -11,7 +14,7 @@ import { Violation } from "./world.ts";
 export interface RunResult {
   readonly seed: number;
   readonly scenario: string;
-  /** The first broken promise; null when all is well. */
+  /** The first invariant violation, or null if there was none. */
   readonly violation: string | null;
   readonly traceHash: string;
   readonly simulatedMs: number;
@@ -25,18 +28,21 @@ export interface RunResult {
   readonly delivered: number;
   readonly dropped: number;
   readonly faults: FaultCounts;
-  /** Tasks that stopped for one of a higher priority. */
+  /** The number of tasks that were preempted by higher-priority tasks. */
   readonly madeRoom: number;
-  /** Tasks that continued after their node had been down. */
+  /** The number of tasks that resumed after their node had been down. */
   readonly continued: number;
-  /** Tasks that were placed on the node with their data. */
+  /** The number of tasks that were placed on the node that holds their data. */
   readonly returnedToData: number;
-  /** How long the cluster took to be whole and quiet again, in ms. */
+  /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
-export type Trace = (atMs: number, what: string) => void;
+export type Trace = (atMs: number, description: string) => void;
 
-/** Runs one seed to its end. What the code under test throws is a violation too, wherever it comes up. */
+/**
+ * Runs one seed to completion. Any uncaught exception from the code under test also counts as a
+ * violation.
+ */
 export async function runSeed(
   seed: number,
   scenario: Scenario,
@@ -54,11 +60,11 @@ export async function runSeed(
   const begin = world.now();
   let violation: string | null = null;
   let convergedMs = 0;
-  const stray = (error: unknown): void => {
-    world.fail(`thrown where nobody catches it: ${error instanceof Error ? error.stack : error}`);
+  const onUncaught = (error: unknown): void => {
+    world.fail(`uncaught exception: ${error instanceof Error ? error.stack : error}`);
   };
-  process.on("uncaughtException", stray);
-  process.on("unhandledRejection", stray);
+  process.on("uncaughtException", onUncaught);
+  process.on("unhandledRejection", onUncaught);
   try {
     await cluster.setUp();
     workload.start();
@@ -74,8 +80,8 @@ export async function runSeed(
     violation =
       error instanceof Violation ? error.message : String((error as Error).stack ?? error);
   } finally {
-    process.off("uncaughtException", stray);
-    process.off("unhandledRejection", stray);
+    process.off("uncaughtException", onUncaught);
+    process.off("unhandledRejection", onUncaught);
   }
   return {
     seed,

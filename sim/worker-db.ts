@@ -1,4 +1,7 @@
-/** A simulated worker database: writes in order, each whole or not there; a power cut loses those that were not synced. */
+/**
+ * A simulated worker database. Writes are atomic and ordered, and a power loss may discard those
+ * that were not synced.
+ */
 
 import { defaultDataPathPort } from "../src/model/defaults.ts";
 import type { Network } from "../src/model/network.ts";
@@ -20,7 +23,7 @@ interface Rows {
 }
 type Write = (rows: Rows) => void;
 
-/** Longest time that a write takes, in ms. */
+/** The maximum duration of a write, in ms. */
 const writeMsMax = 5;
 
 export class SimWorkerDb {
@@ -29,7 +32,7 @@ export class SimWorkerDb {
   readonly #host: string;
   #synced: Rows = emptyRows();
   #unsynced: Write[] = [];
-  /** Handed over and not written yet. */
+  /** The writes that are queued but not yet written. */
   #pending: { readonly write: Write; readonly synced: boolean; readonly done: () => void }[] = [];
   #busy = false;
 
@@ -39,21 +42,21 @@ export class SimWorkerDb {
     this.#host = host;
   }
 
-  /** The daemon died: what it had not handed to the kernel is gone. */
+  /** Simulates a daemon crash. Writes that have not reached the kernel are lost. */
   crash(): void {
     const reached = this.#random.below(this.#pending.length + 1);
-    for (const one of this.#pending.slice(0, reached)) this.#unsynced.push(one.write);
+    for (const pending of this.#pending.slice(0, reached)) this.#unsynced.push(pending.write);
     this.#pending = [];
     this.#busy = false;
   }
 
-  /** The machine lost power: of what was not synced, any prefix is there. */
+  /** Simulates a power loss. A random prefix of the unsynced writes survives. */
   powerOff(): void {
     this.crash();
     this.#unsynced.length = this.#random.below(this.#unsynced.length + 1);
   }
 
-  /** The database of one life of the daemon. */
+  /** Opens the database for one run of the daemon. */
   open(process: Process): WorkerDb {
     const put = (write: Write, synced: boolean): Promise<void> =>
       new Promise((resolve) => {
@@ -62,11 +65,11 @@ export class SimWorkerDb {
           this.#world.schedule(this.#world.now(), `${this.#host}:db`, resolve, process);
         };
         this.#pending.push({ write, synced, done });
-        this.#work(process);
+        this.#processQueue(process);
       });
     return {
       load: async () => {
-        const rows = this.#rows();
+        const rows = this.#currentRows();
         return {
           revision: rows.revision,
           dataPathPort: rows.dataPathPort,
@@ -103,7 +106,7 @@ export class SimWorkerDb {
     };
   }
 
-  #work(process: Process): void {
+  #processQueue(process: Process): void {
     if (this.#busy || this.#pending.length === 0) return;
     this.#busy = true;
     const due = this.#world.after(this.#random.between(0, writeMsMax));
@@ -114,15 +117,15 @@ export class SimWorkerDb {
       if (next === undefined) return;
       this.#unsynced.push(next.write);
       if (next.synced) {
-        this.#synced = this.#rows();
+        this.#synced = this.#currentRows();
         this.#unsynced = [];
       }
       next.done();
-      this.#work(process);
+      this.#processQueue(process);
     });
   }
 
-  #rows(): Rows {
+  #currentRows(): Rows {
     const { tasks, statuses, networks, peers, endpoints, revision, dataPathPort } = this.#synced;
     const rows: Rows = {
       revision,

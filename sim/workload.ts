@@ -1,4 +1,7 @@
-/** Clients at random managers: they create, change and remove what a swarm holds, try again as the daemon's backend does, and keep what was acknowledged. */
+/**
+ * Simulated clients that create, update and remove swarm objects through random managers. They
+ * retry as the daemon's backend does, and record acknowledged writes.
+ */
 
 import { nsPerMs } from "../src/lib/clock.ts";
 import { errorMessage, ShoalError } from "../src/lib/errors.ts";
@@ -31,18 +34,23 @@ import type { Cluster } from "./cluster.ts";
 import type { SimManager } from "./manager-host.ts";
 import type { SimRandom } from "./random.ts";
 
-/** A client that heard nothing for so long asks for something else, in ms; what became of its request is unknown. */
-const patienceMs = 20_000;
-/** Decisions that may lose to other writes before a client gives up. */
+/** The time after which a client abandons a request and treats its outcome as unknown, in ms. */
+const requestTimeoutMs = 20_000;
+/**
+ * The number of attempts before a client gives up on a request that conflicts with other writes.
+ */
 const attemptsMax = 8;
 const servicesMax = 6;
 const networksMax = 3;
-/** Containers that users make on each machine. */
+/** The maximum number of standalone containers on each machine. */
 const containersMax = 3;
 const replicasMax = 6;
-/** Processors that a task reserves where services have priorities; a machine has four. */
+/**
+ * The maximum number of CPUs that a task reserves when services have priorities. A machine has
+ * four.
+ */
 const cpusMax = 3;
-/** Ports that services name begin behind it. */
+/** Explicitly published ports start after this number. */
 const firstPort = 1_000;
 
 type Decide = (view: View, manager: SimManager) => ActionGroup | null;
@@ -55,7 +63,7 @@ export class Workload {
   readonly #cluster: Cluster;
   readonly #random: SimRandom;
   #active = false;
-  #names = 0;
+  #nameCounter = 0;
   requests = 0;
   refused = 0;
   unknown = 0;
@@ -68,15 +76,19 @@ export class Workload {
 
   start(): void {
     this.#active = true;
-    for (let client = 0; client < this.#cluster.mix.clients; client += 1) this.#think(client);
+    for (let client = 0; client < this.#cluster.mix.clients; client += 1)
+      this.#scheduleRequest(client);
   }
 
-  /** No new requests. */
+  /** Stops sending new requests. */
   stop(): void {
     this.#active = false;
   }
 
-  /** Makes what was wanted reachable again: nodes active, but for some that stay drained; as many managers as at first, if a request gets through. */
+  /**
+   * Stops the workload and sets every node to active, so that the cluster can converge. In some
+   * runs, one node is drained instead.
+   */
   async settle(): Promise<void> {
     this.stop();
     const { machines } = this.#cluster;
@@ -92,46 +104,53 @@ export class Workload {
             spec.availability === availability ? null : { ...spec, availability },
           ),
         };
-        this.#ask(request).then((ok) => {
+        this.#send(request).then((ok) => {
           done = ok;
           answered = true;
-        }, this.#bug);
-        await this.#cluster.until(() => answered, patienceMs);
+        }, this.#reportUnexpectedError);
+        await this.#cluster.until(() => answered, requestTimeoutMs);
       }
     }
   }
 
-  readonly #bug = (error: unknown): void => {
+  readonly #reportUnexpectedError = (error: unknown): void => {
     const stack = error instanceof Error ? error.stack : undefined;
-    this.#cluster.world.fail(`a request: ${stack ?? errorMessage(error)}`);
+    this.#cluster.world.fail(`unexpected error in a request: ${stack ?? errorMessage(error)}`);
   };
 
-  #think(client: number): void {
+  #scheduleRequest(client: number): void {
     const { world, mix } = this.#cluster;
     const at = world.after(this.#random.between(1, 2 * mix.thinkMs));
     world.schedule(at, `client ${client}`, () => {
       if (!this.#active) return;
       let next = (): void => {
         next = () => {};
-        this.#think(client);
+        this.#scheduleRequest(client);
       };
-      const forget = world.schedule(world.after(patienceMs), `client ${client} gives up`, () => {
-        this.unknown += 1;
-        next();
-      });
+      const cancelTimeout = world.schedule(
+        world.after(requestTimeoutMs),
+        `client ${client} gives up`,
+        () => {
+          this.unknown += 1;
+          next();
+        },
+      );
       const answered = (): void => {
-        forget();
+        cancelTimeout();
         next();
       };
-      this.#ask(this.#draw()).then(answered, (error: unknown) => {
-        this.#bug(error);
+      this.#send(this.#generateRequest()).then(answered, (error: unknown) => {
+        this.#reportUnexpectedError(error);
         answered();
       });
     });
   }
 
-  /** Asks a random manager, deciding again when another write came first. False when it was refused or not answered. */
-  async #ask(request: Request): Promise<boolean> {
+  /**
+   * Sends a request to a random manager, and retries if another write came first. Returns false if
+   * the request fails.
+   */
+  async #send(request: Request): Promise<boolean> {
     this.requests += 1;
     const managers = this.#cluster.managers();
     if (managers.length === 0) return false;
@@ -157,19 +176,21 @@ export class Workload {
     }
   }
 
-  /** A linearizable read sees every write that was acknowledged before it was asked. */
+  /** Performs a linearizable read, and checks that it sees every previously acknowledged write. */
   async #read(manager: SimManager): Promise<void> {
     const { safety, world } = this.#cluster;
-    const known = safety.acknowledgedIndex;
+    const acknowledgedIndex = safety.acknowledgedIndex;
     await manager.raft.linearize();
     this.reads += 1;
     const seen = manager.store.view().index;
-    if (seen < known) {
-      world.fail(`a read saw index ${seen}, but ${known} was acknowledged before it was asked`);
+    if (seen < acknowledgedIndex) {
+      world.fail(
+        `a read saw index ${seen}, but ${acknowledgedIndex} was acknowledged before the read started`,
+      );
     }
   }
 
-  #draw(): Request {
+  #generateRequest(): Request {
     const promotes = this.#cluster.mix.faults.includes("promote-demote");
     const kinds = [
       ...["create", "create", "create", "scale", "scale", "update", "update", "rollback"],
@@ -178,12 +199,12 @@ export class Workload {
       ...(promotes ? ["role", "role", "role"] : []),
     ];
     const kind = this.#random.pick(kinds);
-    this.#names += 1;
-    const name = `${kind}${this.#names}`;
-    return { name, decide: this.#decider(kind, name) };
+    this.#nameCounter += 1;
+    const name = `${kind}${this.#nameCounter}`;
+    return { name, decide: this.#createDecider(kind, name) };
   }
 
-  #decider(kind: string, name: string): Decide {
+  #createDecider(kind: string, name: string): Decide {
     const random = this.#random;
     switch (kind) {
       case "create":
@@ -226,21 +247,21 @@ export class Workload {
         }));
       case "rollback":
         return (view) => {
-          const service = this.#any(view, "services");
+          const service = this.#pickRow(view, "services");
           if (service === null || service.previousSpec === null) return null;
           const at = this.#cluster.world.now();
           return rollBackService(view, service.id, service.meta.version, at).group;
         };
       case "rebalance":
         return (view) => {
-          const service = this.#any(view, "services");
+          const service = this.#pickRow(view, "services");
           return service === null
             ? null
             : [updateRow("services", service, { isRebalancing: true })];
         };
       case "remove":
         return (view) => {
-          const service = this.#any(view, "services");
+          const service = this.#pickRow(view, "services");
           return service === null ? null : removeService(view, service.id).group;
         };
       case "network":
@@ -250,7 +271,7 @@ export class Workload {
             : createNetwork(view, networkSpec(name), random).group;
       case "remove-network":
         return (view) => {
-          const network = this.#any(view, "networks");
+          const network = this.#pickRow(view, "networks");
           return network === null || network.spec.ingress
             ? null
             : removeNetwork(view, network.id).group;
@@ -259,9 +280,9 @@ export class Workload {
         return (view) => this.#attach(view);
       case "detach":
         return (view) => {
-          const places = [...view.table("tasks").all()].filter(({ attached }) => attached);
-          if (places.length === 0) return null;
-          const { id, nodeId } = random.pick(places);
+          const attachments = [...view.table("tasks").all()].filter(({ attached }) => attached);
+          if (attachments.length === 0) return null;
+          const { id, nodeId } = random.pick(attachments);
           return detachContainers(view, nodeId ?? "", [id]).group;
         };
       case "availability": {
@@ -281,10 +302,13 @@ export class Workload {
     }
   }
 
-  /** One of a few containers that users made asks for a place, perhaps for another one on the same network. */
+  /**
+   * Requests a network attachment for a standalone container, which may already be attached to that
+   * network.
+   */
   #attach(view: View): ActionGroup | null {
     const random = this.#random;
-    const network = this.#any(view, "networks");
+    const network = this.#pickRow(view, "networks");
     if (network === null || network.spec.ingress || network.removed) return null;
     const { nodeId } = random.pick(this.#cluster.machines);
     const name = `${nodeId}-${random.between(1, containersMax)}`;
@@ -300,7 +324,7 @@ export class Workload {
 
   #serviceChange(change: (service: Service) => ServiceSpec | null): Decide {
     return (view) => {
-      const service = this.#any(view, "services");
+      const service = this.#pickRow(view, "services");
       const spec = service === null ? null : change(service);
       if (service === null || spec === null) return null;
       return updateService(view, service.id, service.meta.version, spec, this.#cluster.world.now())
@@ -317,7 +341,7 @@ export class Workload {
     };
   }
 
-  #any<T extends "services" | "networks">(view: View, table: T): Tables[T] | null {
+  #pickRow<T extends "services" | "networks">(view: View, table: T): Tables[T] | null {
     const rows = [...view.table(table).all()];
     return rows.length === 0 ? null : this.#random.pick(rows);
   }
@@ -337,7 +361,7 @@ export class Workload {
       },
     });
     const endpointMode = random.chance(200) ? "dnsrr" : null;
-    const mode = random.chance(250) ? this.#job() : this.#service();
+    const mode = random.chance(250) ? this.#jobMode() : this.#serviceMode();
     const spec = testServiceSpec({
       name,
       labels: this.#labels(mode),
@@ -349,10 +373,13 @@ export class Workload {
       rollback: isJob({ mode }) ? null : this.#updateConfig(),
     });
     if (this.#cluster.mix.volumes === true) return this.#withVolume(spec);
-    return this.#cluster.mix.priorities && !isJob(spec) ? this.#ranked(spec) : spec;
+    return this.#cluster.mix.priorities && !isJob(spec) ? this.#withPriority(spec) : spec;
   }
 
-  /** The waits are short, so that some silences outlast them. */
+  /**
+   * Adds a volume to some services, and sets waits that are short enough for some node outages to
+   * exceed them.
+   */
   #withVolume(spec: ServiceSpec): ServiceSpec {
     const random = this.#random;
     const source = random.pick([null, "data", "data-{{.Task.Slot}}"]);
@@ -368,7 +395,7 @@ export class Workload {
     };
   }
 
-  #ranked(spec: ServiceSpec): ServiceSpec {
+  #withPriority(spec: ServiceSpec): ServiceSpec {
     const nanoCpus = this.#random.between(0, cpusMax) * 1_000_000_000;
     return {
       ...spec,
@@ -397,11 +424,11 @@ export class Workload {
     return { "shoal.priority": String(this.#random.pick([-5, 0, 0, 5, 10])) };
   }
 
-  #service(): ServiceMode {
+  #serviceMode(): ServiceMode {
     return this.#random.chance(250) ? { kind: "global" } : this.#replicated();
   }
 
-  #job(): ServiceMode {
+  #jobMode(): ServiceMode {
     return this.#random.chance(300) ? { kind: "global-job" } : this.#replicatedJob();
   }
 
@@ -417,10 +444,12 @@ export class Workload {
     };
   }
 
-  /** Published on every node, under a number of its own or any. */
+  /**
+   * Returns either no ports, or ingress ports with an explicit or automatically assigned number.
+   */
   #ports(): ServiceSpec["ports"] {
     const random = this.#random;
-    const published = random.pick([0, firstPort + this.#names]);
+    const published = random.pick([0, firstPort + this.#nameCounter]);
     const port = { name: "", protocol: "tcp", target: 80, published, mode: "ingress" } as const;
     return random.chance(500) ? [] : [port, { ...port, target: 81, published: 0 }];
   }

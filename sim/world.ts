@@ -1,32 +1,38 @@
-/** Simulated time: one queue of events, each run to its last promise before the next; and a hash of all that happened. */
+/**
+ * Simulated time. Events run from a single queue, and the promises of each event settle before the
+ * next one starts. All events are folded into a trace hash.
+ */
 import { assert } from "../src/lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../src/lib/clock.ts";
 
-/** A process of the simulated cluster: it may be held up, and when it is dead nothing of it runs any more. */
+/**
+ * A process in the simulated cluster. Its events are delayed while it is paused, and dropped after
+ * it dies.
+ */
 export interface Process {
   readonly name: string;
   alive: boolean;
-  /** Nothing of it runs before this. */
+  /** No event of this process runs before this time. */
   pausedUntil: number;
-  /** By how much its wall clock is ahead, in ms. */
+  /** How far the process's wall clock is ahead, in ms. */
   skewMs: number;
 }
 
 interface Event {
   at: number;
   sequence: number;
-  readonly what: string;
+  readonly label: string;
   readonly run: () => void;
   readonly process: Process | null;
   cancelled: boolean;
 }
 
-/** A broken promise that a checker has seen. */
+/** An invariant violation that a checker has detected. */
 export class Violation extends Error {
   override readonly name = "Violation";
 }
 
-/** When simulated time begins. */
+/** The start of simulated time. */
 export const epoch: InstantMs = Date.UTC(2026, 0, 1) as InstantMs;
 
 export class World {
@@ -36,19 +42,25 @@ export class World {
   #hash = 0x811c9dc5;
   #violation: Violation | null = null;
   events = 0;
-  /** Told of every event: milliseconds since the beginning, and what. For a person who looks into a seed. */
-  trace: ((atMs: number, what: string) => void) | null = null;
+  /**
+   * Called with the time since the start, in ms, and the label of every event. It is used to debug
+   * a seed.
+   */
+  trace: ((atMs: number, label: string) => void) | null = null;
 
   now(): InstantMs {
     return this.#now;
   }
 
-  /** Runs `run` at `at`, as part of `process` if one is named; the returned function forgets it. */
-  schedule(at: number, what: string, run: () => void, process: Process | null = null): () => void {
+  /**
+   * Schedules `run` at time `at`, optionally as part of `process`. Returns a function that cancels
+   * the event.
+   */
+  schedule(at: number, label: string, run: () => void, process: Process | null = null): () => void {
     const event: Event = {
       at: Math.max(at, this.#now),
       sequence: this.#sequence++,
-      what,
+      label,
       run,
       process,
       cancelled: false,
@@ -59,12 +71,15 @@ export class World {
     };
   }
 
-  /** Records what must not happen; the run ends behind the event that is under way. The first one counts. */
+  /**
+   * Records a violation, which ends the run after the current event. Only the first violation is
+   * kept.
+   */
   fail(reason: string): void {
     this.#violation ??= new Violation(reason);
   }
 
-  /** Folds a fact into the trace hash. */
+  /** Adds a string to the trace hash. */
   note(fact: string): void {
     let hash = this.#hash;
     for (let at = 0; at < fact.length; at += 1) {
@@ -73,12 +88,15 @@ export class World {
     this.#hash = hash;
   }
 
-  /** Of everything that happened so far, in order. */
+  /** Returns the hash of all events so far, in order. */
   traceHash(): string {
     return (this.#hash >>> 0).toString(16).padStart(8, "0");
   }
 
-  /** Runs events until `until`. Promises settle between two events, as in one event loop. Throws the first Violation. */
+  /**
+   * Runs events until `until`. Promises settle between events, as in a real event loop. Throws the
+   * first Violation.
+   */
   async run(until: InstantMs): Promise<void> {
     for (;;) {
       const event = this.#heap[0];
@@ -86,7 +104,7 @@ export class World {
       this.#pop();
       if (event.cancelled || event.process?.alive === false) continue;
       if (event.process !== null && event.process.pausedUntil > event.at) {
-        // Its turn comes when its process goes on, in the order in which it would have come.
+        // Requeue the event for when the process resumes, preserving the order of its events.
         event.at = event.process.pausedUntil;
         event.sequence = this.#sequence++;
         this.#push(event);
@@ -96,25 +114,25 @@ export class World {
       this.#now = event.at as InstantMs;
       this.events += 1;
       this.#hash = Math.imul(this.#hash ^ (event.at | 0), 0x01000193);
-      this.note(event.what);
-      this.trace?.(event.at - epoch, event.what);
+      this.note(event.label);
+      this.trace?.(event.at - epoch, event.label);
       event.run();
-      await settled();
+      await drainMicrotasks();
       if (this.#violation !== null) throw this.#violation;
     }
     this.#now = until;
     if (this.#violation !== null) throw this.#violation;
   }
 
-  /** A clock for one process: what it waits for dies with it. */
+  /** Creates a clock for one process. Its timers are dropped when the process dies. */
   clock(process: Process): Clock {
-    const what = `${process.name}:timer`;
+    const label = `${process.name}:timer`;
     return {
       now: () => (this.#now + process.skewMs) as InstantMs,
-      wakeAt: (at, callback) => this.schedule(at - process.skewMs, what, callback, process),
+      wakeAt: (at, callback) => this.schedule(at - process.skewMs, label, callback, process),
       monotonic: {
         now: () => this.#now,
-        wakeAt: (at, callback) => this.schedule(at, what, callback, process),
+        wakeAt: (at, callback) => this.schedule(at, label, callback, process),
       },
     };
   }
@@ -129,7 +147,7 @@ export class World {
     let at = heap.length - 1;
     while (at > 0) {
       const parent = (at - 1) >> 1;
-      if (!before(heap[at] as Event, heap[parent] as Event)) break;
+      if (!isEarlier(heap[at] as Event, heap[parent] as Event)) break;
       [heap[at], heap[parent]] = [heap[parent] as Event, heap[at] as Event];
       at = parent;
     }
@@ -144,21 +162,26 @@ export class World {
     for (;;) {
       const left = 2 * at + 1;
       const right = left + 1;
-      let least = at;
-      if (left < heap.length && before(heap[left] as Event, heap[least] as Event)) least = left;
-      if (right < heap.length && before(heap[right] as Event, heap[least] as Event)) least = right;
-      if (least === at) return;
-      [heap[at], heap[least]] = [heap[least] as Event, heap[at] as Event];
-      at = least;
+      let smallest = at;
+      if (left < heap.length && isEarlier(heap[left] as Event, heap[smallest] as Event))
+        smallest = left;
+      if (right < heap.length && isEarlier(heap[right] as Event, heap[smallest] as Event))
+        smallest = right;
+      if (smallest === at) return;
+      [heap[at], heap[smallest]] = [heap[smallest] as Event, heap[at] as Event];
+      at = smallest;
     }
   }
 }
 
-function before(a: Event, b: Event): boolean {
+function isEarlier(a: Event, b: Event): boolean {
   return a.at < b.at || (a.at === b.at && a.sequence < b.sequence);
 }
 
-/** Resolves when every promise that could go on has gone on: microtasks run out before the next macrotask. */
-function settled(): Promise<void> {
+/**
+ * Resolves after all pending promise continuations have run, because microtasks are drained before
+ * the next macrotask.
+ */
+function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -45,8 +45,8 @@ test("every mutant's test is in the source", () => {
 });
 
 test.each([
-  ["there twice", { find: "fn ", replace: "" }, "its text is there"],
-  ["not there", { find: "no such words", replace: "" }, "its text is there 0 times"],
+  ["there twice", { find: "fn ", replace: "" }, "its text occurs"],
+  ["not there", { find: "no such words", replace: "" }, "its text occurs 0 times"],
   ["the same as before", { find: "pub fn check(", replace: "pub fn check(" }, "changes nothing"],
 ])("a mutant whose text is %s stops the tool", (_, change, why) => {
   const mutant = made({ removals: [{ file: "runtime/src/id.rs", ...change }] });

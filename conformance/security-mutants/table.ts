@@ -1,5 +1,5 @@
 /** The result of each mutant, as lines for a terminal and as a table for docs/. */
-import { shortened } from "../../sim/mutants/table.ts";
+import { truncateMessage } from "../../sim/mutants/table.ts";
 import type { Verdict } from "./cargo.ts";
 import type { MutantTest, SecurityMutant } from "./mutant.ts";
 
@@ -14,7 +14,7 @@ export interface Outcome {
 export function outcomeLine({ mutant, verdict, seconds }: Outcome): string {
   const [word, said] = cells(verdict);
   const columns = [mutant.name.padEnd(34), mutant.item.padEnd(32), word.padEnd(17)];
-  return `${columns.join("")}${seconds.toFixed(1).padStart(6)} s  ${shortened(said)}`;
+  return `${columns.join("")}${seconds.toFixed(1).padStart(6)} s  ${truncateMessage(said)}`;
 }
 
 /** All of them as a Markdown table. */
@@ -23,7 +23,8 @@ export function markdown(outcomes: readonly Outcome[]): string {
   const rows = outcomes.map(({ mutant, verdict }) => {
     const [word, said] = cells(verdict);
     const places = mutant.because === undefined ? "" : ` (${mutant.because})`;
-    const told = word === "caught" ? shortened(said) : `${word} ${shortened(said)}`.trim();
+    const told =
+      word === "caught" ? truncateMessage(said) : `${word} ${truncateMessage(said)}`.trim();
     const columns = [
       mutant.name,
       mutant.item,

@@ -72,7 +72,7 @@ interface Deadline<Op, Result> {
    * The operations that are in flight at this point and eventually get a response, ordered by
    * response time. `due` is the first.
    */
-  readonly underWay: readonly Slot<Op, Result>[];
+  readonly inFlight: readonly Slot<Op, Result>[];
   /** The number of unanswered operations that have been called by this point. */
   readonly unanswered: number;
 }
@@ -210,7 +210,7 @@ class Search<State, Op, Result> {
     for (;;) {
       const deadline = this.#deadlines[at];
       if (deadline === undefined) break;
-      for (const { operation, bit } of deadline.underWay) {
+      for (const { operation, bit } of deadline.inFlight) {
         if ((taken & bit) !== 0n || !this.#model.isReadOnly(operation.op, operation.result))
           continue;
         if (this.#step(state, operation) !== undefined) taken |= bit;
@@ -259,8 +259,8 @@ class Search<State, Op, Result> {
       if (key === before || !(observable.has(key) || observable.has(before))) continue;
       open.push({ at, state: after, taken, used: used | slot.bit, usedCount: usedCount + 1 });
     }
-    for (let index = deadline.underWay.length - 1; index >= 0; index -= 1) {
-      const slot = deadline.underWay[index];
+    for (let index = deadline.inFlight.length - 1; index >= 0; index -= 1) {
+      const slot = deadline.inFlight[index];
       assert(slot !== undefined, "the index refers to an in-flight operation");
       if ((taken & slot.bit) !== 0n) continue;
       // A read that did not match the state in `#settle` cannot match it now.
@@ -295,7 +295,7 @@ class Search<State, Op, Result> {
       if (key !== null) keys.add(key);
     };
     if (deadline.unanswered === 0) return keys;
-    for (const { operation, bit } of deadline.underWay) if ((taken & bit) === 0n) note(operation);
+    for (const { operation, bit } of deadline.inFlight) if ((taken & bit) === 0n) note(operation);
     for (const { operation, bit } of this.#unanswered.slice(0, deadline.unanswered)) {
       if ((used & bit) === 0n) note(operation);
     }
@@ -322,7 +322,7 @@ function computeDeadlines<Op, Result>(
   const byCall = [...answered].sort((a, b) => a.call - b.call);
   const byReturn = [...answered].sort((a, b) => Number(a.return) - Number(b.return));
   /** The in-flight operations, ordered by response time. */
-  let underWay: Slot<Op, Result>[] = [];
+  let inFlight: Slot<Op, Result>[] = [];
   let takenBits = 0n;
   let called = 0;
   let unansweredCalled = 0;
@@ -332,21 +332,21 @@ function computeDeadlines<Op, Result>(
     while (next !== undefined && next.call <= now) {
       const bit = lowestFree(takenBits);
       takenBits |= bit;
-      underWay.push({ operation: next, bit });
+      inFlight.push({ operation: next, bit });
       called += 1;
       next = byCall[called];
     }
-    underWay.sort((a, b) => Number(a.operation.return) - Number(b.operation.return));
+    inFlight.sort((a, b) => Number(a.operation.return) - Number(b.operation.return));
     let waiting = unanswered[unansweredCalled];
     while (waiting !== undefined && waiting.operation.call <= now) {
       unansweredCalled += 1;
       waiting = unanswered[unansweredCalled];
     }
-    const due = underWay.find((slot) => slot.operation === operation);
+    const due = inFlight.find((slot) => slot.operation === operation);
     assert(due !== undefined, "every response has a call");
-    underWay = [due, ...underWay.filter((slot) => slot !== due)];
-    const deadline = { due, underWay, unanswered: unansweredCalled };
-    underWay = underWay.slice(1);
+    inFlight = [due, ...inFlight.filter((slot) => slot !== due)];
+    const deadline = { due, inFlight, unanswered: unansweredCalled };
+    inFlight = inFlight.slice(1);
     takenBits ^= due.bit;
     return deadline;
   });

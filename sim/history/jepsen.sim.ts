@@ -89,24 +89,24 @@ describe("parsing", () => {
 
 describe("invalid input", () => {
   test.each([
-    [log("0 :invoke :write x"), 'line 1: what is written is a whole number, not "x"'],
+    [log("0 :invoke :write x"), 'line 1: the written value must be an integer, not "x"'],
     [
       log("0 :invoke :write 3", "0 :invoke :write 4"),
-      "line 2: process 0 asks again, but its question of line 1 has no answer",
+      "line 2: process 0 invokes an operation, but its invocation on line 1 has no response",
     ],
-    [log("0 :ok :write 3"), "line 1: :ok for process 0, which has asked nothing"],
+    [log("0 :ok :write 3"), "line 1: :ok for process 0, which has no pending invocation"],
     [
       log("0 :invoke :write 3", "0 :ok :read 3"),
-      "line 2: :ok :read answers the :write that process 0 asked in line 1",
+      "line 2: :ok :read does not match the :write that process 0 invoked on line 1",
     ],
     [
       log("0 :invoke :write 3", "0 :ok :write 4"),
-      'line 2: "4" answers 3, which process 0 asked in line 1',
+      'line 2: "4" does not match 3, which process 0 invoked on line 1',
     ],
-    [log("0 :invoke :cas 3"), 'line 1: "3" is not what a cas takes: [OLD NEW]'],
+    [log("0 :invoke :cas 3"), 'line 1: "3" is not a valid cas argument; expected [OLD NEW]'],
     [log("0 :invoke :append 3"), "line 1: :append is not :read, :write or :cas"],
     [log("0 :begin :write 3"), "line 1: :begin is not :invoke, :ok, :fail or :info"],
-    [log("a :invoke :write 3"), 'line 1: a process is a whole number, not "a"'],
+    [log("a :invoke :write 3"), 'line 1: a process must be an integer, not "a"'],
     [
       log("0 :invoke :write"),
       'line 1: "0\\t:invoke\\t:write" is not PROCESS :TYPE :FUNCTION VALUE',
@@ -115,7 +115,7 @@ describe("invalid input", () => {
       "INFO  jepsen.utl - 0\t:ok\t:read\t3\n",
       'line 1: "INFO  jepsen.utl - 0\\t:ok\\t:read\\t3" looks like an operation',
     ],
-    ["hello\n", "it holds no operation"],
+    ["hello\n", "the file contains no operations"],
   ])("%j: %s", (text, message) => {
     expect(() => parseHistory(text)).toThrow(message);
   });

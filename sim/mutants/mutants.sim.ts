@@ -8,7 +8,7 @@ import { simulate } from "./checks.ts";
 import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { silenceMutants } from "./silence-mutants.ts";
-import { markdown, sumUp } from "./table.ts";
+import { formatMarkdown, summarize } from "./table.ts";
 
 /**
  * Mutants that are caught in the first seeds, one each for votes, commits, log conflicts, reads and
@@ -73,9 +73,9 @@ test("the table shows which check caught each mutant, and which mutants survived
     { mutant, verdict: caught },
     { mutant, verdict: { kind: "clean", seeds: 9 } as const },
   ];
-  expect(markdown(outcomes)).toContain("| simulator | 3 | a \\| b |");
-  expect(markdown(outcomes)).toContain("| NOT CAUGHT | 9 |");
-  expect(sumUp(outcomes)).toContain("1 of 2 mutants caught");
+  expect(formatMarkdown(outcomes)).toContain("| simulator | 3 | a \\| b |");
+  expect(formatMarkdown(outcomes)).toContain("| NOT CAUGHT | 9 |");
+  expect(summarize(outcomes)).toContain("1 of 2 mutants caught");
 });
 
 test("an unmodified copy passes the checks", { timeout: limitMs }, async () => {

@@ -1,4 +1,7 @@
-/** The command line of script/mutants: each mutant in a copy of its own, and whether it is caught. */
+/**
+ * The command line of script/mutants. It applies each mutant to a separate copy of the source and
+ * reports whether it is caught.
+ */
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,28 +9,28 @@ import { parseArgs } from "node:util";
 import { runConformance, simulate, type Verdict } from "./checks.ts";
 import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { type Mutant, mutants } from "./mutants.ts";
-import { caughtLine, markdown, type Outcome, sumUp } from "./table.ts";
+import { formatMarkdown, formatOutcome, type Outcome, summarize } from "./table.ts";
 
 const usage = `Usage: script/mutants [--only NAME]... [--seeds N] [--quick] [--markdown] [--list]
 
-Makes one mutant at a time in a copy of the source and runs the simulator on it, seeds 1, 2, 3 and so on, until one
-fails. What the first 100 seeds do not catch goes to etcd's transcripts, and what these do not either, to more seeds.
-First the copy without a change has to be clean.
-Exit code: 0 every mutant is caught, 1 one is not, 2 bad arguments, or a mutant that does not fit the source any more.
-  --only NAME  this mutant; may be given several times
-  --seeds N    at most so many seeds a mutant (default 1000)
-  --quick      at most 60 seeds a mutant, and no transcripts: some mutants are not caught then
+Applies each mutant to a copy of the source and runs the simulator with seeds 1, 2, 3 and so on, until one
+fails. A mutant that survives the first 100 seeds is tested with etcd's transcripts, and then with more seeds.
+The unmodified copy must pass first.
+Exit code: 0 every mutant is caught, 1 a mutant survived, 2 invalid arguments or a mutant that no longer matches the source.
+  --only NAME  test only this mutant; can be repeated
+  --seeds N    maximum number of seeds per mutant (default 1000)
+  --quick      use at most 60 seeds per mutant and no transcripts; some mutants will survive
   --markdown   print the table as Markdown
-  --list       print the mutants and run nothing
+  --list       list the mutants without running them
 `;
-/** Mutants that are tried at a time. */
-const atATime = 2;
-/** Seeds that the copy without a change must stand. */
+/** The number of mutants that are tested concurrently. */
+const concurrency = 2;
+/** The number of seeds that the unmodified copy must pass. */
 const cleanSeeds = 60;
 const quickSeeds = 60;
-/** Seeds before the transcripts, which are quick, have their turn. */
+/** The number of seeds to run before trying the transcripts, which are fast. */
 const firstSeeds = 100;
-/** For all seeds of one mutant, and for the transcripts. */
+/** The timeout for one run of the simulator or of the transcripts. */
 const limitMs = 15 * 60_000;
 
 interface Options {
@@ -38,11 +41,11 @@ interface Options {
   readonly list: boolean;
 }
 
-function say(text: string): void {
+function printLine(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-function optionsOf(args: readonly string[]): Options {
+function parseOptions(args: readonly string[]): Options {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -62,24 +65,24 @@ function optionsOf(args: readonly string[]): Options {
     values.only === undefined
       ? mutants
       : values.only.map((name) => {
-          const mutant = mutants.find((one) => one.name === name);
+          const mutant = mutants.find((candidate) => candidate.name === name);
           if (mutant === undefined) throw new Error(`no mutant is named ${name}; see --list`);
           return mutant;
         });
   const seeds = values.seeds ?? String(values.quick ? quickSeeds : 1000);
   if (!/^[1-9]\d{0,8}$/.test(seeds)) {
-    throw new Error(`--seeds takes a whole number from 1, not ${seeds}`);
+    throw new Error(`--seeds must be a positive integer, not ${seeds}`);
   }
   const { quick, markdown, list } = values;
   return { mutants: chosen, seeds: Number(seeds), quick, markdown, list };
 }
 
-/** Tries `mutant` in a copy of its own. */
-async function attempt(whole: Copy, mutant: Mutant, options: Options): Promise<Verdict> {
-  const folder = `${whole.folder}-${mutant.name}`;
+/** Tests `mutant` in a separate copy. */
+async function testMutant(original: Copy, mutant: Mutant, options: Options): Promise<Verdict> {
+  const folder = `${original.folder}-${mutant.name}`;
   const { only } = mutant;
   try {
-    createMutatedCopy(whole, mutant, folder);
+    createMutatedCopy(original, mutant, folder);
     const first = Math.min(firstSeeds, options.seeds);
     const checks: (() => Promise<Verdict>)[] = [];
     if (only === undefined) checks.push(() => simulate(folder, 1, first, limitMs));
@@ -97,51 +100,59 @@ async function attempt(whole: Copy, mutant: Mutant, options: Options): Promise<V
   }
 }
 
-/** Where etcd's transcripts lie, seen from the checkout: a copy would look beside itself. */
+/**
+ * Returns the directory with etcd's transcripts. It is resolved from the checkout, because a copy
+ * would resolve it relative to itself.
+ */
 function dataFolder(): string {
   return process.env["SHOAL_SHARED"] ?? join(process.cwd(), "..", "shared");
 }
 
-/** Runs the unchanged source first: a checker that refuses it, too, would catch every mutant and prove nothing. */
-async function provesClean(whole: Copy, quick: boolean): Promise<boolean> {
-  const runs = [simulate(whole.folder, 1, cleanSeeds, limitMs)];
-  if (!quick) runs.push(runConformance(whole.folder, dataFolder(), limitMs));
+/**
+ * Checks the unmodified source first. A checker that also rejected it would catch every mutant and
+ * prove nothing.
+ */
+async function checkBaseline(original: Copy, quick: boolean): Promise<boolean> {
+  const runs = [simulate(original.folder, 1, cleanSeeds, limitMs)];
+  if (!quick) runs.push(runConformance(original.folder, dataFolder(), limitMs));
   for (const verdict of await Promise.all(runs)) {
     if (verdict.kind === "clean") continue;
-    say(`without a change: ${verdict.said}`);
+    printLine(`unmodified source: ${verdict.said}`);
     return false;
   }
-  say(`without a change: clean (${cleanSeeds} seeds${quick ? "" : ", and the transcripts"})`);
+  printLine(
+    `unmodified source: clean (${cleanSeeds} seeds${quick ? "" : ", and the transcripts"})`,
+  );
   return true;
 }
 
 async function main(options: Options): Promise<number> {
   if (options.list) {
     for (const { name, pitfall, what } of options.mutants) {
-      say(`${name.padEnd(40)}${pitfall.padEnd(12)}${what}`);
+      printLine(`${name.padEnd(40)}${pitfall.padEnd(12)}${what}`);
     }
     return 0;
   }
   const base = mkdtempSync(join(tmpdir(), "shoal-mutants-"));
   try {
-    const whole = createCopy(process.cwd(), join(base, "whole"));
-    for (const mutant of options.mutants) applyMutant(mutant, whole.sources.get(mutant.file));
-    if (!(await provesClean(whole, options.quick))) return 1;
+    const original = createCopy(process.cwd(), join(base, "whole"));
+    for (const mutant of options.mutants) applyMutant(mutant, original.sources.get(mutant.file));
+    if (!(await checkBaseline(original, options.quick))) return 1;
     const outcomes: Outcome[] = [];
     const waiting = [...options.mutants];
     const worker = async (): Promise<void> => {
       for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
-        const outcome = { mutant, verdict: await attempt(whole, mutant, options) };
+        const outcome = { mutant, verdict: await testMutant(original, mutant, options) };
         outcomes.push(outcome);
-        say(caughtLine(outcome));
+        printLine(formatOutcome(outcome));
       }
     };
-    await Promise.all(Array.from({ length: atATime }, worker));
+    await Promise.all(Array.from({ length: concurrency }, worker));
     const inOrder = options.mutants.flatMap((mutant) =>
       outcomes.filter((o) => o.mutant === mutant),
     );
-    if (options.markdown) say(`\n${markdown(inOrder)}`);
-    say(`\n${sumUp(inOrder)}`);
+    if (options.markdown) printLine(`\n${formatMarkdown(inOrder)}`);
+    printLine(`\n${summarize(inOrder)}`);
     return inOrder.every(({ verdict }) => verdict.kind === "caught") ? 0 : 1;
   } finally {
     removeCopy(base);
@@ -149,7 +160,7 @@ async function main(options: Options): Promise<number> {
 }
 
 try {
-  process.exitCode = await main(optionsOf(process.argv.slice(2)));
+  process.exitCode = await main(parseOptions(process.argv.slice(2)));
 } catch (error) {
   process.stderr.write(`mutants: ${error instanceof Error ? error.message : error}\n`);
   process.exitCode = 2;

@@ -1,8 +1,11 @@
-/** Mistakes in the handling of silent nodes. The checkers of the simulator's scenario `silence` must find each one. */
+/**
+ * Mutants in the handling of silent nodes. The checkers must catch each one in the `silence`
+ * scenario.
+ */
 import type { Mutant } from "./mutants.ts";
 
 export interface SilenceMutant extends Mutant {
-  /** Part of the violation that the right checker reports. */
+  /** A substring of the violation that the expected checker reports. */
   readonly violation: string;
 }
 
@@ -13,7 +16,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   {
     name: "silent-task-is-stopped",
     pitfall: stopRule,
-    what: "the task of a silent node is stopped for good",
+    what: "the task of a silent node is stopped permanently",
     file: "src/manager/orchestrator/suspension.ts",
     find: 'if (!isSilent(node) || isBefore(task.status.state, "assigned")) {',
     replace: "if (true) {",
@@ -22,7 +25,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   {
     name: "replacement-always-wins",
     pitfall: stopRule,
-    what: "a replacement wins although the node returned within its grace",
+    what: "a replacement wins although the node returned within its grace period",
     file: "src/manager/orchestrator/suspension.ts",
     find: "if (original.suspension?.isOverdue === true || isDrained) return true;",
     replace: "return true;",
@@ -31,7 +34,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   {
     name: "node-is-told-to-stop",
     pitfall: stopRule,
-    what: "a returning node is told to stop its suspended tasks",
+    what: "a returning node is instructed to stop its suspended tasks",
     file: "src/manager/dispatcher/assignments.ts",
     find: "if (!isSuspended(task)) return task.desired;",
     replace: "return task.desired;",

@@ -1,4 +1,4 @@
-/** Results of the mutants, as lines for a terminal and as a Markdown table. */
+/** Formats mutation test results as terminal lines or as a Markdown table. */
 
 import type { Verdict } from "./checks.ts";
 import type { Mutant } from "./mutants.ts";
@@ -8,42 +8,44 @@ export interface Outcome {
   readonly verdict: Verdict;
 }
 
-/** One mutant: name, pitfall, caught by what, in how many seeds, and what the checker said. */
-export function caughtLine({ mutant, verdict }: Outcome): string {
-  const [by, seeds, said] = cells(verdict);
+/**
+ * Formats one result: the mutant's name, its pitfall, the check that caught it, the number of
+ * seeds, and the checker's message.
+ */
+export function formatOutcome({ mutant, verdict }: Outcome): string {
+  const [caughtBy, seeds, message] = cells(verdict);
   const columns = [
     mutant.name.padEnd(40),
     mutant.pitfall.padEnd(12),
-    by.padEnd(12),
+    caughtBy.padEnd(12),
     seeds.padStart(5),
   ];
-  return `${columns.join("")}  ${shortened(said)}`;
+  return `${columns.join("")}  ${truncateMessage(message)}`;
 }
 
-/** All of them as a Markdown table. */
-export function markdown(outcomes: readonly Outcome[]): string {
-  const head =
-    "| mutant | pitfall | what is wrong then | caught by | seeds | what the checker said |";
+/** Formats all results as a Markdown table. */
+export function formatMarkdown(outcomes: readonly Outcome[]): string {
+  const head = "| mutant | pitfall | injected bug | caught by | seeds | checker message |";
   const rows = outcomes.map(({ mutant, verdict }) => {
-    const [by, seeds, said] = cells(verdict);
-    const text = shortened(said).replaceAll("|", "\\|");
-    return `| ${mutant.name} | ${mutant.pitfall} | ${mutant.what} | ${by} | ${seeds} | ${text} |`;
+    const [caughtBy, seeds, message] = cells(verdict);
+    const text = truncateMessage(message).replaceAll("|", "\\|");
+    return `| ${mutant.name} | ${mutant.pitfall} | ${mutant.what} | ${caughtBy} | ${seeds} | ${text} |`;
   });
   return [head, "|---|---|---|---|---:|---|", ...rows].join("\n");
 }
 
-/** How many were caught, by what, and how soon. */
-export function sumUp(outcomes: readonly Outcome[]): string {
+/** Summarizes how many mutants were caught, and how many seeds the simulator needed. */
+export function summarize(outcomes: readonly Outcome[]): string {
   const caught = outcomes.filter(({ verdict }) => verdict.kind === "caught").length;
   const seeds = outcomes
     .flatMap(({ verdict }) => (verdict.kind === "caught" ? [verdict.seeds ?? []].flat() : []))
     .sort((a, b) => a - b);
   const median = seeds[Math.floor((seeds.length - 1) / 2)];
-  const soon =
+  const seedSummary =
     median === undefined
       ? ""
-      : `; by the simulator ${seeds.length}: median ${median} seeds, most ${seeds.at(-1)}`;
-  return `${caught} of ${outcomes.length} mutants caught${soon}`;
+      : `; by the simulator ${seeds.length}: median ${median} seeds, maximum ${seeds.at(-1)}`;
+  return `${caught} of ${outcomes.length} mutants caught${seedSummary}`;
 }
 
 function cells(verdict: Verdict): readonly [by: string, seeds: string, said: string] {
@@ -59,10 +61,10 @@ function cells(verdict: Verdict): readonly [by: string, seeds: string, said: str
   }
 }
 
-const SAID_LENGTH_MAX = 140;
+const MESSAGE_LENGTH_MAX = 140;
 
-/** One line of at most `SAID_LENGTH_MAX` letters. */
-export function shortened(said: string): string {
-  const line = said.replaceAll(/\s+/g, " ");
-  return line.length <= SAID_LENGTH_MAX ? line : `${line.slice(0, SAID_LENGTH_MAX - 1)}…`;
+/** Collapses a message to one line of at most `MESSAGE_LENGTH_MAX` characters. */
+export function truncateMessage(message: string): string {
+  const line = message.replaceAll(/\s+/g, " ");
+  return line.length <= MESSAGE_LENGTH_MAX ? line : `${line.slice(0, MESSAGE_LENGTH_MAX - 1)}…`;
 }

@@ -1,7 +1,8 @@
-// Goal: the checkers of the Raft simulator see what must not be. Method: a healthy observer is shown one wrong thing at a time.
+// Verifies that the Raft simulator's checkers detect violations, by feeding one invalid event at a
+// time to a checker in a valid state.
 import { expect, test } from "vitest";
 import type { Entry, Message, Ready } from "../../src/raft/types.ts";
-import { noCounts } from "./counts.ts";
+import { createCounts } from "./counts.ts";
 import { DurabilityModel } from "./durability-model.ts";
 import { SafetyChecker, Watch } from "./safety-checker.ts";
 
@@ -24,7 +25,7 @@ function world() {
   const durability = new Map(membership.voters.map((id) => [id, new DurabilityModel()]));
   const checker = new SafetyChecker(
     membership,
-    noCounts(),
+    createCounts(),
     (id) => durability.get(id) ?? null,
     () => {},
   );
@@ -39,7 +40,7 @@ function world() {
   const save = (id: string, change: Partial<Pick<Ready, "hardState" | "entries">>): void => {
     const whole = { hardState: null, entries: [], snapshot: null, ...change };
     durability.get(id)?.asked(whole);
-    durability.get(id)?.resolved(whole);
+    durability.get(id)?.saveCompleted(whole);
   };
   return { checker, watch, ready, save };
 }
@@ -58,16 +59,16 @@ const empty: Ready = {
   reads: [],
 };
 const hard = (term: number, vote: string | null, commit: number) => ({ term, vote, commit });
-/** `a` leads term 1 with one entry of it. */
-function led() {
+/** Creates a checker in which `a` is the leader of term 1 and has one entry from that term. */
+function setUpLeader() {
   const it = world();
   const a = it.watch("a");
   it.ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   return { ...it, a };
 }
 
-test("a healthy commit is no violation", () => {
-  const { checker, ready, save, a } = led();
+test("accepts a valid commit", () => {
+  const { checker, ready, save, a } = setUpLeader();
   save("a", { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   save("b", { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 1), committed: [entry(1, 1)] });
@@ -75,18 +76,18 @@ test("a healthy commit is no violation", () => {
   expect(checker.violation).toBeNull();
 });
 
-test("two leaders of a term are seen, also when one was restarted", () => {
+test("detects two leaders in one term, even across a restart", () => {
   for (const [id, incarnation] of [
     ["b", 1],
     ["a", 2],
   ] as const) {
-    const { checker, watch, ready } = led();
+    const { checker, watch, ready } = setUpLeader();
     ready(watch(id, incarnation), { role: "leader", leader: id, hardState: hard(1, id, 0) });
     expect(checker.violation).toMatch(/term 1 has two leaders/);
   }
 });
 
-test("a leadership that is over before its first Ready is one, and the only one of its term", () => {
+test("counts a leadership that ends before its first Ready as the only one of its term", () => {
   const heartbeat: Message = {
     kind: "heartbeat",
     from: "b",
@@ -96,7 +97,7 @@ test("a leadership that is over before its first Ready is one, and the only one 
     readId: null,
   };
   const over = { hardState: hard(2, "b", 0), entries: [entry(2, 2)], messages: [heartbeat] };
-  const { checker, watch, ready } = led();
+  const { checker, watch, ready } = setUpLeader();
   const b = watch("b");
   ready(b, { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   ready(b, over);
@@ -106,8 +107,8 @@ test("a leadership that is over before its first Ready is one, and the only one 
   expect(checker.violation).toMatch(/term 2 has two leaders/);
 });
 
-test("heartbeats of who never led are seen", () => {
-  const { checker, watch, ready } = led();
+test("detects heartbeats from a peer that was never the leader", () => {
+  const { checker, watch, ready } = setUpLeader();
   const b = watch("b");
   const beat: Message = { kind: "heartbeat", from: "b", to: "c", term: 1, commit: 0, readId: null };
   ready(b, { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
@@ -115,20 +116,20 @@ test("heartbeats of who never led are seen", () => {
   expect(checker.violation).toMatch(/b sends heartbeat as leader of term 1/);
 });
 
-test("a commit that a minority has on disk is seen", () => {
-  const { checker, ready, save, a } = led();
+test("detects a commit that only a minority has on disk", () => {
+  const { checker, ready, save, a } = setUpLeader();
   save("a", { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 1) });
   expect(checker.violation).toMatch(/1 of 3 voters have on disk/);
 });
 
-test("only an earlier version may count by the membership that its last Ready replaced", () => {
+test("only an earlier version may commit using the membership that its last Ready replaced", () => {
   for (const early of [true, false]) {
-    const { checker, ready, save, a } = led();
+    const { checker, ready, save, a } = setUpLeader();
     for (const id of ["a", "b"]) {
       save(id, { hardState: hard(1, "a", 0), entries: [entry(1, 1), entry(2, 1)] });
     }
-    a.countsMeanwhile = early;
+    a.mayUsePreviousMembership = early;
     checker.onMembership(a, { ...membership, voters: ["a", "b"] });
     ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 0), entries: [entry(2, 1)] });
     const now = { ...membership, voters: ["b", "c"] };
@@ -141,32 +142,32 @@ test("only an earlier version may count by the membership that its last Ready re
   }
 });
 
-test("a leader that commits an entry of an earlier term by counting is seen", () => {
-  const { checker, ready, save, a } = led();
+test("detects a leader that commits an entry from an earlier term by counting replicas", () => {
+  const { checker, ready, save, a } = setUpLeader();
   for (const id of ["a", "b"]) save(id, { hardState: hard(2, "a", 0), entries: [entry(1, 1)] });
   ready(a, { role: "leader", leader: "a", hardState: hard(2, "a", 1) });
   expect(checker.violation).toMatch(/first to commit entry 1 of term 1/);
 });
 
-test("a leader without a committed entry is seen", () => {
-  const { checker, watch, ready, save, a } = led();
+test("detects a leader that lacks a committed entry", () => {
+  const { checker, watch, ready, save, a } = setUpLeader();
   for (const id of ["a", "b"]) save(id, { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 1) });
   ready(watch("c"), { role: "leader", leader: "c", hardState: hard(2, "c", 0) });
   expect(checker.violation).toMatch(/leads term 2 without committed entry 1/);
 });
 
-test("two entries of one index and term, and a falling term, are seen", () => {
-  const other = led();
+test("detects different entries with the same index and term, and a decreasing term", () => {
+  const other = setUpLeader();
   const twin: Entry = { ...entry(1, 1), data: new Uint8Array([1]) };
   other.ready(other.watch("b"), { hardState: hard(1, null, 0), entries: [twin] });
   expect(other.checker.violation).toMatch(/two entries 1 of term 1/);
-  const { checker, ready, a } = led();
+  const { checker, ready, a } = setUpLeader();
   ready(a, { hardState: hard(0, null, 0) });
-  expect(checker.violation).toMatch(/term fell/);
+  expect(checker.violation).toMatch(/term decreased/);
 });
 
-test("votes told before they are durable, and second votes, are seen", () => {
+test("detects votes that are sent before they are durable, and double votes", () => {
   const vote = (to: string): Message => ({
     kind: "vote-reply",
     from: "b",
@@ -185,7 +186,7 @@ test("votes told before they are durable, and second votes, are seen", () => {
   expect(checker.violation).toMatch(/votes for a and c in term 2/);
 });
 
-test("an acknowledgement of what the disk does not have is seen", () => {
+test("detects an acknowledgment of an entry that is not on disk", () => {
   const { checker, watch, save } = world();
   save("b", { hardState: hard(1, null, 0) });
   checker.onSend(watch("b"), {
@@ -201,23 +202,23 @@ test("an acknowledgement of what the disk does not have is seen", () => {
   expect(checker.violation).toMatch(/acknowledges entry 1/);
 });
 
-test("another state after the same entry, and a command that counts twice, are seen", () => {
-  const { checker, ready, save, watch, a } = led();
+test("detects different states after the same entry, and a command that is applied twice", () => {
+  const { checker, ready, save, watch, a } = setUpLeader();
   for (const id of ["a", "b"]) save(id, { hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 1) });
   checker.onApply(a, entry(1, 1), 7);
   checker.onApply(watch("b"), entry(1, 1), 8);
-  expect(checker.violation).toMatch(/another state/);
+  expect(checker.violation).toMatch(/different state/);
   const twice = world().checker;
   twice.onEffect(1, 5, 1, 1);
   twice.onEffect(2, 5, 1, 1);
   expect(twice.violation).toMatch(/took effect twice/);
   const told = world().checker;
   told.onAcknowledged(5, 1, 1);
-  expect(told.violation).toMatch(/which did nothing/);
+  expect(told.violation).toMatch(/but the actual result was nothing/);
 });
 
-test("a log that loads less than it promised is seen, and a first part of what was under way is not", () => {
+test("detects the loss of a completed save, but accepts any prefix of the pending saves", () => {
   const saved = (last: number) => ({
     hardState: hard(1, null, 0),
     snapshot: null,
@@ -237,7 +238,7 @@ test("a log that loads less than it promised is seen, and a first part of what w
     const durability = new DurabilityModel();
     const changes = [1, 2, 3].map(change);
     for (const each of changes) durability.asked(each);
-    for (const each of changes.slice(0, 2)) expect(durability.resolved(each)).toBe(true);
-    expect(durability.loaded(saved(loaded)) !== null).toBe(wrong);
+    for (const each of changes.slice(0, 2)) expect(durability.saveCompleted(each)).toBe(true);
+    expect(durability.checkLoaded(saved(loaded)) !== null).toBe(wrong);
   }
 });

@@ -1,4 +1,7 @@
-/** Clients that read, write and compare-and-swap a few registers, one operation at a time, and what they saw. */
+/**
+ * Simulated clients that read, write and compare-and-swap a few registers, one operation at a time,
+ * and record the history.
+ */
 
 import type { KvOp, RegisterResult } from "../history/models.ts";
 import type { Operation } from "../history/types.ts";
@@ -10,15 +13,17 @@ import type { Host } from "./host.ts";
 import { type Command, REGISTERS } from "./registers.ts";
 import type { SafetyChecker } from "./safety-checker.ts";
 
-/** Operations of all clients of a seed whose history is kept: more are not begun. */
+/** The maximum number of recorded operations per seed, across all clients. */
 const OPERATIONS_MAX = 300;
-/** Attempts at different managers before a client gives an operation up as unknown. */
+/**
+ * The number of attempts, each at a random manager, before a client records the outcome as unknown.
+ */
 const ATTEMPTS_MAX = 6;
 
-/** The client whose writes make a leader out of date. */
-const DOUBTER = 3_000;
+/** The ID of the client whose writes make a deposed leader's state stale. */
+const PROBE_CLIENT_ID = 3_000;
 
-interface Open {
+interface PendingOperation {
   readonly call: number;
   readonly command: Command;
   readonly padding: number;
@@ -28,7 +33,7 @@ interface Open {
 
 export class Clients {
   readonly history: Operation<KvOp, RegisterResult>[] = [];
-  /** Nobody begins anything new. */
+  /** If true, clients start no new operations. */
   stopped = false;
   readonly #eventQueue: EventQueue;
   readonly #random: SimRandom;
@@ -36,12 +41,12 @@ export class Clients {
   readonly #hosts: readonly Host[];
   readonly #checker: SafetyChecker;
   readonly #counts: Counts;
-  #moment = 0;
+  #logicalTime = 0;
   #operations = 0;
   #value = 0;
   #noise = 0;
 
-  constructor(parts: {
+  constructor(options: {
     readonly eventQueue: EventQueue;
     readonly random: SimRandom;
     readonly mix: FaultMix;
@@ -49,20 +54,20 @@ export class Clients {
     readonly checker: SafetyChecker;
     readonly counts: Counts;
   }) {
-    this.#eventQueue = parts.eventQueue;
-    this.#random = parts.random;
-    this.#mix = parts.mix;
-    this.#hosts = parts.hosts;
-    this.#checker = parts.checker;
-    this.#counts = parts.counts;
+    this.#eventQueue = options.eventQueue;
+    this.#random = options.random;
+    this.#mix = options.mix;
+    this.#hosts = options.hosts;
+    this.#checker = options.checker;
+    this.#counts = options.counts;
   }
 
   start(): void {
-    for (let client = 1; client <= this.#mix.clients; client += 1) this.#later(client, 0);
+    for (let client = 1; client <= this.#mix.clients; client += 1) this.#scheduleNext(client, 0);
   }
 
-  /** A write that nobody waits for. */
-  noise(host: Host): void {
+  /** Submits a background write and ignores its result. */
+  writeNoise(host: Host): void {
     this.#noise += 1;
     const client = 1_000 + this.#random.below(4);
     const command: Command = {
@@ -76,19 +81,19 @@ export class Clients {
     host.submit(command, this.#padding(), () => {});
   }
 
-  /** A read at `host`, which must see whatever anybody was told of before. */
+  /** Reads at `host` and checks that the result includes every previously acknowledged write. */
   probe(host: Host): void {
-    const floor = this.#checker.acknowledged;
-    host.read((_, applied) => this.#see(host, floor, applied));
+    const acknowledgedIndex = this.#checker.acknowledged;
+    host.read((_, applied) => this.#checkRead(host, acknowledgedIndex, applied));
   }
 
-  /** A write at `newer`, and as soon as it is acknowledged a read at `older`. */
-  overtake(newer: Host, older: Host): void {
+  /** Writes at `newer`, then reads at `older` as soon as the write is acknowledged. */
+  probeDeposedLeader(newer: Host, older: Host): void {
     this.probe(older);
     this.#noise += 1;
     const sequence = this.#noise;
     const command: Command = {
-      client: DOUBTER,
+      client: PROBE_CLIENT_ID,
       sequence,
       verb: "write",
       register: 255,
@@ -96,19 +101,19 @@ export class Clients {
       from: 0,
     };
     newer.submit(command, 0, (answer) => {
-      this.#checker.onAcknowledged(DOUBTER, sequence, answer);
+      this.#checker.onAcknowledged(PROBE_CLIENT_ID, sequence, answer);
       this.probe(older);
     });
   }
 
-  /** Reads every register at `host` once more; `done` when it answered. */
+  /** Reads every register at `host` one last time, and calls `done` when the host responds. */
   finalReads(host: Host, done: () => void): void {
     const call = this.#now();
-    const floor = this.#checker.acknowledged;
+    const acknowledgedIndex = this.#checker.acknowledged;
     host.read((registers, applied) => {
-      this.#see(host, floor, applied);
+      this.#checkRead(host, acknowledgedIndex, applied);
       for (let register = 0; register < REGISTERS; register += 1)
-        this.#record(0, call, readOf(register), {
+        this.#record(0, call, toReadOp(register), {
           kind: "read",
           value: registers.value(register) || null,
         });
@@ -116,7 +121,7 @@ export class Clients {
     });
   }
 
-  #later(client: number, sequence: number): void {
+  #scheduleNext(client: number, sequence: number): void {
     const wait = this.#random.below(2 * this.#mix.thinkMsMean + 1);
     this.#eventQueue.after(wait, () => {
       if (!this.stopped && this.#operations < OPERATIONS_MAX) this.#begin(client, sequence + 1);
@@ -134,48 +139,48 @@ export class Clients {
       verb,
       register: this.#random.below(REGISTERS),
       value: this.#value,
-      // Now and then the right guess: one of the newest values.
+      // Guess one of the most recent values, so that the swap sometimes succeeds.
       from: Math.max(0, this.#value - 1 - this.#random.below(8)),
     };
-    const open: Open = {
+    const pending: PendingOperation = {
       call: this.#now(),
       command,
       padding: this.#padding(),
       floor: this.#checker.acknowledged,
       attempts: 0,
     };
-    this.#attempt(open, this.#random.pick(this.#hosts), { over: false });
+    this.#attempt(pending, this.#random.pick(this.#hosts), { over: false });
   }
 
-  #attempt(open: Open, host: Host, end: { over: boolean }): void {
-    const { command, call } = open;
-    open.attempts += 1;
-    let taken = true;
+  #attempt(pending: PendingOperation, host: Host, end: { over: boolean }): void {
+    const { command, call } = pending;
+    pending.attempts += 1;
+    let isAccepted = true;
     if (command.verb === "read") {
       host.read((registers, applied) => {
         if (end.over) return;
         end.over = true;
-        this.#see(host, open.floor, applied);
+        this.#checkRead(host, pending.floor, applied);
         const value = registers.value(command.register) || null;
-        this.#record(command.client, call, readOf(command.register), { kind: "read", value });
-        this.#later(command.client, command.sequence);
+        this.#record(command.client, call, toReadOp(command.register), { kind: "read", value });
+        this.#scheduleNext(command.client, command.sequence);
       });
     } else {
-      taken = host.submit(command, open.padding, (answer) => {
+      isAccepted = host.submit(command, pending.padding, (answer) => {
         if (end.over) return;
         end.over = true;
         this.#checker.onAcknowledged(command.client, command.sequence, answer);
-        this.#record(command.client, call, opOf(command), resultOf(command, answer));
-        this.#later(command.client, command.sequence);
+        this.#record(command.client, call, toWriteOp(command), toResult(command, answer));
+        this.#scheduleNext(command.client, command.sequence);
       });
     }
     if (end.over) return;
     const { electionTicks } = this.#mix;
-    const patience = taken ? this.#random.between(electionTicks * 2, electionTicks * 20) : 50;
-    this.#eventQueue.after(patience, () => {
+    const timeoutMs = isAccepted ? this.#random.between(electionTicks * 2, electionTicks * 20) : 50;
+    this.#eventQueue.after(timeoutMs, () => {
       if (end.over) return;
-      if (open.attempts < ATTEMPTS_MAX && !this.stopped) {
-        this.#attempt(open, this.#random.pick(this.#hosts), end);
+      if (pending.attempts < ATTEMPTS_MAX && !this.stopped) {
+        this.#attempt(pending, this.#random.pick(this.#hosts), end);
         return;
       }
       end.over = true;
@@ -184,18 +189,18 @@ export class Clients {
           process: command.client,
           call,
           return: null,
-          op: opOf(command),
+          op: toWriteOp(command),
           result: null,
         });
-      this.#later(command.client, command.sequence);
+      this.#scheduleNext(command.client, command.sequence);
     });
   }
 
-  #see(host: Host, floor: number, applied: number): void {
+  #checkRead(host: Host, acknowledgedIndex: number, applied: number): void {
     this.#counts["linearizable reads"] += 1;
-    if (applied < floor)
+    if (applied < acknowledgedIndex)
       this.#checker.violate(
-        `a read at ${host.peer} saw entries through ${applied}; ${floor} was acknowledged before it was asked`,
+        `a read at ${host.peer} saw entries through ${applied}; ${acknowledgedIndex} was acknowledged before the read started`,
       );
   }
 
@@ -204,8 +209,8 @@ export class Clients {
   }
 
   #now(): number {
-    this.#moment += 1;
-    return this.#moment;
+    this.#logicalTime += 1;
+    return this.#logicalTime;
   }
 
   #padding(): number {
@@ -213,16 +218,16 @@ export class Clients {
   }
 }
 
-function readOf(register: number): KvOp {
+function toReadOp(register: number): KvOp {
   return { kind: "read", key: String(register) };
 }
 
-function opOf({ verb, register, value, from }: Command): KvOp {
+function toWriteOp({ verb, register, value, from }: Command): KvOp {
   const key = String(register);
   if (verb === "cas") return { kind: "cas", key, from: from === 0 ? null : from, to: value };
   return { kind: "write", key, value };
 }
 
-function resultOf({ verb }: Command, answer: number): RegisterResult {
+function toResult({ verb }: Command, answer: number): RegisterResult {
   return verb === "cas" ? { kind: "cas", swapped: answer === 1 } : { kind: "write" };
 }

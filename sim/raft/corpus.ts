@@ -1,17 +1,20 @@
-/** Seeds that once found something, each with what it was. They stay what they are as long as the simulator draws as it does. */
+/**
+ * Regression seeds, each with the problem that it found. They reproduce the same runs only while
+ * the simulator's use of randomness is unchanged.
+ */
 
-export interface Found {
+export interface RegressionSeed {
   readonly seed: number;
   readonly what: string;
 }
 
-export const corpus: readonly Found[] = [
+export const corpus: readonly RegressionSeed[] = [
   {
     seed: 20409,
-    what: "a false alarm of the checker: an earlier version led a term, and gave it up, while it compacted on a slow disk, before its first Ready as a leader",
+    what: "a checker false positive: an earlier version won and lost leadership while compacting on a slow disk, before its first Ready as leader",
   },
   {
     seed: 30136,
-    what: "a false alarm of the checker: an earlier version that made itself a learner counted by the membership before while it saved that this was committed",
+    what: "a checker false positive: an earlier version that demoted itself to learner still used the previous membership while saving the commit of that change",
   },
 ];

@@ -1,4 +1,7 @@
-/** Counts of the faults that clusters had, and of what they did: the table of faults. */
+/**
+ * Counters for the injected faults and the activity of simulated clusters. They form the rows of
+ * the fault table.
+ */
 
 const names = [
   "kills",
@@ -51,10 +54,10 @@ const names = [
   "clusters beyond healing",
 ] as const;
 
-export type Counted = (typeof names)[number];
-export type Counts = Record<Counted, number>;
+export type CounterName = (typeof names)[number];
+export type Counts = Record<CounterName, number>;
 
-export function noCounts(): Counts {
+export function createCounts(): Counts {
   return Object.fromEntries(names.map((name) => [name, 0])) as Counts;
 }
 
@@ -63,7 +66,7 @@ export function addCounts(total: Counts, more: Counts): void {
   for (const name of names) total[name] += more[name];
 }
 
-/** In the order of the table. */
-export function countedNames(): readonly Counted[] {
+/** Returns the counter names in table order. */
+export function counterNames(): readonly CounterName[] {
   return names;
 }

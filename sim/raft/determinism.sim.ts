@@ -1,8 +1,9 @@
-// Goal: a seed is all there is to a run. Method: the same one twice in one process, another one between.
+// Verifies that the seed fully determines a run, by running one seed twice in a process with a
+// different seed in between.
 import { expect, test } from "vitest";
 import { runRaftSeed } from "./simulation.ts";
 
-test.each([3, 11, 40])("seed %i gives the same run twice", async (seed) => {
+test.each([3, 11, 40])("seed %i produces the same run twice", async (seed) => {
   const words: string[] = [];
   const first = await runRaftSeed(seed);
   const other = await runRaftSeed(seed + 1);

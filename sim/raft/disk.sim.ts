@@ -1,4 +1,5 @@
-// Goal: the simulated device keeps what was synced and no more than may be. Method: writes, failures of power and of syncs, by hand.
+// Verifies that the simulated disk keeps synced data and can lose unsynced data, using scripted
+// writes, power failures and sync failures.
 import { expect, test } from "vitest";
 import type { LogDisk } from "../../src/io/raft-log/log-disk.ts";
 import { createRandom } from "../random.ts";
@@ -21,7 +22,7 @@ async function until<T>(eventQueue: EventQueue, work: Promise<T>): Promise<T> {
     over = true;
   });
   ended.catch(() => {});
-  eventQueue.stir();
+  eventQueue.requestMicrotaskFlush();
   await eventQueue.run(eventQueue.now + 5_000, () => over);
   return ended;
 }
@@ -34,7 +35,7 @@ async function made(eventQueue: EventQueue, log: LogDisk, name: string, bytes: n
 
 const read = (sim: SimDisk, name: string): Promise<Uint8Array> => sim.view().read(name);
 
-test("what a sync returned for survives a power failure, whatever else was written", async () => {
+test("synced data survives a power failure, regardless of other writes", async () => {
   for (let seed = 1; seed <= 50; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
     const file = await made(eventQueue, log, "a", 4096);
@@ -48,7 +49,7 @@ test("what a sync returned for survives a power failure, whatever else was writt
   }
 });
 
-test("of unsynced pages any part survives: none, some and all are seen", async () => {
+test("a power failure may keep none, some or all of the unsynced pages", async () => {
   const seen = new Set<number>();
   for (let seed = 1; seed <= 60; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
@@ -61,7 +62,7 @@ test("of unsynced pages any part survives: none, some and all are seen", async (
   expect([...seen].sort()).toEqual([0, 1, 2, 3]);
 });
 
-test("a name is durable only when its directory was synced", async () => {
+test("a file name is durable only after its directory is synced", async () => {
   let kept = 0;
   for (let seed = 1; seed <= 40; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
@@ -76,7 +77,7 @@ test("a name is durable only when its directory was synced", async () => {
   expect(kept).toBeLessThan(40);
 });
 
-test("a failed sync loses pages that the cache still shows, and a later sync does not bring them back", async () => {
+test("a failed sync loses pages that remain in the cache, and a later sync does not restore them", async () => {
   let lost = 0;
   for (let seed = 1; seed <= 40; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
@@ -94,7 +95,7 @@ test("a failed sync loses pages that the cache still shows, and a later sync doe
   expect(lost).toBeLessThan(35);
 });
 
-test("a page that is written again after a failed sync is durable with the next one", async () => {
+test("a page that is rewritten after a failed sync is durable after the next sync", async () => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
     const file = await made(eventQueue, log, "a", 512);
@@ -108,7 +109,7 @@ test("a page that is written again after a failed sync is durable with the next 
   }
 });
 
-test("a full device refuses to allocate, and a dead process hears of nothing", async () => {
+test("a full disk rejects allocations, and a dead process receives no results", async () => {
   const { eventQueue, sim, process, log } = disk(1);
   await made(eventQueue, log, "a", 512);
   sim.fill(100);

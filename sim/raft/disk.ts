@@ -1,6 +1,7 @@
 /**
- * A simulated device under the production log: bytes are durable when a sync returned, names when their directory was
- * synced; a power failure keeps any part of the rest, page by page. It can be slow, full, fail and rot.
+ * A simulated disk for the production Raft log. Data is durable after a sync returns, and file
+ * names are durable after their directory is synced. A power failure keeps a random subset of the
+ * other pages. The disk can also be slow, fill up, return errors and corrupt data.
  */
 
 import type { LogDisk, LogFile } from "../../src/io/raft-log/log-disk.ts";
@@ -9,51 +10,57 @@ import type { SimRandom } from "../random.ts";
 import type { EventQueue } from "./event-queue.ts";
 import type { SimProcess } from "./process.ts";
 
-/** A disk's behaviour; drawn per seed and host. */
+/** The characteristics of a disk, chosen randomly for each seed and host. */
 export interface DiskTraits {
-  /** Longest time of an operation, in ms. */
+  /** The maximum duration of an operation, in ms. */
   readonly latencyMsMax: number;
-  /** Bytes that the device writes whole: 512 or 4096. */
+  /** The size of an atomic write, in bytes: 512 or 4096. */
   readonly pageBytes: number;
-  /** After a failed sync the kernel takes the lost pages for clean: they are read from its cache, and gone after a power failure. */
+  /**
+   * If true, the kernel marks lost pages as clean after a failed sync. Reads return them from the
+   * cache until a power failure.
+   */
   readonly lostPagesLookClean: boolean;
 }
-export type Failing = "sync" | "write" | "create" | "rename" | "directory";
+export type FailureKind = "sync" | "write" | "create" | "rename" | "directory";
 
-/** Bytes that a write replaced, for as long as it is not synced. */
+/** The bytes that a write replaced, kept until the write is synced. */
 interface Undo {
   readonly offset: number;
   readonly old: Uint8Array;
 }
 interface File {
   bytes: Uint8Array;
-  /** Oldest first. */
+  /** The undo records of unsynced writes, oldest first. */
   undo: Undo[];
-  /** Pages that a failed sync lost while the cache still has them: what the device holds of each. */
-  stuck: Map<number, Uint8Array>;
+  /** The on-disk contents of pages that a failed sync lost but that are still in the cache. */
+  lostPages: Map<number, Uint8Array>;
 }
-/** A change of names that no directory sync has followed yet. */
+/** A directory change that has not been synced yet. */
 interface NameChange {
-  readonly gone: string | null;
-  readonly made: readonly [string, File] | null;
+  readonly removed: string | null;
+  readonly added: readonly [string, File] | null;
 }
 interface Operation {
-  /** Takes effect as if it had come to its end. */
+  /** Applies the complete operation. */
   readonly whole: () => void;
-  /** Takes effect in part, when its process dies under it. */
+  /** Applies part of the operation, for when its process dies while it is in flight. */
   readonly part: () => void;
 }
 
 export class SimDisk {
   readonly traits: DiskTraits;
   /** The next operation of this kind fails with EIO. */
-  failNext: Failing | null = null;
-  /** Longest time of an operation while the device is slow, in ms; 0: it is not. */
+  failNext: FailureKind | null = null;
+  /**
+   * The maximum duration of an operation while the disk is slow, in ms. 0 means that the disk is
+   * not slow.
+   */
   slowMsMax = 0;
   capacityBytes: number = Number.MAX_SAFE_INTEGER;
-  /** The device has told its process EIO, or that it is full. */
+  /** True if the disk has returned EIO to the current process. */
   failed = false;
-  /** A sync of a file failed in this life: nothing may be promised any more. */
+  /** True if a file sync has failed for the current process. No later save may succeed. */
   syncFailed = false;
   full = false;
   syncs = 0;
@@ -64,7 +71,7 @@ export class SimDisk {
   #names: Map<string, File> = new Map();
   #durableNames: Map<string, File> = new Map();
   #nameChanges: NameChange[] = [];
-  readonly #underWay: Set<Operation> = new Set();
+  readonly #inFlight: Set<Operation> = new Set();
 
   constructor(eventQueue: EventQueue, random: SimRandom, traits: DiskTraits) {
     this.#eventQueue = eventQueue;
@@ -76,14 +83,14 @@ export class SimDisk {
     return this.#names.size === 0;
   }
 
-  /** Something was asked of it and is not done: the best moment for a power failure. */
+  /** True if an operation is in flight, which makes a power failure most likely to lose data. */
   get busy(): boolean {
-    return this.#underWay.size > 0;
+    return this.#inFlight.size > 0;
   }
 
-  /** The device as `process` sees it. */
+  /** Attaches the disk to `process` and returns its file interface. */
   attach(process: SimProcess): LogDisk {
-    assert(this.#underWay.size === 0, "one process at a time has a disk");
+    assert(this.#inFlight.size === 0, "a disk is attached to one process at a time");
     this.failed = false;
     this.syncFailed = false;
     this.full = false;
@@ -99,11 +106,11 @@ export class SimDisk {
           const file = this.#file(from);
           this.#names.delete(from);
           this.#names.set(to, file);
-          this.#nameChanges.push({ gone: from, made: [to, file] });
+          this.#nameChanges.push({ removed: from, added: [to, file] });
         }),
       remove: (name) =>
         this.#operation(process, () => {
-          if (this.#names.delete(name)) this.#nameChanges.push({ gone: name, made: null });
+          if (this.#names.delete(name)) this.#nameChanges.push({ removed: name, added: null });
         }),
       syncDirectory: () => {
         const before = this.#nameChanges.length;
@@ -117,24 +124,27 @@ export class SimDisk {
     };
   }
 
-  /** Does `work` as one operation that happens whole or not at all. */
+  /** Runs `work` as one atomic disk operation. */
   perform(process: SimProcess, work: () => void): Promise<void> {
     return this.#operation(process, work);
   }
 
-  /** The process is gone: what it had asked for happens, or not, or in part. */
+  /**
+   * Handles the death of the process. Each in-flight operation is applied fully, partially or not
+   * at all.
+   */
   kill(): void {
-    for (const { whole, part } of this.#underWay) {
-      const how = this.#random.below(4);
-      if (how < 2) part();
-      else if (how === 2) attempt(whole);
+    for (const { whole, part } of this.#inFlight) {
+      const outcome = this.#random.below(4);
+      if (outcome < 2) part();
+      else if (outcome === 2) runIgnoringDiskErrors(whole);
     }
-    this.#underWay.clear();
+    this.#inFlight.clear();
     if (this.traits.lostPagesLookClean) return;
-    for (const file of this.#names.values()) forgetStuck(file, this.traits.pageBytes);
+    for (const file of this.#names.values()) evictLostPages(file, this.traits.pageBytes);
   }
 
-  /** The machine lost power: of what was not synced any part is there. */
+  /** Simulates a power loss. A random subset of the unsynced changes survives. */
   powerOff(): void {
     this.kill();
     for (const change of this.#nameChanges) {
@@ -146,9 +156,9 @@ export class SimDisk {
     for (const file of new Set(this.#names.values())) this.#losePages(file);
   }
 
-  /** A new device in place of the old one. */
+  /** Replaces the disk with an empty one. */
   replace(): void {
-    this.#underWay.clear();
+    this.#inFlight.clear();
     this.#names.clear();
     this.#durableNames.clear();
     this.#nameChanges = [];
@@ -156,15 +166,22 @@ export class SimDisk {
     this.capacityBytes = Number.MAX_SAFE_INTEGER;
   }
 
-  /** Full from now on but for `bytes`. */
+  /** Limits the capacity so that only `bytes` remain free. */
   fill(bytes: number): void {
     let used = 0;
     for (const file of this.#names.values()) used += file.bytes.length;
     this.capacityBytes = used + bytes;
   }
 
-  /** Turns one bit of what lies on it; null when there is nothing. Returns how to turn it back, for a process that is not there. */
-  rot(): { readonly name: string; readonly offset: number; readonly undo: () => void } | null {
+  /**
+   * Flips one bit in a segment or snapshot file. Returns its location and an undo function, which
+   * is valid only while no process is running. Returns null if there is no data.
+   */
+  flipRandomBit(): {
+    readonly name: string;
+    readonly offset: number;
+    readonly undo: () => void;
+  } | null {
     const names = [...this.#names.keys()].filter((name) => /^(segment|snapshot)-/.test(name));
     if (names.length === 0) return null;
     const name = this.#random.pick(names.sort());
@@ -172,20 +189,21 @@ export class SimDisk {
     let used = bytes.length;
     while (used > 0 && bytes[used - 1] === 0) used -= 1;
     if (used === 0) return null;
-    // Records end at multiples of 8: what is drawn must not hang on the last byte of a sealed one.
+    // Round up to the 8-byte record boundary, so that the random choice does not depend on the last
+    // byte of an encrypted record.
     used = Math.min(bytes.length, Math.ceil(used / 8) * 8);
     const offset = this.#random.below(used);
     const bit = 1 << this.#random.below(8);
-    const turn = (): void => {
+    const flip = (): void => {
       bytes[offset] = (bytes[offset] ?? 0) ^ bit;
     };
-    turn();
-    return { name, offset, undo: turn };
+    flip();
+    return { name, offset, undo: flip };
   }
 
-  /** A reader's view, without delays: for checks from outside. */
+  /** Returns a read-only view without delays, for use by checkers. */
   view(): LogDisk {
-    const refuse = (): Promise<never> => Promise.reject(new Error("a view is only read"));
+    const refuse = (): Promise<never> => Promise.reject(new Error("the view is read-only"));
     return {
       path: "/sim/raft",
       list: async () => [...this.#names.keys()],
@@ -226,19 +244,19 @@ export class SimDisk {
       this.#loseWrites(file);
     }
     this.#failIf("sync");
-    if (file.stuck.size > 0) this.#unstick(file, written);
+    if (file.lostPages.size > 0) this.#clearLostPages(file, written);
     if (written === file.undo.length) file.undo.length = 0;
     else file.undo.splice(0, written);
   }
 
   #create(process: SimProcess, name: string, contents: Uint8Array, bytes: number): Promise<void> {
     const size = Math.max(bytes, contents.length);
-    const file: File = { bytes: new Uint8Array(0), undo: [], stuck: new Map() };
+    const file: File = { bytes: new Uint8Array(0), undo: [], lostPages: new Map() };
     const old = this.#names.get(name)?.bytes.length ?? 0;
     const fits = size <= this.#free() + old;
     if (fits) {
       this.#names.set(name, file);
-      this.#nameChanges.push({ gone: null, made: [name, file] });
+      this.#nameChanges.push({ removed: null, added: [name, file] });
     }
     const write = (length: number): void => {
       file.bytes = new Uint8Array(length);
@@ -250,7 +268,7 @@ export class SimDisk {
         this.#failIf("create");
         if (!fits) {
           this.full = true;
-          throw system("ENOSPC", "no space left on device");
+          throw systemError("ENOSPC", "no space left on device");
         }
         write(size);
       },
@@ -262,24 +280,28 @@ export class SimDisk {
     );
   }
 
-  #operation<T>(process: SimProcess, whole: () => T, part: () => void = () => {}): Promise<T> {
-    // Requests of a dead process's last moment never reach the disk.
+  #operation<T>(
+    process: SimProcess,
+    applyFully: () => T,
+    applyPartially: () => void = () => {},
+  ): Promise<T> {
+    // Requests from a dead process never reach the disk.
     if (!process.alive) return new Promise(() => {});
     return new Promise((resolve, reject) => {
-      const operation: Operation = { whole, part };
-      this.#underWay.add(operation);
-      const most = this.slowMsMax > 0 ? this.slowMsMax : this.traits.latencyMsMax;
-      this.#eventQueue.after(this.#random.below(most + 1), () => {
-        if (!this.#underWay.delete(operation)) return;
+      const operation: Operation = { whole: applyFully, part: applyPartially };
+      this.#inFlight.add(operation);
+      const latencyMsMax = this.slowMsMax > 0 ? this.slowMsMax : this.traits.latencyMsMax;
+      this.#eventQueue.after(this.#random.below(latencyMsMax + 1), () => {
+        if (!this.#inFlight.delete(operation)) return;
         try {
-          const result = whole();
-          process.hear(() => {
-            this.#eventQueue.stir();
+          const result = applyFully();
+          process.deliver(() => {
+            this.#eventQueue.requestMicrotaskFlush();
             resolve(result);
           });
         } catch (error) {
-          process.hear(() => {
-            this.#eventQueue.stir();
+          process.deliver(() => {
+            this.#eventQueue.requestMicrotaskFlush();
             reject(error);
           });
         }
@@ -287,16 +309,16 @@ export class SimDisk {
     });
   }
 
-  #failIf(kind: Failing): void {
+  #failIf(kind: FailureKind): void {
     if (this.failNext !== kind) return;
     this.failNext = null;
     this.failed = true;
-    throw system("EIO", "input/output error");
+    throw systemError("EIO", "input/output error");
   }
 
   #file(name: string): File {
     const file = this.#names.get(name);
-    if (file === undefined) throw system("ENOENT", `no such file: ${name}`);
+    if (file === undefined) throw systemError("ENOENT", `no such file: ${name}`);
     return file;
   }
 
@@ -310,19 +332,19 @@ export class SimDisk {
   #grow(file: File, length: number): void {
     if (length - file.bytes.length > this.#free()) {
       this.full = true;
-      throw system("ENOSPC", "no space left on device");
+      throw systemError("ENOSPC", "no space left on device");
     }
     const grown = new Uint8Array(length);
     grown.set(file.bytes);
     file.bytes = grown;
   }
 
-  /** Each page keeps the first few of its unsynced writes. */
+  /** Keeps a random prefix of the unsynced writes to each page, and reverts the rest. */
   #losePages(file: File): void {
     const { pageBytes } = this.traits;
     const pages = new Map<number, Undo[]>();
     for (const undo of file.undo) {
-      for (const page of pagesOf(undo, pageBytes)) {
+      for (const page of affectedPages(undo, pageBytes)) {
         const list = pages.get(page);
         if (list === undefined) pages.set(page, [undo]);
         else list.push(undo);
@@ -331,79 +353,88 @@ export class SimDisk {
     for (const [page, undos] of pages) {
       const kept = this.#random.below(undos.length + 1);
       if (kept < undos.length) this.tornWrites += 1;
-      for (let at = undos.length - 1; at >= kept; at -= 1) {
-        takeBack(file, present(undos[at], "an undo"), page * pageBytes, (page + 1) * pageBytes);
+      for (let index = undos.length - 1; index >= kept; index -= 1) {
+        revertWrite(
+          file,
+          present(undos[index], "an undo"),
+          page * pageBytes,
+          (page + 1) * pageBytes,
+        );
       }
-      // A page that is written again goes out whole.
-      if (kept > 0) file.stuck.delete(page);
+      // A rewritten page is written to disk in full.
+      if (kept > 0) file.lostPages.delete(page);
     }
-    forgetStuck(file, pageBytes);
+    evictLostPages(file, pageBytes);
     file.undo = [];
   }
 
-  /** A sync failed: of each page either it is on the device, or the device has what it had. */
+  /**
+   * Simulates a failed sync. Each dirty page either reaches the disk or keeps its previous on-disk
+   * contents.
+   */
   #loseWrites(file: File): void {
     const { pageBytes } = this.traits;
     const pages = new Set<number>();
-    for (const undo of file.undo) for (const page of pagesOf(undo, pageBytes)) pages.add(page);
+    for (const undo of file.undo)
+      for (const page of affectedPages(undo, pageBytes)) pages.add(page);
     for (const page of pages) {
       if (this.#random.chance(500)) {
-        file.stuck.delete(page);
+        file.lostPages.delete(page);
         continue;
       }
-      if (file.stuck.has(page)) continue;
+      if (file.lostPages.has(page)) continue;
       const start = page * pageBytes;
-      const before: File = { bytes: file.bytes.slice(), undo: [], stuck: new Map() };
-      for (let at = file.undo.length - 1; at >= 0; at -= 1) {
-        takeBack(before, present(file.undo[at], "an undo"), start, start + pageBytes);
+      const before: File = { bytes: file.bytes.slice(), undo: [], lostPages: new Map() };
+      for (let index = file.undo.length - 1; index >= 0; index -= 1) {
+        revertWrite(before, present(file.undo[index], "an undo"), start, start + pageBytes);
       }
-      file.stuck.set(page, before.bytes.slice(start, start + pageBytes));
+      file.lostPages.set(page, before.bytes.slice(start, start + pageBytes));
     }
     file.undo = [];
   }
 
-  #unstick(file: File, written: number): void {
+  #clearLostPages(file: File, written: number): void {
     for (const undo of file.undo.slice(0, written)) {
-      for (const page of pagesOf(undo, this.traits.pageBytes)) file.stuck.delete(page);
+      for (const page of affectedPages(undo, this.traits.pageBytes)) file.lostPages.delete(page);
     }
   }
 }
 
-/** An error as the operating system makes them. */
-function system(code: string, message: string): Error {
+/** Creates an error that resembles a system call error. */
+function systemError(code: string, message: string): Error {
   return Object.assign(new Error(`${code}: ${message}`), { code });
 }
 
-function attempt(work: () => void): void {
+function runIgnoringDiskErrors(work: () => void): void {
   try {
     work();
   } catch (error) {
-    // It failed for a process that is not there to hear of it.
-    assert(error instanceof Error && "code" in error, "only the device fails here");
+    // Ignore the disk error, because the process that would receive it is dead.
+    assert(error instanceof Error && "code" in error, "only disk errors are expected here");
   }
 }
 
-function apply(names: Map<string, File>, { gone, made }: NameChange): void {
+function apply(names: Map<string, File>, { removed: gone, added: made }: NameChange): void {
   if (gone !== null) names.delete(gone);
   if (made !== null) names.set(made[0], made[1]);
 }
 
-function pagesOf({ offset, old }: Undo, pageBytes: number): number[] {
+function affectedPages({ offset, old }: Undo, pageBytes: number): number[] {
   const pages: number[] = [];
   const last = Math.floor((offset + Math.max(1, old.length) - 1) / pageBytes);
   for (let page = Math.floor(offset / pageBytes); page <= last; page += 1) pages.push(page);
   return pages;
 }
 
-/** Puts back what was there before a write, between two offsets. */
-function takeBack(file: File, { offset, old }: Undo, from: number, to: number): void {
+/** Reverts the part of a write that lies between two offsets. */
+function revertWrite(file: File, { offset, old }: Undo, from: number, to: number): void {
   const start = Math.max(offset, from);
   const end = Math.min(offset + old.length, to, file.bytes.length);
   if (start < end) file.bytes.set(old.subarray(start - offset, end - offset), start);
 }
 
-/** The cache forgets: what is read is what the device has. */
-function forgetStuck(file: File, pageBytes: number): void {
-  for (const [page, bytes] of file.stuck) file.bytes.set(bytes, page * pageBytes);
-  file.stuck.clear();
+/** Evicts lost pages from the cache, so that reads return the on-disk contents. */
+function evictLostPages(file: File, pageBytes: number): void {
+  for (const [page, bytes] of file.lostPages) file.bytes.set(bytes, page * pageBytes);
+  file.lostPages.clear();
 }

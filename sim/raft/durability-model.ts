@@ -1,4 +1,7 @@
-/** A model of what a log must still have after a crash: built from its resolved saves, and compared with what it loads. */
+/**
+ * A model of what a log must still contain after a crash. It is built from the completed saves and
+ * compared with what the log loads.
+ */
 import type { HardState, PeerId, Ready, SavedState, Snapshot } from "../../src/raft/types.ts";
 
 export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
@@ -6,12 +9,12 @@ export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
 export class DurabilityModel {
   term = 0;
   vote: PeerId | null = null;
-  /** A snapshot covers everything through here. */
+  /** The last index that a snapshot covers. */
   covered = 0;
-  /** Terms of the entries base+1, base+2, … */
+  /** `terms` holds the terms of the entries at base+1, base+2, and so on. */
   base = 0;
   terms: number[] = [];
-  /** Asked for, and not resolved. */
+  /** The saves that have started but not completed. */
   pending: SaveChange[] = [];
   pendingSnapshots: number[] = [];
 
@@ -19,13 +22,16 @@ export class DurabilityModel {
     return this.base + this.terms.length;
   }
 
-  /** Whether the entry is durable, alone or in a snapshot. */
+  /** Returns true if the entry is durable, either in the log or in a snapshot. */
   holds(index: number, term: number): boolean {
     return index <= this.covered || this.terms[index - this.base - 1] === term;
   }
 
-  /** Whether a promise made in `term` (with `vote`, or null for any) outlives a power failure. */
-  promised(term: number, vote: PeerId | null): boolean {
+  /**
+   * Returns true if `term` and `vote` would survive a power failure. A null `vote` matches any
+   * vote.
+   */
+  isHardStateDurable(term: number, vote: PeerId | null): boolean {
     return this.term > term || (this.term === term && (vote === null || this.vote === vote));
   }
 
@@ -33,8 +39,8 @@ export class DurabilityModel {
     this.pending.push(change);
   }
 
-  /** Returns false when saves resolve out of order. */
-  resolved(change: SaveChange): boolean {
+  /** Records a completed save. Returns false if saves complete out of order. */
+  saveCompleted(change: SaveChange): boolean {
     if (this.pending.shift() !== change) return false;
     this.#add(change);
     return true;
@@ -44,52 +50,53 @@ export class DurabilityModel {
     this.pendingSnapshots = this.pendingSnapshots.filter((index) => index !== snapshot.index);
     if (snapshot.index <= this.covered) return;
     this.covered = snapshot.index;
-    const gone = Math.min(keepFrom - 1, this.lastIndex) - this.base;
-    if (gone > 0) {
-      this.terms.splice(0, gone);
-      this.base += gone;
+    const removedCount = Math.min(keepFrom - 1, this.lastIndex) - this.base;
+    if (removedCount > 0) {
+      this.terms.splice(0, removedCount);
+      this.base += removedCount;
     }
   }
 
   /**
-   * Checks that a start has loaded all that was promised, and at most a first part of what was still under way. Returns
-   * what is wrong, or null; from then on the loaded state is the promised one.
+   * Checks that the loaded state contains all completed saves, and at most a prefix of the pending
+   * ones. Returns a description of the mismatch, or null. The model then adopts the loaded state.
    */
-  loaded(saved: SavedState): string | null {
+  checkLoaded(saved: SavedState): string | null {
     const pending = this.pending;
     this.pending = [];
-    const before = this.#text();
-    let wrong = this.#differs(saved);
-    for (let at = 0; wrong !== null && at < pending.length; at += 1) {
+    const before = this.#describe();
+    let mismatch = this.#findMismatch(saved);
+    for (let at = 0; mismatch !== null && at < pending.length; at += 1) {
       const change = pending[at];
       if (change !== undefined) this.#add(change);
-      wrong = this.#differs(saved);
+      mismatch = this.#findMismatch(saved);
     }
-    this.#take(saved);
-    if (wrong === null) return null;
-    return `${wrong}; promised: ${before}, ${pending.length} saves under way; loaded: ${this.#text()}`;
+    this.#adopt(saved);
+    if (mismatch === null) return null;
+    return `${mismatch}; durable: ${before}, ${pending.length} saves pending; loaded: ${this.#describe()}`;
   }
 
-  #differs({ hardState, snapshot, entries }: SavedState): string | null {
+  #findMismatch({ hardState, snapshot, entries }: SavedState): string | null {
     const covered = snapshot?.index ?? 0;
     const last = entries.at(-1)?.index ?? covered;
     if (hardState.term !== this.term || hardState.vote !== this.vote)
-      return `term ${hardState.term} and vote ${hardState.vote} were loaded, ${this.term} and ${this.vote} saved`;
+      return `term ${hardState.term} and vote ${hardState.vote} were loaded, but ${this.term} and ${this.vote} were saved`;
     if (Math.max(last, covered) !== Math.max(this.lastIndex, this.covered))
-      return `the log was loaded through ${last}, and saved through ${this.lastIndex}`;
-    if (covered < this.covered) return `snapshot ${covered} was loaded, and ${this.covered} saved`;
+      return `the log was loaded through ${last}, but saved through ${this.lastIndex}`;
+    if (covered < this.covered)
+      return `snapshot ${covered} was loaded, but ${this.covered} was saved`;
     if (covered > this.covered && !this.pendingSnapshots.includes(covered))
-      return `snapshot ${covered} was loaded, and never saved`;
+      return `snapshot ${covered} was loaded, but never saved`;
     for (const { index, term } of entries) {
-      const known = this.terms[index - this.base - 1];
-      if (known !== undefined && known !== term)
-        return `entry ${index} of term ${term} was loaded, of term ${known} saved`;
+      const savedTerm = this.terms[index - this.base - 1];
+      if (savedTerm !== undefined && savedTerm !== term)
+        return `entry ${index} of term ${term} was loaded, but term ${savedTerm} was saved`;
     }
     return null;
   }
 
   #add({ hardState, entries, snapshot }: SaveChange): void {
-    if (hardState !== null) this.#hard(hardState);
+    if (hardState !== null) this.#setHardState(hardState);
     if (snapshot !== null) {
       this.covered = snapshot.index;
       this.base = snapshot.index;
@@ -101,20 +108,20 @@ export class DurabilityModel {
     for (const { term } of entries) this.terms.push(term);
   }
 
-  #hard({ term, vote }: HardState): void {
+  #setHardState({ term, vote }: HardState): void {
     this.term = term;
     this.vote = vote;
   }
 
-  #take({ hardState, snapshot, entries }: SavedState): void {
-    this.#hard(hardState);
+  #adopt({ hardState, snapshot, entries }: SavedState): void {
+    this.#setHardState(hardState);
     this.covered = snapshot?.index ?? 0;
     this.base = (entries[0]?.index ?? this.covered + 1) - 1;
     this.terms = entries.map(({ term }) => term);
     this.pendingSnapshots = [];
   }
 
-  #text(): string {
+  #describe(): string {
     return `term ${this.term}, vote ${this.vote}, entries ${this.base + 1} to ${this.lastIndex}, snapshot ${this.covered}`;
   }
 }

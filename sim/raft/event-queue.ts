@@ -1,74 +1,89 @@
-/** An event queue over simulated milliseconds: a ring with one list of due events a millisecond, so that an event costs neither promise nor heap. */
+/**
+ * An event queue in simulated milliseconds. It is a timing wheel with one list per millisecond, so
+ * an event needs neither a promise nor a heap operation.
+ */
 import { assert } from "../../src/lib/assert.ts";
 
-/** Milliseconds that the ring reaches ahead; a power of two. What is due later waits in a map. */
+/**
+ * The span of the ring in ms, which must be a power of two. Events that are due later are stored in
+ * a map.
+ */
 const RING_MS = 2048;
 
-/** Work that is due at an instant; it sees to it itself that its process still lives. */
+/** A scheduled callback. It must check for itself that its process is still alive. */
 export type Work = () => void;
 
 export interface EventQueue {
-  /** Since the beginning, in ms. */
+  /** The time since the start of the simulation, in ms. */
   readonly now: number;
-  /** Events that ran. */
+  /** The number of events that have run. */
   readonly events: number;
-  /** Runs `work` in `delayMs` (0: still in this millisecond, behind what is due already). */
+  /**
+   * Runs `work` after `delayMs`. With a delay of 0, it runs in this millisecond, after the events
+   * that are already due.
+   */
   after(delayMs: number, work: Work): void;
-  /** Runs `work` when everything that is due in this millisecond has run: the end of a turn of an event loop. */
+  /**
+   * Runs `work` after all events that are due in this millisecond, like the end of an event loop
+   * iteration.
+   */
   endOfTurn(work: Work): void;
-  /** A promise was settled, or may have been: what hangs on it goes on before the next turn ends. */
-  stir(): void;
-  /** Lets everything that hangs on promises go on now. */
+  /**
+   * Signals that a promise may have settled, so that its continuations run before the current
+   * iteration ends.
+   */
+  requestMicrotaskFlush(): void;
+  /** Runs all pending promise continuations now. */
   settle(): Promise<void>;
-  /** Lets time go by until `until`, or until `over()` says so. */
-  run(until: number, over: () => boolean): Promise<void>;
+  /** Advances time until `until`, or until `isDone()` returns true. */
+  run(until: number, isDone: () => boolean): Promise<void>;
 }
 
-/** An event queue whose time begins at 0. */
+/** Creates an event queue that starts at time 0. */
 export function createEventQueue(): EventQueue {
   const ring: Work[][] = Array.from({ length: RING_MS }, () => []);
-  const later = new Map<number, Work[]>();
-  let turnEnds: Work[] = [];
+  const overflow = new Map<number, Work[]>();
+  let endOfTurnQueue: Work[] = [];
   let spare: Work[] = [];
   let now = 0;
   let events = 0;
-  let stirred = false;
+  let needsFlush = false;
 
-  function listOf(at: number): Work[] {
+  function eventsAt(at: number): Work[] {
     return ring[at & (RING_MS - 1)] as Work[];
   }
 
   function settle(): Promise<void> {
-    stirred = false;
+    needsFlush = false;
     return new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Everything of this millisecond. Returns true when it is over. */
-  async function runNow(over: () => boolean): Promise<boolean> {
-    const list = listOf(now);
+  /** Runs all events of the current millisecond. Returns true if `isDone` ended the run. */
+  async function runNow(isDone: () => boolean): Promise<boolean> {
+    const list = eventsAt(now);
     let next = 0;
     for (;;) {
       while (next < list.length) {
         const work = list[next] as Work;
         next += 1;
         work();
-        if (over()) return true;
+        if (isDone()) return true;
       }
-      if (stirred) {
+      if (needsFlush) {
         await settle();
-        if (over()) return true;
+        if (isDone()) return true;
         continue;
       }
-      if (turnEnds.length === 0) break;
-      const ends = turnEnds;
-      turnEnds = spare;
-      for (const work of ends) {
+      if (endOfTurnQueue.length === 0) break;
+      const callbacks = endOfTurnQueue;
+      endOfTurnQueue = spare;
+      for (const work of callbacks) {
         work();
-        if (over()) return true;
+        if (isDone()) return true;
       }
-      events += ends.length;
-      ends.length = 0;
-      spare = ends;
+      events += callbacks.length;
+      callbacks.length = 0;
+      spare = callbacks;
     }
     events += next;
     list.length = 0;
@@ -83,35 +98,35 @@ export function createEventQueue(): EventQueue {
       return events;
     },
     after(delayMs, work) {
-      assert(delayMs >= 0, "nothing is due in the past");
+      assert(delayMs >= 0, "the delay is not negative");
       const at = now + Math.ceil(delayMs);
-      if (at - now < RING_MS) listOf(at).push(work);
+      if (at - now < RING_MS) eventsAt(at).push(work);
       else {
-        const list = later.get(at);
-        if (list === undefined) later.set(at, [work]);
+        const list = overflow.get(at);
+        if (list === undefined) overflow.set(at, [work]);
         else list.push(work);
       }
     },
     endOfTurn(work) {
-      turnEnds.push(work);
+      endOfTurnQueue.push(work);
     },
-    stir() {
-      stirred = true;
+    requestMicrotaskFlush() {
+      needsFlush = true;
     },
     settle,
-    async run(until, over) {
-      while (!over()) {
-        if (listOf(now).length > 0 || turnEnds.length > 0 || stirred) {
-          if (await runNow(over)) return;
+    async run(until, isDone) {
+      while (!isDone()) {
+        if (eventsAt(now).length > 0 || endOfTurnQueue.length > 0 || needsFlush) {
+          if (await runNow(isDone)) return;
         }
         if (now >= until) return;
         now += 1;
-        if (later.size > 0) {
-          const due = later.get(now);
+        if (overflow.size > 0) {
+          const due = overflow.get(now);
           if (due !== undefined) {
-            later.delete(now);
-            // Events that were planned long ago come before later ones.
-            listOf(now).unshift(...due);
+            overflow.delete(now);
+            // Events that were scheduled earlier run first.
+            eventsAt(now).unshift(...due);
           }
         }
       }

@@ -1,8 +1,11 @@
-/** The faults of one seed: each is there or not, and as bad as it was drawn. Swarm testing. */
+/**
+ * The fault configuration of one seed. Each fault is enabled at random and gets a random intensity,
+ * a technique known as swarm testing.
+ */
 import type { SimRandom } from "../random.ts";
 import type { DiskTraits } from "./disk.ts";
 
-/** Kinds of fault that come one by one; their weights say how often each. */
+/** The kinds of discrete faults. Their weights determine how often each occurs. */
 export type FaultKind =
   | "kill"
   | "power-off"
@@ -25,15 +28,15 @@ export type FaultKind =
 
 export interface NetworkConditions {
   readonly lossPerMille: number;
-  readonly doublePerMille: number;
+  readonly duplicatePerMille: number;
   readonly delayMsMin: number;
-  /** Mean of what comes on top, exponentially distributed. */
+  /** The mean of the exponentially distributed delay that is added to `delayMsMin`. */
   readonly delayMsMean: number;
 }
 /** One manager's configuration and version. */
 export interface HostTraits {
   readonly disk: DiskTraits;
-  /** How fast its clock goes; 1 is right. */
+  /** The speed of the host's clock, where 1 is real time. */
   readonly clockRate: number;
   readonly segmentBytes: number;
   readonly snapshotInterval: number;
@@ -41,9 +44,15 @@ export interface HostTraits {
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly committedBytesPerReadyMax: number;
-  /** New entries that it sends to a quorum first; 0: to all at once. */
+  /**
+   * The number of new entries that may be sent to only a quorum at first. 0 sends to all peers
+   * immediately.
+   */
   readonly deferEntriesMax: number;
-  /** An earlier version: one save at a time, and no hint of a committed entry in refusals. */
+  /**
+   * If true, simulates an earlier version, which runs one save at a time and omits the commit hint
+   * from vote rejections.
+   */
   readonly old: boolean;
 }
 export interface FaultMix {
@@ -51,47 +60,50 @@ export interface FaultMix {
   readonly spares: number;
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** Length of the phase with faults, in ms. */
+  /** The duration of the fault phase, in ms. */
   readonly safetyMs: number;
-  /** Mean time between two faults, in ms. */
+  /** The mean time between faults, in ms. */
   readonly faultMsMean: number;
-  /** Mean time that a fault lasts, in ms. */
+  /** The mean duration of a fault, in ms. */
   readonly repairMsMean: number;
   readonly weights: ReadonlyMap<FaultKind, number>;
   readonly conditions: NetworkConditions;
-  /** Messages between two peers that may be under way. */
+  /** The maximum number of in-flight messages between two peers. */
   readonly pathCapacity: number;
-  /** Each path delivers in order, as a connection does. */
+  /** If true, each path delivers messages in order, like a TCP connection. */
   readonly ordered: boolean;
-  /** Messages go through the wire's bytes. */
+  /** If true, messages are serialized and parsed with the wire codec. */
   readonly codec: boolean;
-  /** Messages are frozen. */
+  /** If true, messages are deeply frozen. */
   readonly frozen: boolean;
-  /** Leaders answer reads by their lease; clocks then keep within what it allows. */
+  /** If true, leaders serve reads under a lease, and clock drift stays within the lease's limit. */
   readonly lease: boolean;
-  /** Logs are encrypted. */
+  /** If true, logs are encrypted. */
   readonly encrypted: boolean;
-  /** A process that is killed closes its connections, and its peers see it. */
+  /** If true, peers see the connections of a killed process close. */
   readonly closesSeen: boolean;
-  /** Peers are told at once how their snapshots ended, not seconds later. */
+  /** If true, senders learn the outcome of a snapshot promptly instead of seconds later. */
   readonly snapshotsReported: boolean;
   readonly clients: number;
-  /** Mean time between two operations of a client, in ms. */
+  /** The mean time between two operations of a client, in ms. */
   readonly thinkMsMean: number;
-  /** Writes beside the clients' whose outcome nobody watches, per mille and tick of a leader. */
+  /**
+   * The probability of a background write per tick, in thousandths. The results of these writes are
+   * ignored.
+   */
   readonly noisePerMille: number;
   readonly paddingBytesMax: number;
   readonly hosts: readonly HostTraits[];
 }
 
-/** Milliseconds of a tick, by the clock of its host. */
+/** The length of a tick in ms, measured on the host's clock. */
 export const TICK_MS = 10;
 
-/** How far two clocks may be apart in rate where leaders answer by their lease. */
+/** The maximum difference between two clock rates when leaders use leases. */
 export const LEASE_DRIFT_MAX = 0.05;
 
-const always: readonly (readonly [FaultKind, number, number])[] = [
-  // Kind, per mille of the seeds that have it, largest weight.
+const faultOdds: readonly (readonly [FaultKind, number, number])[] = [
+  // Each row has the fault kind, how many of every 1,000 seeds enable it, and its maximum weight.
   ["kill", 800, 10],
   ["power-off", 600, 10],
   ["blackout", 300, 3],
@@ -112,37 +124,37 @@ const always: readonly (readonly [FaultKind, number, number])[] = [
   ["membership", 600, 14],
 ];
 
-export function drawFaultMix(random: SimRandom): FaultMix {
+export function generateFaultMix(random: SimRandom): FaultMix {
   const electionTicks = random.chance(700) ? random.between(10, 30) : random.between(10, 100);
   const heartbeatTicks = random.between(1, Math.min(10, Math.floor(electionTicks / 3)));
   const voters = random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
   const weights = new Map<FaultKind, number>();
-  for (const [kind, perMille, most] of always) {
-    if (random.chance(perMille)) weights.set(kind, random.between(1, most));
+  for (const [kind, perMille, weightMax] of faultOdds) {
+    if (random.chance(perMille)) weights.set(kind, random.between(1, weightMax));
   }
   const spares = weights.has("membership") ? random.between(1, 3) : random.below(2);
   const electionMs = electionTicks * TICK_MS;
-  const calm = random.chance(150);
-  const mixed = random.chance(300);
+  const hasGoodNetwork = random.chance(150);
+  const hasMixedVersions = random.chance(300);
   const skewed = random.chance(500);
   const lease = random.chance(250);
   const drift = lease ? Math.floor((LEASE_DRIFT_MAX / 2) * 1_000) - 1 : 200;
-  const small = random.chance(400);
-  const oldSeed = random.chance(80);
+  const hasSmallLimits = random.chance(400);
+  const allHostsAreOld = random.chance(80);
   const interval = random.pick([4, 10, 25, 60, 1_000]);
   const latencyMsMax = random.pick([0, 1, 2, 5, 5, 20]);
   const lostPagesLookClean = random.chance(500);
   const hosts = Array.from({ length: voters + spares }, (): Omit<HostTraits, "deferEntriesMax"> => {
-    const old = oldSeed || (mixed && random.chance(400));
+    const old = allHostsAreOld || (hasMixedVersions && random.chance(400));
     return {
       disk: { latencyMsMax, pageBytes: random.pick([512, 4096]), lostPagesLookClean },
       clockRate: skewed ? random.between(1000 - drift, 1000 + drift) / 1000 : 1,
       segmentBytes: random.pick([1024, 4096, 4096, 16384]),
       snapshotInterval: interval,
       snapshotKeep: random.pick([0, 0, 3, 20]),
-      appendBytesMax: small ? random.pick([1, 100, 1000]) : 1024 * 1024,
-      inflightMessagesMax: small ? random.between(1, 4) : 256,
-      committedBytesPerReadyMax: small ? random.pick([1, 100, 1000]) : 4 * 1024 * 1024,
+      appendBytesMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 1024 * 1024,
+      inflightMessagesMax: hasSmallLimits ? random.between(1, 4) : 256,
+      committedBytesPerReadyMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 4 * 1024 * 1024,
       old,
     };
   });
@@ -155,7 +167,7 @@ export function drawFaultMix(random: SimRandom): FaultMix {
     faultMsMean: random.between(Math.floor(electionMs / 3), electionMs * 4),
     repairMsMean: random.between(Math.floor(electionMs / 4), electionMs * 4),
     weights,
-    conditions: calm ? goodConditions : drawConditions(random),
+    conditions: hasGoodNetwork ? goodConditions : generateConditions(random),
     pathCapacity: random.chance(200) ? random.between(2, 20) : 10_000,
     ordered: random.chance(300),
     codec: random.chance(120),
@@ -168,32 +180,32 @@ export function drawFaultMix(random: SimRandom): FaultMix {
     thinkMsMean: random.between(50, 800),
     noisePerMille: random.pick([0, 10, 40, 150]),
     paddingBytesMax: random.pick([0, 0, 100, 400]),
-    hosts: drawHoldBack(random, hosts),
+    hosts: generateDeferLimits(random, hosts),
   };
 }
 
-function drawHoldBack(
+function generateDeferLimits(
   random: SimRandom,
   hosts: readonly Omit<HostTraits, "deferEntriesMax">[],
 ): readonly HostTraits[] {
-  const thrifty = random.chance(600);
+  const defersEntries = random.chance(600);
   return hosts.map((host) => ({
     ...host,
-    deferEntriesMax: thrifty ? random.pick([0, 1, 4, 100]) : 0,
+    deferEntriesMax: defersEntries ? random.pick([0, 1, 4, 100]) : 0,
   }));
 }
 
 export const goodConditions: NetworkConditions = {
   lossPerMille: 0,
-  doublePerMille: 0,
+  duplicatePerMille: 0,
   delayMsMin: 0,
   delayMsMean: 1,
 };
 
-export function drawConditions(random: SimRandom): NetworkConditions {
+export function generateConditions(random: SimRandom): NetworkConditions {
   return {
     lossPerMille: random.chance(600) ? random.below(301) : 0,
-    doublePerMille: random.chance(500) ? random.below(501) : 0,
+    duplicatePerMille: random.chance(500) ? random.below(501) : 0,
     delayMsMin: random.chance(500) ? random.below(11) : 0,
     delayMsMean: random.pick([1, 3, 10, 30, 100]),
   };

@@ -1,4 +1,7 @@
-/** The end of a run: a random core that must be able to go on is healed, and has to go on within a stated time. */
+/**
+ * The final phase of a run. It repairs a random set of hosts that forms a quorum, called the core,
+ * and checks that they make progress within a time limit.
+ */
 import { changeMembership, decodeMembershipChange } from "../../src/raft/membership.ts";
 import type { Membership, PeerId } from "../../src/raft/types.ts";
 import type { SimRandom } from "../random.ts";
@@ -10,7 +13,7 @@ import type { Host } from "./host.ts";
 import type { Network } from "./network.ts";
 import type { SafetyChecker } from "./safety-checker.ts";
 
-export interface HealParts {
+export interface HealOptions {
   readonly eventQueue: EventQueue;
   readonly random: SimRandom;
   readonly mix: FaultMix;
@@ -22,18 +25,21 @@ export interface HealParts {
   readonly note: (text: string) => void;
 }
 
-/** Ticks that a healed core has to go on: elections, a snapshot that counts as lost only after ten of them, and catching up. */
+/**
+ * Returns the number of ticks in which the core must make progress. It allows for elections,
+ * catching up, and a lost snapshot, which is detected only after ten election timeouts.
+ */
 function healTicksMax(mix: FaultMix): number {
   return 40 * mix.electionTicks + 1_000;
 }
 
-/** Heals, and says what is wrong through the checker. Returns the ms that it took. */
-export async function heal(parts: HealParts): Promise<number> {
-  const { eventQueue, hosts, network, checker, counts, clients, mix, note } = parts;
-  const over = (): boolean => checker.violation !== null;
+/** Heals the cluster and reports any violation to the checker. Returns the recovery time, in ms. */
+export async function heal(options: HealOptions): Promise<number> {
+  const { eventQueue, hosts, network, checker, counts, clients, mix, note } = options;
+  const hasViolation = (): boolean => checker.violation !== null;
   clients.stopped = true;
   network.conditions = goodConditions;
-  network.calm = true;
+  network.isHealed = true;
   network.cut(() => true);
   for (const host of hosts) {
     host.disk.failNext = null;
@@ -42,25 +48,25 @@ export async function heal(parts: HealParts): Promise<number> {
     if (host.process?.stopped === true) host.process.resume();
     host.start();
   }
-  await eventQueue.run(eventQueue.now + 1_500, over);
-  // Hosts whose disk failed once more meanwhile start again.
+  await eventQueue.run(eventQueue.now + 1_500, hasViolation);
+  // Restart hosts whose disk has failed again in the meantime.
   for (const host of hosts) host.start();
-  await eventQueue.run(eventQueue.now + 1_000, over);
-  if (over()) return 0;
-  const core = drawCore(parts);
+  await eventQueue.run(eventQueue.now + 1_000, hasViolation);
+  if (hasViolation()) return 0;
+  const core = pickCore(options);
   if (core === null) {
     counts["clusters beyond healing"] += 1;
     return 0;
   }
   note(`healed: ${core.map(({ peer }) => peer).join(" ")}`);
-  isolate(parts, core);
+  isolate(options, core);
   const begin = eventQueue.now;
-  const until = begin + (healTicksMax(mix) * TICK_MS) / slowest(mix);
-  const done = await resume(parts, core, until);
-  if (over()) return 0;
+  const until = begin + (healTicksMax(mix) * TICK_MS) / slowestClockRate(mix);
+  const done = await waitForProgress(options, core, until);
+  if (hasViolation()) return 0;
   if (!done) {
     checker.violate(
-      `no progress in ${healTicksMax(mix)} ticks after healing ${core.map(summary).join("; ")}`,
+      `no progress in ${healTicksMax(mix)} ticks after healing ${core.map(describeHost).join("; ")}`,
     );
     return 0;
   }
@@ -68,28 +74,35 @@ export async function heal(parts: HealParts): Promise<number> {
   return eventQueue.now - begin;
 }
 
-function slowest({ hosts }: FaultMix): number {
+function slowestClockRate({ hosts }: FaultMix): number {
   return Math.min(...hosts.map(({ clockRate }) => clockRate));
 }
 
-/** Every member of the core takes a write and answers a read of everything. */
-async function resume(parts: HealParts, core: readonly Host[], until: number): Promise<boolean> {
-  const { eventQueue, clients, checker } = parts;
+/**
+ * Waits until every member of the core has completed a write and a read of all registers. Returns
+ * false on timeout.
+ */
+async function waitForProgress(
+  options: HealOptions,
+  core: readonly Host[],
+  until: number,
+): Promise<boolean> {
+  const { eventQueue, clients, checker } = options;
   const wrote = new Set<PeerId>();
   const read = new Set<PeerId>();
-  const over = (): boolean => checker.violation !== null;
+  const hasViolation = (): boolean => checker.violation !== null;
   let round = 0;
-  // A leader that hands over to somebody who is not there must give that up by itself.
-  let handOver = parts.random.chance(300);
-  while (eventQueue.now < until && !over()) {
+  // A leader must abort a leadership transfer to an unreachable peer on its own.
+  let shouldTransfer = options.random.chance(300);
+  while (eventQueue.now < until && !hasViolation()) {
     round += 1;
-    if (handOver && handOverInVain(parts, core)) handOver = false;
+    if (shouldTransfer && transferToUnreachablePeer(options, core)) shouldTransfer = false;
     const { voters, outgoing, learners } = checker.latestMembership;
     const members = [...voters, ...outgoing, ...learners];
     const waiting = core.filter(({ peer }) => members.includes(peer) && !read.has(peer));
     if (waiting.length === 0 && core.some(({ peer }) => read.has(peer))) return true;
     for (const host of waiting) {
-      host.lookForRoom();
+      host.checkFreeSpace();
       const command = {
         client: 2_000 + host.number,
         sequence: round,
@@ -101,65 +114,81 @@ async function resume(parts: HealParts, core: readonly Host[], until: number): P
       if (wrote.has(host.peer)) clients.finalReads(host, () => read.add(host.peer));
       else host.submit(command, 0, () => wrote.add(host.peer));
     }
-    await eventQueue.run(Math.min(until, eventQueue.now + 300), over);
+    await eventQueue.run(Math.min(until, eventQueue.now + 300), hasViolation);
   }
   return false;
 }
 
-/** The leader in the core, if there is one by now, hands over to a voter outside; false: there is none, or nobody outside. */
-function handOverInVain({ hosts, counts, note }: HealParts, core: readonly Host[]): boolean {
+/**
+ * Makes the core's leader start a leadership transfer to a voter outside the core. Returns false if
+ * there is no such leader or voter.
+ */
+function transferToUnreachablePeer(
+  { hosts, counts, note }: HealOptions,
+  core: readonly Host[],
+): boolean {
   const running = core.map((host) => host.running).find((each) => each?.watch.role === "leader");
   if (running === undefined || running === null) return false;
   const { voters } = running.core.status().membership;
   const target = hosts.find((host) => !core.includes(host) && voters.includes(host.peer));
   if (target === undefined) return false;
   counts["leadership transfers asked"] += 1;
-  note(`${running.watch.peer} hands over to ${target.peer}, in vain`);
+  note(`${running.watch.peer} transfers leadership to unreachable ${target.peer}`);
   running.core.transferLeadership(target.peer);
   running.driver.wake();
   return true;
 }
 
-/** A random set of hosts with a majority in every membership that one of them may count by; null: there is none. */
-function drawCore(parts: HealParts): Host[] | null {
-  const { hosts, random, checker } = parts;
-  const memberships = membershipsAll(hosts, checker);
-  const named = new Set(memberships.flatMap((each) => [...each.voters, ...each.learners]));
-  let core = hosts.filter((host) => host.running !== null && named.has(host.peer));
+/**
+ * Picks a random set of hosts that has a majority in every membership that any of them may use.
+ * Returns null if there is none.
+ */
+function pickCore(options: HealOptions): Host[] | null {
+  const { hosts, random, checker } = options;
+  const memberships = listAllMemberships(hosts, checker);
+  const memberIds = new Set(memberships.flatMap((each) => [...each.voters, ...each.learners]));
+  let core = hosts.filter((host) => host.running !== null && memberIds.has(host.peer));
   if (!isCore(core, memberships)) return null;
   if (random.chance(400)) return core;
   for (const host of [...core].sort(() => (random.chance(500) ? 1 : -1))) {
-    const less = core.filter((each) => each !== host);
-    if (isCore(less, memberships)) core = less;
+    const smaller = core.filter((each) => each !== host);
+    if (isCore(smaller, memberships)) core = smaller;
   }
   return core;
 }
 
 function isCore(core: readonly Host[], memberships: readonly Membership[]): boolean {
-  const has = new Set(core.map(({ peer }) => peer));
+  const peerIds = new Set(core.map(({ peer }) => peer));
   return memberships.every(({ voters, outgoing }) =>
     [voters, outgoing].every(
-      (half) => half.length === 0 || half.filter((id) => has.has(id)).length > half.length / 2,
+      (voterSet) =>
+        voterSet.length === 0 ||
+        voterSet.filter((id) => peerIds.has(id)).length > voterSet.length / 2,
     ),
   );
 }
 
-/** Whether these are no majority by anybody's counting. */
-function isMinority(some: readonly Host[], memberships: readonly Membership[]): boolean {
-  const has = new Set(some.map(({ peer }) => peer));
+/** Returns true if these hosts are not a quorum in any of the memberships. */
+function isMinority(hosts: readonly Host[], memberships: readonly Membership[]): boolean {
+  const peerIds = new Set(hosts.map(({ peer }) => peer));
   return memberships.every(({ voters, outgoing }) =>
     [voters, outgoing].some(
-      (half) => half.length > 0 && half.filter((id) => has.has(id)).length <= half.length / 2,
+      (voterSet) =>
+        voterSet.length > 0 &&
+        voterSet.filter((id) => peerIds.has(id)).length <= voterSet.length / 2,
     ),
   );
 }
 
-function membershipsAll(hosts: readonly Host[], checker: SafetyChecker): Membership[] {
-  return [checker.latestMembership, ...hosts.flatMap(membershipsOf)];
+function listAllMemberships(hosts: readonly Host[], checker: SafetyChecker): Membership[] {
+  return [checker.latestMembership, ...hosts.flatMap(listMemberships)];
 }
 
-/** The membership that a host counts by, and those that it would count by after applying its log. */
-function membershipsOf({ running }: Host): Membership[] {
+/**
+ * Returns the host's current membership, and those that it would reach by applying the rest of its
+ * log.
+ */
+function listMemberships({ running }: Host): Membership[] {
   if (running === null) return [];
   const { membership, applied } = running.core.status();
   const list = membership.voters.length === 0 ? [] : [membership];
@@ -176,34 +205,38 @@ function membershipsOf({ running }: Host): Membership[] {
   return list;
 }
 
-/** Leaves each host outside the core dead, cut off, hearing but not heard, or connected to one host of the core alone. */
-function isolate({ hosts, network, random, checker }: HealParts, core: readonly Host[]): void {
+/**
+ * Isolates each host outside the core. The host is killed, fully partitioned, able only to receive,
+ * or connected to just one core host.
+ */
+function isolate({ hosts, network, random, checker }: HealOptions, core: readonly Host[]): void {
   const inside = new Set(core.map(({ number }) => number));
-  const reach = new Map<number, string>();
-  const friend = random.pick(core);
-  const memberships = membershipsAll(hosts, checker);
+  const isolationModes = new Map<number, string>();
+  const bridgeHost = random.pick(core);
+  const memberships = listAllMemberships(hosts, checker);
   for (const host of hosts) {
     if (inside.has(host.number)) continue;
-    const how = random.pick(["dead", "cut off", "dumb", "bridged", "bridged"]);
-    // A leader out there that reaches a majority leads rightly, and need not serve whom it does not reach.
-    const bridged = hosts.filter(({ number }) => reach.get(number) === "bridged");
-    const alone = isMinority([...bridged, host, friend], memberships);
-    reach.set(host.number, how === "bridged" && !alone ? "cut off" : how);
-    if (how === "dead") host.kill();
+    const mode = random.pick(["dead", "cut off", "dumb", "bridged", "bridged"]);
+    // An outside leader that reaches a majority is legitimate and need not serve the hosts that it
+    // cannot reach, so prevent that case.
+    const bridged = hosts.filter(({ number }) => isolationModes.get(number) === "bridged");
+    const staysMinority = isMinority([...bridged, host, bridgeHost], memberships);
+    isolationModes.set(host.number, mode === "bridged" && !staysMinority ? "cut off" : mode);
+    if (mode === "dead") host.kill();
   }
-  network.clear(inside);
+  network.makeReliable(inside);
   network.cut((from, to) => {
     if (inside.has(from) && inside.has(to)) return false;
     if (!inside.has(from) && !inside.has(to)) return true;
     const [outer, inner] = inside.has(from) ? [to, from] : [from, to];
-    const how = reach.get(outer);
-    if (how === "bridged") return inner !== friend.number;
-    if (how === "dumb") return from === outer;
+    const mode = isolationModes.get(outer);
+    if (mode === "bridged") return inner !== bridgeHost.number;
+    if (mode === "dumb") return from === outer;
     return true;
   });
 }
 
-function summary({ peer, running }: Host): string {
+function describeHost({ peer, running }: Host): string {
   if (running === null) return `${peer} (down)`;
   const { role, term, leader, commit, applied, lastIndex, membership } = running.core.status();
   return `${peer} (${role} of term ${term}, leader ${leader}, ${commit}/${applied}/${lastIndex}, voters ${membership.voters.join(" ")}|${membership.outgoing.join(" ")})`;

@@ -1,4 +1,7 @@
-/** A simulated machine with one manager: its disk, its clock, and one life of the production log, core and driver after the other. */
+/**
+ * A simulated machine with one manager. It has a disk and a clock, and runs the production log,
+ * Raft core and driver across restarts.
+ */
 
 import type { LogCipher } from "../../src/io/raft-log/cipher.ts";
 import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
@@ -36,7 +39,7 @@ import { type Command, decodeCommand, encodeCommand, Registers } from "./registe
 import { type SafetyChecker, Watch } from "./safety-checker.ts";
 import { SyncDriver } from "./sync-driver.ts";
 
-/** Bytes that must be free for new work to be taken, on disks that may be full. */
+/** The number of bytes that must be free on disk to accept new work. */
 const ROOM_BYTES = 2048;
 
 export interface HostContext {
@@ -44,16 +47,16 @@ export interface HostContext {
   readonly checker: SafetyChecker;
   readonly counts: Counts;
   readonly mix: FaultMix;
-  /** Made after the hosts. */
+  /** Returns the network, which is created after the hosts. */
   readonly network: () => Network;
   readonly note: (text: string) => void;
   readonly ticked: () => void;
 }
 interface Waiter {
   readonly sequence: number;
-  readonly tell: (answer: number) => void;
+  readonly respond: (answer: number) => void;
 }
-/** The parts that run on a host in one life. */
+/** The state of one run of the manager process. */
 interface Running {
   readonly process: SimProcess;
   readonly core: RaftCore;
@@ -80,28 +83,31 @@ export class Host implements Endpoint {
   readonly keyFile: SimKeyFile;
   peer: PeerId;
   durability: DurabilityModel = new DurabilityModel();
-  /** Of managers that were removed and replaced: a leader may hear their acknowledgements late, and count them. */
+  /**
+   * The durability models of managers that were removed and replaced. A leader may still receive
+   * and count their late acknowledgments.
+   */
   readonly formerDurability: Map<PeerId, DurabilityModel> = new Map();
-  /** Its log was refused as damaged: this peer never comes back. */
+  /** True if the log was rejected as corrupt, so this peer never restarts. */
   lost = false;
-  /** A bit of its log was turned while it was down. */
-  rotten = false;
-  /** Its log has been made: what starts here goes on. */
-  founded = false;
-  /** The life that is starting or running. */
+  /** True if a bit in the log was flipped while the host was down. */
+  isCorrupted = false;
+  /** True if the host's initial log has been created. */
+  hasInitialLog = false;
+  /** The process that is starting or running. */
   process: SimProcess | null = null;
   running: Running | null = null;
   readonly #random: SimRandom;
-  readonly #with: HostContext;
-  #lives = 0;
-  #peers = 0;
+  readonly #context: HostContext;
+  #startCount = 0;
+  #replacementCount = 0;
 
-  constructor(number: number, traits: HostTraits, random: SimRandom, around: HostContext) {
+  constructor(number: number, traits: HostTraits, random: SimRandom, context: HostContext) {
     this.number = number;
     this.traits = traits;
     this.#random = random;
-    this.#with = around;
-    this.disk = new SimDisk(around.eventQueue, random.fork("disk"), traits.disk);
+    this.#context = context;
+    this.disk = new SimDisk(context.eventQueue, random.fork("disk"), traits.disk);
     this.keyFile = new SimKeyFile(this.disk);
     this.peer = `m${number}`;
   }
@@ -110,9 +116,11 @@ export class Host implements Endpoint {
     return this.traits.old;
   }
 
-  get hear(): ((what: () => void) => void) | null {
+  get deliver(): ((callback: () => void) => void) | null {
     const { process } = this;
-    return process === null || this.running === null ? null : (what) => process.hear(what);
+    return process === null || this.running === null
+      ? null
+      : (callback) => process.deliver(callback);
   }
 
   receive(message: Message): void {
@@ -125,31 +133,35 @@ export class Host implements Endpoint {
     for (const ended of this.running?.snapshotEnded ?? []) ended(to, ok);
   }
 
-  /** Cipher of the log as `process` reads its key; null: a reader outside of all processes. */
+  /**
+   * Returns the log's cipher, with the key read on behalf of `process`. Pass null for read-only
+   * access from a checker.
+   */
   async cipher(process: SimProcess | null): Promise<LogCipher | null> {
-    return this.#with.mix.encrypted ? openDataKeyCipher(this.keyFile.seenBy(process)) : null;
+    return this.#context.mix.encrypted ? openDataKeyCipher(this.keyFile.open(process)) : null;
   }
 
-  /** Seals what comes from now on with a new key. */
+  /** Rotates the key that encrypts new records. */
   rotateKey(): void {
     const { running } = this;
-    if (running === null || !this.#with.mix.encrypted || running.process.stopped) return;
+    if (running === null || !this.#context.mix.encrypted || running.process.stopped) return;
     running.snapshotDue ||= this.#random.chance(500);
     running.storage.rotateKey().then(
       () => {
-        this.#with.counts["data keys rotated"] += 1;
+        this.#context.counts["data keys rotated"] += 1;
       },
       (error: unknown) => {
-        // While the last one is not finished, or after the log failed, of which the driver hears.
+        // A ShoalError is expected if the previous rotation is unfinished, or if the log has
+        // failed, which the driver handles.
         if (!(error instanceof ShoalError))
-          this.#with.checker.violate(`rotating: ${String(error)}`);
+          this.#context.checker.violate(`rotating: ${String(error)}`);
       },
     );
-    this.#with.eventQueue.stir();
+    this.#context.eventQueue.requestMicrotaskFlush();
   }
 
-  /** Makes the log of one that is there from the beginning. Nothing runs yet. */
-  async found(snapshot: Snapshot): Promise<void> {
+  /** Creates the log of an initial cluster member, without starting its process. */
+  async createInitialLog(snapshot: Snapshot): Promise<void> {
     const process = new SimProcess();
     const log = await openLogOn(
       this.disk.attach(process),
@@ -164,93 +176,96 @@ export class Host implements Endpoint {
     };
     this.durability.asked(change);
     await log.save(change);
-    this.durability.resolved(change);
+    this.durability.saveCompleted(change);
     await log.close();
     process.end();
-    this.founded = true;
+    this.hasInitialLog = true;
   }
 
-  /** Starts the process, if none is there. */
+  /** Starts the process unless it is already running. */
   start(): void {
     if (this.process !== null || this.lost) return;
     const process = new SimProcess();
     this.process = process;
-    this.#lives += 1;
-    this.#with.counts.restarts += 1;
+    this.#startCount += 1;
+    this.#context.counts.restarts += 1;
     this.#boot(process).catch((error: unknown) => {
-      if (process.alive) this.#stopped(process, error, "starting");
+      if (process.alive) this.#handleExit(process, error, "starting");
     });
-    this.#with.eventQueue.stir();
+    this.#context.eventQueue.requestMicrotaskFlush();
   }
 
-  /** kill -9. */
+  /** Simulates kill -9. */
   kill(): void {
     if (this.process === null) return;
-    this.#with.note(`${this.peer} dies`);
+    this.#context.note(`${this.peer} dies`);
     this.#end();
     this.disk.kill();
   }
 
-  /** The machine loses power. */
+  /** Simulates a power loss. */
   powerOff(): void {
-    this.#with.note(`${this.peer} loses power`);
+    this.#context.note(`${this.peer} loses power`);
     this.#end();
     const { tornWrites, lostNames } = this.disk;
     this.disk.powerOff();
-    this.#with.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
-    this.#with.counts["lost names"] += this.disk.lostNames - lostNames;
+    this.#context.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
+    this.#context.counts["lost names"] += this.disk.lostNames - lostNames;
   }
 
-  /** A new manager on a new disk in place of this one. */
-  renew(): void {
+  /** Replaces this manager with a new one that has an empty disk. */
+  replaceManager(): void {
     this.kill();
     this.disk.replace();
     this.keyFile.keys = null;
     this.formerDurability.set(this.peer, this.durability);
     this.durability = new DurabilityModel();
     this.lost = false;
-    this.rotten = false;
-    this.#peers += 1;
-    this.peer = `m${this.number}.${this.#peers}`;
-    this.#with.counts["managers replaced by new ones"] += 1;
-    this.#with.note(`${this.peer} is a new manager`);
+    this.isCorrupted = false;
+    this.#replacementCount += 1;
+    this.peer = `m${this.number}.${this.#replacementCount}`;
+    this.#context.counts["managers replaced by new ones"] += 1;
+    this.#context.note(`${this.peer} is a new manager`);
   }
 
-  /** Asks for `command`; told when this manager sees it applied. False: it can take nothing now. */
-  submit(command: Command, padding: number, tell: (answer: number) => void): boolean {
+  /**
+   * Proposes `command`, and calls `respond` when this manager applies it. Returns false if the
+   * manager cannot accept proposals now.
+   */
+  submit(command: Command, padding: number, respond: (answer: number) => void): boolean {
     const { running } = this;
     if (running === null || this.process?.stopped === true) return false;
-    const before = running.registers.answerOf(command.client, command.sequence);
+    const before = running.registers.getAnswer(command.client, command.sequence);
     if (before !== null) {
-      tell(before);
+      respond(before);
       return true;
     }
     if (running.noRoom) return false;
     const result = running.core.propose(encodeCommand(command, padding));
     running.driver.wake();
     if (!result.ok) return false;
-    running.waiters.set(command.client, { sequence: command.sequence, tell });
+    running.waiters.set(command.client, { sequence: command.sequence, respond });
     return true;
   }
 
-  /** A linearizable read of everything; told once, or never. Returns a number to ask again with. */
-  read(tell: (registers: Registers, applied: number) => void): void {
+  /** Starts a linearizable read of all registers. `respond` is called at most once. */
+  read(respond: (registers: Registers, applied: number) => void): void {
     const { running } = this;
     if (running === null || this.process?.stopped === true) return;
     const readId = running.nextReadId;
     running.nextReadId += 1;
-    running.reads.set(readId, tell);
+    running.reads.set(readId, respond);
     running.core.readIndex(readId);
     running.driver.wake();
   }
 
-  /** A snapshot at the next moment that allows one. */
+  /** Requests a snapshot at the next opportunity. */
   snapshotSoon(): void {
     if (this.running !== null) this.running.snapshotDue = true;
   }
 
-  /** Whether there is room for new work, as the manager sees it. */
-  lookForRoom(): void {
+  /** Checks whether the log has disk space for new work, and updates `noRoom`. */
+  checkFreeSpace(): void {
     const { running } = this;
     if (running === null) return;
     running.storage.roomFor(ROOM_BYTES).then(
@@ -259,7 +274,7 @@ export class Host implements Endpoint {
       },
       (error: unknown) => running.driver.fail(error),
     );
-    this.#with.eventQueue.stir();
+    this.#context.eventQueue.requestMicrotaskFlush();
   }
 
   async #logOptions(process: SimProcess): Promise<RaftLogOptions> {
@@ -271,12 +286,15 @@ export class Host implements Endpoint {
   }
 
   #lease(): Partial<RaftConfig> {
-    const { lease, electionTicks } = this.#with.mix;
+    const { lease, electionTicks } = this.#context.mix;
     if (!lease) return {};
     return {
       readMode: "lease",
       leaseMarginTicks: 2 + Math.ceil(electionTicks * LEASE_DRIFT_MAX),
-      leaseClock: { now: () => this.#with.eventQueue.now * this.traits.clockRate, tickMs: TICK_MS },
+      leaseClock: {
+        now: () => this.#context.eventQueue.now * this.traits.clockRate,
+        tickMs: TICK_MS,
+      },
     };
   }
 
@@ -286,44 +304,46 @@ export class Host implements Endpoint {
     this.running = null;
   }
 
-  /** This life ended by its own account: for want of its disk, or of a bug. */
-  #stopped(process: SimProcess, error: unknown, doing: string): void {
+  /** Handles a process that exited on its own, because of a disk failure or a bug. */
+  #handleExit(process: SimProcess, error: unknown, phase: string): void {
     if (this.process !== process) return;
-    const { checker, counts, note } = this.#with;
+    const { checker, counts, note } = this.#context;
     const message = errorMessage(error);
     note(`${this.peer} stops: ${message}`);
     if (this.disk.failed || this.disk.full) counts["stops for want of a disk"] += 1;
-    else if (doing === "starting" && this.rotten && / is damaged at byte /.test(message)) {
+    else if (phase === "starting" && this.isCorrupted && / is damaged at byte /.test(message)) {
       this.lost = true;
       counts["logs refused as damaged"] += 1;
-    } else checker.violate(`${this.peer}, ${doing}, stopped: ${message}`);
+    } else checker.violate(`${this.peer} stopped while ${phase}: ${message}`);
     this.#end();
     this.disk.kill();
   }
 
   async #boot(process: SimProcess): Promise<void> {
-    const { checker, eventQueue } = this.#with;
+    const { checker, eventQueue } = this.#context;
     const log = await openLogOn(
       this.disk.attach(process),
       silentLog,
       await this.#logOptions(process),
     );
     const saved = await log.load();
-    if (this.rotten) checker.violate(`${this.peer}: a log with a damaged record is opened`);
-    const wrong = this.durability.loaded(saved);
-    if (wrong !== null) checker.violate(`${this.peer}: its log is not what was saved: ${wrong}`);
+    if (this.isCorrupted)
+      checker.violate(`${this.peer}: a log with a corrupt record was opened without an error`);
+    const mismatch = this.durability.checkLoaded(saved);
+    if (mismatch !== null)
+      checker.violate(`${this.peer}: the loaded log differs from the saved one: ${mismatch}`);
     const { peer, durability } = this;
-    const watch = new Watch(peer, this.#lives, durability, saved);
-    watch.countsMeanwhile = this.traits.old;
+    const watch = new Watch(peer, this.#startCount, durability, saved);
+    watch.mayUsePreviousMembership = this.traits.old;
     const registers = new Registers();
     registers.load(saved.snapshot?.data ?? new Uint8Array(0));
-    const core = this.#watched(
+    const core = this.#instrument(
       createRaft(
         {
           ...RAFT_DEFAULTS,
           id: peer,
-          electionTicks: this.#with.mix.electionTicks,
-          heartbeatTicks: this.#with.mix.heartbeatTicks,
+          electionTicks: this.#context.mix.electionTicks,
+          heartbeatTicks: this.#context.mix.heartbeatTicks,
           appendBytesMax: this.traits.appendBytesMax,
           inflightMessagesMax: this.traits.inflightMessagesMax,
           deferEntriesMax: this.traits.deferEntriesMax,
@@ -339,7 +359,7 @@ export class Host implements Endpoint {
     checker.started(watch);
     if (saved.snapshot !== null) {
       checker.onLoad(watch, saved.snapshot, registers.hash);
-      // Now: later another snapshot may have arrived, whose membership counts before its state is installed.
+      // Check this now. A later snapshot may change the membership before its state is installed.
       checker.onMembership(watch, core.status().membership);
     }
     const running: Running = {
@@ -371,7 +391,7 @@ export class Host implements Endpoint {
       machine: {
         apply: (entries) => this.#apply(running, entries),
         install: (snapshot) => {
-          this.#with.counts["snapshots installed"] += 1;
+          this.#context.counts["snapshots installed"] += 1;
           registers.load(snapshot.data);
           running.appliedTerm = snapshot.term;
           running.snapshotIndex = snapshot.index;
@@ -379,35 +399,35 @@ export class Host implements Endpoint {
         },
         reads: (readIds) => {
           for (const readId of readIds) {
-            const tell = running.reads.get(readId);
+            const respond = running.reads.get(readId);
             running.reads.delete(readId);
-            tell?.(registers, watch.applied);
+            respond?.(registers, watch.applied);
           }
         },
-        onTurnEnd: () => this.#turned(running),
+        onTurnEnd: () => this.#onTurnEnd(running),
       },
-      endOfTurn: (work) => eventQueue.endOfTurn(() => process.hear(work)),
-      onFatal: (error) => this.#stopped(process, error, "running"),
+      endOfTurn: (work) => eventQueue.endOfTurn(() => process.deliver(work)),
+      onFatal: (error) => this.#handleExit(process, error, "running"),
     });
     (running as { driver: RaftDriver }).driver = driver;
     this.running = running;
-    this.#with.note(`${peer} starts at ${watch.lastIndex}, term ${watch.term}`);
+    this.#context.note(`${peer} starts at ${watch.lastIndex}, term ${watch.term}`);
     driver.start();
   }
 
-  /** The core, with the observer at its side. */
-  #watched(core: RaftCore, watch: Watch): RaftCore {
-    const { checker, ticked } = this.#with;
+  /** Instruments the core so that the checker observes each Ready. */
+  #instrument(core: RaftCore, watch: Watch): RaftCore {
+    const { checker, ticked } = this.#context;
     const ready = core.ready.bind(core);
     const tick = core.tick.bind(core);
     const membership = () => core.status().membership;
     core.ready = () => {
-      const drawn = ready();
-      checker.onReady(watch, drawn, membership);
-      if (drawn.entries.length > 0 && core.deferredThrough() !== null) {
-        this.#with.counts["entries deferred"] += drawn.entries.length;
+      const result = ready();
+      checker.onReady(watch, result, membership);
+      if (result.entries.length > 0 && core.deferredThrough() !== null) {
+        this.#context.counts["entries deferred"] += result.entries.length;
       }
-      return drawn;
+      return result;
     };
     core.tick = () => {
       ticked();
@@ -417,7 +437,7 @@ export class Host implements Endpoint {
   }
 
   #storage(log: Storage, durability: DurabilityModel): Storage {
-    const { checker, eventQueue } = this.#with;
+    const { checker, eventQueue } = this.#context;
     return {
       load: () => log.load(),
       save: (change) => {
@@ -427,29 +447,32 @@ export class Host implements Endpoint {
           snapshot: change.snapshot,
         };
         durability.asked(copy);
-        eventQueue.stir();
+        eventQueue.requestMicrotaskFlush();
         return log.save(copy).then(() => {
           if (this.disk.syncFailed)
             checker.violate(`${this.peer}: a save succeeds after a sync has failed`);
-          if (!durability.resolved(copy)) checker.violate(`${this.peer}: saves end out of order`);
+          if (!durability.saveCompleted(copy))
+            checker.violate(`${this.peer}: saves completed out of order`);
         });
       },
       saveNow: (change) => {
         durability.asked(change);
-        // A power failure or a failed sync leaves it as asked for: it may be there or not.
+        // After a power failure or a failed sync, the save stays pending, because it may or may not
+        // be on disk.
         if (!(log.saveNow?.(change) ?? false)) {
           durability.pending.pop();
           return false;
         }
-        this.#with.counts["saves done in place"] += 1;
+        this.#context.counts["saves done in place"] += 1;
         if (this.disk.syncFailed)
           checker.violate(`${this.peer}: a save succeeds after a sync has failed`);
-        if (!durability.resolved(change)) checker.violate(`${this.peer}: saves end out of order`);
+        if (!durability.saveCompleted(change))
+          checker.violate(`${this.peer}: saves completed out of order`);
         return true;
       },
       compact: (snapshot, keepFrom) => {
         durability.pendingSnapshots.push(snapshot.index);
-        eventQueue.stir();
+        eventQueue.requestMicrotaskFlush();
         return log.compact(snapshot, keepFrom).then(() => durability.compacted(snapshot, keepFrom));
       },
       close: () => log.close(),
@@ -457,7 +480,7 @@ export class Host implements Endpoint {
   }
 
   #transport(running: Running): Transport {
-    const { network, checker } = this.#with;
+    const { network, checker } = this.#context;
     const { number } = this;
     return {
       send: (messages) => {
@@ -473,24 +496,24 @@ export class Host implements Endpoint {
   }
 
   #clock(process: SimProcess): Clock {
-    const { eventQueue } = this.#with;
+    const { eventQueue } = this.#context;
     const { clockRate } = this.traits;
     return {
       now: () => (eventQueue.now * clockRate) as InstantMs,
       wakeAt: (at, callback) => {
-        let wanted = true;
+        let isActive = true;
         eventQueue.after(Math.max(0, at / clockRate - eventQueue.now), () => {
-          if (wanted) process.hear(callback);
+          if (isActive) process.deliver(callback);
         });
         return () => {
-          wanted = false;
+          isActive = false;
         };
       },
     };
   }
 
   #apply(running: Running, entries: readonly Entry[]): void {
-    const { checker } = this.#with;
+    const { checker } = this.#context;
     const { watch, registers } = running;
     for (const entry of entries) {
       running.appliedTerm = entry.term;
@@ -501,16 +524,16 @@ export class Host implements Endpoint {
         if (fresh) checker.onEffect(entry.index, command.client, command.sequence, answer);
       }
       checker.onApply(watch, entry, registers.hash);
-      if (command !== null) answerWaiter(running, command);
+      if (command !== null) respondToWaiter(running, command);
     }
   }
 
-  #turned(running: Running): void {
+  #onTurnEnd(running: Running): void {
     const { watch, core, driver } = running;
-    if (watch.membershipUnseen) {
+    if (watch.needsMembershipCheck) {
       const status = core.status();
       if (status.applied === watch.applied)
-        this.#with.checker.onMembership(watch, status.membership);
+        this.#context.checker.onMembership(watch, status.membership);
     }
     const due = watch.applied - running.snapshotIndex >= this.traits.snapshotInterval;
     if (!(due || running.snapshotDue) || driver.compacting) return;
@@ -528,19 +551,19 @@ export class Host implements Endpoint {
     const keepFrom = Math.max(watch.applied - this.traits.snapshotKeep, 0) + 1;
     driver.compact(snapshot, keepFrom).then(
       (room) => {
-        if (room) this.#with.counts["snapshots taken"] += 1;
+        if (room) this.#context.counts["snapshots taken"] += 1;
       },
       (error: unknown) => driver.fail(error),
     );
   }
 }
 
-function answerWaiter(running: Running, { client, sequence }: Command): void {
+function respondToWaiter(running: Running, { client, sequence }: Command): void {
   const waiter = running.waiters.get(client);
   if (waiter === undefined || waiter.sequence > sequence) return;
   running.waiters.delete(client);
-  const answer = running.registers.answerOf(client, waiter.sequence);
-  if (answer !== null) waiter.tell(answer);
+  const answer = running.registers.getAnswer(client, waiter.sequence);
+  if (answer !== null) waiter.respond(answer);
 }
 
 function subscribe<T>(list: T[], item: T): () => void {

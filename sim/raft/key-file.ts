@@ -1,4 +1,4 @@
-/** The node key file of a simulated host: replaced whole or not at all, as an atomic rename does it. */
+/** The node key file of a simulated host. It is replaced atomically, as by a rename. */
 import type { DataKeys, NodeKeyFile } from "../../src/io/cluster/node-key-file.ts";
 import type { SimDisk } from "./disk.ts";
 import type { SimProcess } from "./process.ts";
@@ -11,8 +11,8 @@ export class SimKeyFile {
     this.#disk = disk;
   }
 
-  /** As `process` sees it; null: as one sees it from outside, who only reads. */
-  seenBy(process: SimProcess | null): NodeKeyFile {
+  /** Opens the file on behalf of `process`. Pass null for read-only access from a checker. */
+  open(process: SimProcess | null): NodeKeyFile {
     return {
       path: "/sim/swarm-node.key",
       saveIdentity: async () => {},

@@ -1,4 +1,5 @@
-// Goal: what the simulator found in the log stays found. Method: each sequence of events again, by hand, on the simulated disk.
+// Regression tests for log bugs that the simulator found. Each test replays the sequence of events
+// on the simulated disk.
 import { expect, test } from "vitest";
 import { openLogOn } from "../../src/io/raft-log/raft-log.ts";
 import type { RaftLog } from "../../src/io/raft-log/segmented-log.ts";
@@ -46,12 +47,12 @@ async function until<T>(eventQueue: EventQueue, work: Promise<T>): Promise<T> {
     over = true;
   });
   ended.catch(() => {});
-  eventQueue.stir();
+  eventQueue.requestMicrotaskFlush();
   await eventQueue.run(eventQueue.now + 5_000, () => over);
   return ended;
 }
 
-test("a segment whose first record was torn does not outlive the one that holds term and snapshot", async () => {
+test("a segment with a torn first record does not outlive the segment that holds the term and snapshot", async () => {
   let begun = 0;
   for (let seed = 1; seed <= 60; seed += 1) {
     const { eventQueue, disk, open, powerOff } = place(seed);
@@ -61,9 +62,9 @@ test("a segment whose first record was torn does not outlive the one that holds 
     await until(eventQueue, first.save({ hardState, entries: [], snapshot }));
     const voted = { term: 2, vote: "a", commit: 1 };
     await until(eventQueue, first.save({ hardState: voted, entries: [], snapshot: null }));
-    // Too large for what is left: a new segment is begun for it.
+    // The entry does not fit in the remaining space, so it starts a new segment.
     first.save({ hardState: null, entries: [big], snapshot: null }).catch(() => {});
-    eventQueue.stir();
+    eventQueue.requestMicrotaskFlush();
     for (let ms = 0; ms < 40 && (await disk.view().list()).length < 4; ms += 1)
       await eventQueue.run(eventQueue.now + 1, () => false);
     powerOff();
@@ -80,7 +81,7 @@ test("a segment whose first record was torn does not outlive the one that holds 
   expect(begun).toBeGreaterThan(5);
 });
 
-test("what a failed sync left in the cache alone is durable after the next start", async () => {
+test("data that a failed sync left only in the cache is durable after the next start", async () => {
   let read = 0;
   for (let seed = 1; seed <= 40; seed += 1) {
     const { eventQueue, disk, open, kill, powerOff } = place(seed);

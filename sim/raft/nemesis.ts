@@ -1,21 +1,24 @@
-/** Brings the faults of a seed's mix over its cluster, one after the other, within what a cluster must survive. */
+/**
+ * Injects the faults of a seed's mix one after another, within the limits that a cluster must
+ * survive.
+ */
 import { recover } from "../../src/io/raft-log/recovery.ts";
 import { errorMessage } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { LEAVE_JOINT } from "../../src/raft/membership.ts";
 import type { MembershipChange, PeerId } from "../../src/raft/types.ts";
 import type { SimRandom } from "../random.ts";
-import type { Counted, Counts } from "./counts.ts";
+import type { CounterName, Counts } from "./counts.ts";
 import type { EventQueue } from "./event-queue.ts";
-import { drawConditions, type FaultKind, type FaultMix } from "./fault-mix.ts";
+import { type FaultKind, type FaultMix, generateConditions } from "./fault-mix.ts";
 import type { Host } from "./host.ts";
 import type { Network } from "./network.ts";
 import type { SafetyChecker } from "./safety-checker.ts";
 
-/** How long a fault waits for a moment at which the disk is at work, in ms. */
+/** How long a fault waits for the disk to become busy, in ms. */
 const BUSY_WAIT_MS = 400;
 
-export interface NemesisParts {
+export interface NemesisOptions {
   readonly eventQueue: EventQueue;
   readonly random: SimRandom;
   readonly mix: FaultMix;
@@ -27,58 +30,64 @@ export interface NemesisParts {
 }
 
 export class Nemesis {
-  readonly #with: NemesisParts;
+  readonly #context: NemesisOptions;
   readonly #kinds: FaultKind[] = [];
   #stopped = false;
   #cuts = 0;
 
-  constructor(parts: NemesisParts) {
-    this.#with = parts;
-    for (const [kind, weight] of parts.mix.weights)
+  constructor(options: NemesisOptions) {
+    this.#context = options;
+    for (const [kind, weight] of options.mix.weights)
       for (let times = 0; times < weight; times += 1) this.#kinds.push(kind);
   }
 
   start(): void {
-    this.#with.network.conditions = this.#with.mix.conditions;
-    if (this.#kinds.length > 0) this.#plan();
+    this.#context.network.conditions = this.#context.mix.conditions;
+    if (this.#kinds.length > 0) this.#scheduleNextFault();
     this.#watchHosts();
   }
 
-  /** No new faults; what it planned to undo is undone by others. */
+  /**
+   * Stops injecting faults. Pending repairs are dropped, because heal() repairs the cluster
+   * afterward.
+   */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Milliseconds, exponentially distributed. */
-  #about(mean: number): number {
-    const part = (this.#with.random.below(1_000_000) + 1) / 1_000_001;
-    return Math.min(10 * mean, Math.ceil(-Math.log(part) * mean));
+  /** Returns an exponentially distributed duration, in ms. */
+  #randomDuration(mean: number): number {
+    const fraction = (this.#context.random.below(1_000_000) + 1) / 1_000_001;
+    return Math.min(10 * mean, Math.ceil(-Math.log(fraction) * mean));
   }
 
-  #plan(): void {
-    this.#later(this.#about(this.#with.mix.faultMsMean), () => {
-      this.#strike(this.#with.random.pick(this.#kinds));
-      this.#plan();
+  #scheduleNextFault(): void {
+    this.#schedule(this.#randomDuration(this.#context.mix.faultMsMean), () => {
+      this.#inject(this.#context.random.pick(this.#kinds));
+      this.#scheduleNextFault();
     });
   }
 
-  #later(delayMs: number, work: () => void): void {
-    this.#with.eventQueue.after(delayMs, () => {
+  #schedule(delayMs: number, work: () => void): void {
+    this.#context.eventQueue.after(delayMs, () => {
       if (!this.#stopped) work();
     });
   }
 
-  /** Starts hosts that are down, brings removed ones back as new managers, and looks at disks. */
+  /**
+   * Periodically restarts hosts that are down, replaces removed managers, and checks free disk
+   * space.
+   */
   #watchHosts(): void {
-    const { hosts, mix, random } = this.#with;
-    this.#later(100, () => {
+    const { hosts, mix, random } = this.#context;
+    this.#schedule(100, () => {
       for (const host of hosts) {
         if (host.process === null && !host.lost) {
-          if (!host.rotten && random.chance(Math.min(1_000, 100_000 / (mix.repairMsMean + 1))))
+          if (!host.isCorrupted && random.chance(Math.min(1_000, 100_000 / (mix.repairMsMean + 1))))
             this.#restart(host);
-        } else if (mix.weights.has("full-disk")) host.lookForRoom();
-        if (this.#isDone(host) && random.chance(50)) {
-          host.renew();
+        } else if (mix.weights.has("full-disk")) host.checkFreeSpace();
+        if (this.#wasRemoved(host) && random.chance(50)) {
+          host.replaceManager();
           host.start();
         }
       }
@@ -87,21 +96,21 @@ export class Nemesis {
   }
 
   #restart(host: Host): void {
-    // A disk that was full has room again, before its manager is started.
+    // Clear any full-disk condition before restarting the manager.
     host.disk.capacityBytes = Number.MAX_SAFE_INTEGER;
     host.disk.failNext = null;
     host.start();
   }
 
-  /** It was a member, and is none any more. */
-  #isDone({ peer }: Host): boolean {
-    const { checker } = this.#with;
-    return checker.everMembers.has(peer) && !isMember(checker, peer);
+  /** Returns true if the host was a member and has been removed. */
+  #wasRemoved({ peer }: Host): boolean {
+    const { checker } = this.#context;
+    return checker.allTimeMembers.has(peer) && !isMember(checker, peer);
   }
 
-  #strike(kind: FaultKind): void {
-    const { random, hosts, network, note } = this.#with;
-    const host = this.#someHost();
+  #inject(kind: FaultKind): void {
+    const { random, hosts, network, note } = this.#context;
+    const host = this.#pickHost();
     switch (kind) {
       case "kill":
         this.#whenBusy(host, () => this.#kill(host));
@@ -126,7 +135,7 @@ export class Nemesis {
         return;
       case "clog":
         this.#count("clogged paths");
-        network.clog(host.number, random.below(hosts.length), this.#repair());
+        network.clog(host.number, random.below(hosts.length), this.#repairDelay());
         return;
       case "close":
         this.#count("closed connections");
@@ -134,7 +143,7 @@ export class Nemesis {
         return;
       case "conditions":
         this.#count("changes of network conditions");
-        network.conditions = drawConditions(random);
+        network.conditions = generateConditions(random);
         return;
       case "sync-error":
         if (host.process === null) return;
@@ -151,30 +160,31 @@ export class Nemesis {
           host.disk.failNext === "sync" ? "failed syncs" : "other failed disk operations",
         );
         note(`${host.peer}: the next ${host.disk.failNext} fails`);
-        // Bytes that it then finds in the page cache may not be on the device.
-        if (random.chance(400)) this.#later(random.between(50, 1_000), () => this.#failAgain(host));
+        // After a restart, the manager may read bytes from the page cache that are not on disk.
+        if (random.chance(400))
+          this.#schedule(random.between(50, 1_000), () => this.#failAgain(host));
         return;
       case "full-disk":
         this.#count("full disks");
         host.disk.fill(random.below(3) * host.traits.segmentBytes);
-        // A snapshot that finds no room, and then a start from what there is.
+        // Trigger a snapshot on the full disk, then force a restart from the remaining data.
         if (random.chance(400)) {
           host.snapshotSoon();
-          this.#later(random.between(5, 200), () => this.#kill(host));
+          this.#schedule(random.between(5, 200), () => this.#kill(host));
         }
-        this.#later(this.#repair(), () => {
+        this.#schedule(this.#repairDelay(), () => {
           host.disk.capacityBytes = Number.MAX_SAFE_INTEGER;
         });
         return;
       case "slow-disk":
         this.#count("slow disks");
         host.disk.slowMsMax = random.between(10, 1_000);
-        this.#later(this.#repair(), () => {
+        this.#schedule(this.#repairDelay(), () => {
           host.disk.slowMsMax = 0;
         });
         return;
       case "rot":
-        this.#rot(host);
+        this.#corruptLog(host);
         return;
       case "snapshot":
         host.snapshotSoon();
@@ -184,13 +194,14 @@ export class Nemesis {
         return;
       case "forget-leader":
         this.#count("leaders forgotten");
-        this.#tell(host, (core) => core.forgetLeader());
+        this.#callCore(host, (core) => core.forgetLeader());
         return;
       case "campaign": {
         this.#count("elections forced");
         const leader = this.leader();
-        if (leader !== null && leader !== host && random.chance(400)) this.#deafen(leader, host);
-        this.#tell(host, (core) => core.campaign());
+        if (leader !== null && leader !== host && random.chance(400))
+          this.#cutOffLeader(leader, host);
+        this.#callCore(host, (core) => core.campaign());
         return;
       }
       case "transfer": {
@@ -198,8 +209,8 @@ export class Nemesis {
         if (leader === null) return;
         const to = random.pick(hosts);
         this.#count("leadership transfers asked");
-        this.#tell(leader, (core) => core.transferLeadership(to.peer));
-        if (random.chance(400)) this.#deafen(leader, to);
+        this.#callCore(leader, (core) => core.transferLeadership(to.peer));
+        if (random.chance(400)) this.#cutOffLeader(leader, to);
         return;
       }
       case "membership":
@@ -210,10 +221,10 @@ export class Nemesis {
     }
   }
 
-  /** The host that leads the highest term, as far as it knows. */
+  /** Returns the host that considers itself the leader with the highest term. */
   leader(): Host | null {
     let best: Host | null = null;
-    for (const host of this.#with.hosts) {
+    for (const host of this.#context.hosts) {
       const watch = host.running?.watch;
       if (watch?.role !== "leader" || host.process?.stopped === true) continue;
       if (best === null || watch.term > (best.running?.watch.term ?? 0)) best = host;
@@ -221,60 +232,63 @@ export class Nemesis {
     return best;
   }
 
-  #tell(host: Host, what: (core: NonNullable<Host["running"]>["core"]) => void): void {
+  #callCore(host: Host, action: (core: NonNullable<Host["running"]>["core"]) => void): void {
     const { running, process } = host;
     if (running === null || process?.stopped === true) return;
-    what(running.core);
+    action(running.core);
     running.driver.wake();
   }
 
-  #someHost(): Host {
-    const { random, hosts } = this.#with;
+  #pickHost(): Host {
+    const { random, hosts } = this.#context;
     return (random.chance(300) ? this.leader() : null) ?? random.pick(hosts);
   }
 
-  #repair(): number {
-    return this.#about(this.#with.mix.repairMsMean);
+  #repairDelay(): number {
+    return this.#randomDuration(this.#context.mix.repairMsMean);
   }
 
-  #count(name: Counted): void {
-    this.#with.counts[name] += 1;
+  #count(name: CounterName): void {
+    this.#context.counts[name] += 1;
   }
 
   #kill(host: Host): void {
     if (host.process === null) return;
     this.#count("kills");
-    if (this.#with.mix.closesSeen && host.running !== null)
-      this.#with.network.closeAll(host.number);
+    if (this.#context.mix.closesSeen && host.running !== null)
+      this.#context.network.closeAll(host.number);
     host.kill();
   }
 
-  /** Mostly while its disk works, if it does so soon: then there is something to lose. */
+  /**
+   * Runs `work`, usually after waiting briefly for a disk operation to be in flight, so that there
+   * is data to lose.
+   */
   #whenBusy(host: Host, work: () => void): void {
-    let tries = this.#with.random.chance(700) ? BUSY_WAIT_MS : 0;
-    const look = (): void => {
+    let tries = this.#context.random.chance(700) ? BUSY_WAIT_MS : 0;
+    const poll = (): void => {
       tries -= 1;
       if (tries < 0 || host.disk.busy) work();
-      else this.#later(1, look);
+      else this.#schedule(1, poll);
     };
-    look();
+    poll();
   }
 
   #pause(host: Host): void {
     const { process } = host;
     if (process === null || process.stopped) return;
     this.#count("pauses");
-    this.#with.note(`${host.peer} is stopped`);
+    this.#context.note(`${host.peer} is stopped`);
     process.stop();
-    this.#with.eventQueue.after(this.#repair(), () => {
+    this.#context.eventQueue.after(this.#repairDelay(), () => {
       if (!process.alive) return;
-      this.#with.note(`${host.peer} goes on`);
+      this.#context.note(`${host.peer} resumes`);
       process.resume();
     });
   }
 
   #partition(): void {
-    const { random, hosts, note } = this.#with;
+    const { random, hosts, note } = this.#context;
     const n = hosts.length;
     if (n < 2) return;
     const one = random.below(n);
@@ -305,9 +319,9 @@ export class Nemesis {
         break;
       case "one-way": {
         this.#count("partitions, one-way");
-        const who = random.chance(500) ? leader : one;
-        const deaf = random.chance(500);
-        this.#cut((from, to) => (deaf ? to === who : from === who));
+        const target = random.chance(500) ? leader : one;
+        const dropsInbound = random.chance(500);
+        this.#cut((from, to) => (dropsInbound ? to === target : from === target));
         break;
       }
       case "partial": {
@@ -330,129 +344,140 @@ export class Nemesis {
     }
   }
 
-  /** Cuts these paths instead of those that are cut, for a while. */
+  /** Temporarily replaces the current partition with this one. */
   #cut(cuts: (from: number, to: number) => boolean): void {
-    const { network } = this.#with;
+    const { network } = this.#context;
     this.#cuts += 1;
-    const mine = this.#cuts;
+    const partitionId = this.#cuts;
     network.cut(cuts);
-    this.#later(this.#repair(), () => {
-      if (mine === this.#cuts) network.cut(() => false);
+    this.#schedule(this.#repairDelay(), () => {
+      if (partitionId === this.#cuts) network.cut(() => false);
     });
   }
 
-  /** A leader that does not hear that another one is elected has to know by itself that it is over. */
-  #deafen(leader: Host, next: Host): void {
+  /**
+   * Hides the next election from the leader, which must then detect on its own that it was deposed.
+   */
+  #cutOffLeader(leader: Host, next: Host): void {
     this.#count("partitions, one-way");
-    const { random, network, hosts } = this.#with;
+    const { random, network, hosts } = this.#context;
     const from = leader.number;
     const to = next.number;
-    const how = random.pick(["all", "next", "late"]);
-    if (how === "all") this.#cut((_, other) => other === from);
-    else if (how === "next") this.#cut((one, other) => one === to && other === from);
+    const mode = random.pick(["all", "next", "late"]);
+    if (mode === "all") this.#cut((_, other) => other === from);
+    else if (mode === "next") this.#cut((source, other) => source === to && other === from);
     else {
-      // Answers from before they left it arrive when the next one has long led.
+      // Delay responses to the old leader until well after the next leader has taken over.
       for (const { number } of hosts) network.clog(number, from, random.between(50, 500));
-      this.#cut((one, other) => (one === from ? other !== to : one === to && other === from));
+      this.#cut((source, other) =>
+        source === from ? other !== to : source === to && other === from,
+      );
     }
   }
 
-  /** A machine whose manager stopped for its disk loses power soon after that manager was started again. */
+  /**
+   * Restarts a manager that exited because of a disk error, and powers off its machine shortly
+   * afterward.
+   */
   #failAgain(host: Host): void {
-    if (host.process !== null || host.lost || host.rotten) return;
+    if (host.process !== null || host.lost || host.isCorrupted) return;
     this.#restart(host);
-    this.#later(this.#with.random.between(20, 300), () => {
+    this.#schedule(this.#context.random.between(20, 300), () => {
       this.#count("power-offs");
       host.powerOff();
     });
   }
 
   /**
-   * Turns a bit of a log whose manager is down, if the others can do without it. A log whose only damage is its last
-   * record is let be: it cannot be told from a torn one, and is not promised to be.
+   * Powers off a host and flips a bit in its log, if the cluster can afford to lose it. The flip is
+   * undone if it damages only the last record, because the log cannot distinguish that from a torn
+   * write.
    */
-  #rot(host: Host): void {
-    const { note, counts, checker } = this.#with;
-    if (!host.lost && !host.rotten && !host.disk.isEmpty && this.#canLose(host)) {
+  #corruptLog(host: Host): void {
+    const { note, counts, checker } = this.#context;
+    if (!host.lost && !host.isCorrupted && !host.disk.isEmpty && this.#canLose(host)) {
       host.powerOff();
-      host.rotten = true;
-      const look = async () => recover(host.disk.view(), silentLog, await host.cipher(null));
-      const before = look();
-      this.#with.eventQueue.stir();
+      host.isCorrupted = true;
+      const recoverLog = async () => recover(host.disk.view(), silentLog, await host.cipher(null));
+      const before = recoverLog();
+      this.#context.eventQueue.requestMicrotaskFlush();
       before
         .then(async (clean) => {
-          const turned = clean === null ? null : host.disk.rot();
-          if (clean === null || turned === null || host.process !== null) {
-            turned?.undo();
-            host.rotten = false;
+          const flipped = clean === null ? null : host.disk.flipRandomBit();
+          if (clean === null || flipped === null || host.process !== null) {
+            flipped?.undo();
+            host.isCorrupted = false;
             return;
           }
-          let why: string | null = null;
+          let recoveryError: string | null = null;
           try {
-            const after = await look();
+            const after = await recoverLog();
             const same = JSON.stringify(after?.state) === JSON.stringify(clean.state);
             const cut = after?.nextRecord === clean.nextRecord - 1;
             if (!same && !cut)
               checker.violate(
-                `${host.peer}: a bit of ${turned.name} at ${turned.offset} is turned, and the log is read as another one`,
+                `${host.peer}: a bit of ${flipped.name} at ${flipped.offset} was flipped, and the log loaded different data without an error`,
               );
-            turned.undo();
-            host.rotten = false;
+            flipped.undo();
+            host.isCorrupted = false;
           } catch (error) {
-            why = errorMessage(error);
+            recoveryError = errorMessage(error);
           }
-          if (why === null) return;
+          if (recoveryError === null) return;
           counts["turned bits"] += 1;
-          note(`${host.peer}: rot in ${turned.name} at ${turned.offset}`);
-          this.#later(10, () => this.#restart(host));
+          note(`${host.peer}: rot in ${flipped.name} at ${flipped.offset}`);
+          this.#schedule(10, () => this.#restart(host));
         })
         .catch((error: unknown) => checker.violate(`rot: ${errorMessage(error)}`));
     }
   }
 
-  /** Whether every membership that may count keeps a majority of voters with good disks without `host`. */
+  /** Returns true if a majority of the voters would still have intact disks without `host`. */
   #canLose(host: Host): boolean {
-    const { checker, hosts } = this.#with;
+    const { checker, hosts } = this.#context;
     const { voters, outgoing } = checker.latestMembership;
-    const bad = new Set(hosts.filter((each) => each.lost || each.rotten).map(({ peer }) => peer));
+    const bad = new Set(
+      hosts.filter((each) => each.lost || each.isCorrupted).map(({ peer }) => peer),
+    );
     if (bad.size > 0) return false;
     bad.add(host.peer);
     return [voters, outgoing].every(
-      (half) => half.length === 0 || half.filter((id) => bad.has(id)).length < half.length / 2,
+      (voterSet) =>
+        voterSet.length === 0 || voterSet.filter((id) => bad.has(id)).length < voterSet.length / 2,
     );
   }
 
   #changeMembership(): void {
-    const { hosts, note } = this.#with;
+    const { hosts, note } = this.#context;
     const leader = this.leader();
     if (leader === null || leader.running === null) return;
     const membership = leader.running.core.status().membership;
-    const change = this.#drawChange(membership);
+    const change = this.#generateChange(membership);
     if (change === null) return;
     const after = votersAfter(membership.voters, change);
-    const bad = hosts.filter((host) => host.lost || host.rotten).map(({ peer }) => peer);
-    const good = (voters: readonly PeerId[]): boolean =>
+    const bad = hosts.filter((host) => host.lost || host.isCorrupted).map(({ peer }) => peer);
+    const hasHealthyMajority = (voters: readonly PeerId[]): boolean =>
       voters.length > 0 && voters.filter((id) => bad.includes(id)).length < voters.length / 2;
-    if (!good(after)) return;
+    if (!hasHealthyMajority(after)) return;
     this.#count("membership changes asked");
-    note(`asked of ${leader.peer}: ${JSON.stringify(change)}`);
+    note(`proposed to ${leader.peer}: ${JSON.stringify(change)}`);
     const result = leader.running.core.proposeMembership(change);
     leader.running.driver.wake();
     if (!result.ok) note(`refused: ${result.reason}`);
     else for (const { id } of change.changes) hosts.find(({ peer }) => peer === id)?.start();
   }
 
-  #drawChange(membership: {
+  #generateChange(membership: {
     readonly voters: readonly PeerId[];
     readonly outgoing: readonly PeerId[];
     readonly learners: readonly PeerId[];
   }): MembershipChange | null {
-    const { random, hosts, checker } = this.#with;
+    const { random, hosts, checker } = this.#context;
     if (membership.outgoing.length > 0 && random.chance(700)) return LEAVE_JOINT;
-    const draw = (): MembershipChange["changes"][number] | null => {
+    const generateOne = (): MembershipChange["changes"][number] | null => {
       const lost = hosts.find((host) => host.lost && isMember(checker, host.peer));
       if (lost !== undefined && random.chance(500)) return { kind: "remove", id: lost.peer };
-      const free = hosts.filter((host) => !checker.everMembers.has(host.peer));
+      const free = hosts.filter((host) => !checker.allTimeMembers.has(host.peer));
       const kind = random.pick(["add", "promote", "promote", "demote", "remove"]);
       if (kind === "add" && free.length > 0) {
         const id = random.pick(free).peer;
@@ -470,10 +495,10 @@ export class Nemesis {
     const changes = [];
     const seen = new Set<PeerId>();
     for (let times = joint ? random.between(1, 3) : 1; times > 0; times -= 1) {
-      const one = draw();
-      if (one === null || seen.has(one.id)) continue;
-      seen.add(one.id);
-      changes.push(one);
+      const change = generateOne();
+      if (change === null || seen.has(change.id)) continue;
+      seen.add(change.id);
+      changes.push(change);
     }
     if (changes.length === 0) return null;
     if (!joint) return { changes, transition: "auto" };

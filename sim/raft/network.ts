@@ -1,4 +1,7 @@
-/** The paths between hosts: they lose, double, delay and reorder messages, clog, have a capacity, and are cut one way or both. */
+/**
+ * The network paths between hosts. A path can lose, duplicate, delay and reorder messages. It has a
+ * limited capacity, and can be stalled or cut in either direction.
+ */
 import type { Message, PeerId } from "../../src/raft/types.ts";
 import { decodeMessages, encodeMessages } from "../../src/wire/raft-frames.ts";
 import type { SimRandom } from "../random.ts";
@@ -6,16 +9,16 @@ import type { Counts } from "./counts.ts";
 import type { EventQueue } from "./event-queue.ts";
 import { type FaultMix, goodConditions, type NetworkConditions } from "./fault-mix.ts";
 
-/** How late a transport may find out how a snapshot ended, in ms. */
+/** The maximum delay before a transport reports the outcome of a snapshot, in ms. */
 const REPORT_MS_MAX = 5_000;
 
 export interface Endpoint {
-  /** The hosts that messages go to and come from. */
+  /** The ID of the peer that currently runs on this host. */
   readonly peer: PeerId;
-  /** An earlier version: what it sends lacks what it does not know. */
+  /** True for an earlier version, whose messages omit newer fields. */
   readonly old: boolean;
-  /** Runs `what` when the process can hear; null: nobody is there. */
-  readonly hear: ((what: () => void) => void) | null;
+  /** Runs a callback as soon as the process is not paused. It is null if no process is running. */
+  readonly deliver: ((callback: () => void) => void) | null;
   receive(message: Message): void;
   closed(peer: PeerId): void;
   snapshotEnded(to: PeerId, ok: boolean): void;
@@ -29,16 +32,16 @@ export class Network {
   readonly #mix: FaultMix;
   readonly #endpoints: readonly Endpoint[];
   readonly #hosts: number;
-  /** By `from * hosts + to`. */
+  /** The per-path arrays are indexed by `from * hosts + to`. */
   readonly #cut: Uint8Array;
-  readonly #clear: Uint8Array;
-  readonly #underWay: Int32Array;
+  readonly #reliable: Uint8Array;
+  readonly #inFlight: Int32Array;
   readonly #cloggedUntil: Float64Array;
   readonly #lastArrival: Float64Array;
   readonly #trace: (code: number, from: number, to: number, message: Message) => void;
-  calm = false;
+  isHealed = false;
 
-  constructor(parts: {
+  constructor(options: {
     readonly eventQueue: EventQueue;
     readonly random: SimRandom;
     readonly counts: Counts;
@@ -46,23 +49,23 @@ export class Network {
     readonly endpoints: readonly Endpoint[];
     readonly trace: (code: number, from: number, to: number, message: Message) => void;
   }) {
-    this.#eventQueue = parts.eventQueue;
-    this.#random = parts.random;
-    this.#counts = parts.counts;
-    this.#mix = parts.mix;
-    this.#endpoints = parts.endpoints;
-    this.#trace = parts.trace;
+    this.#eventQueue = options.eventQueue;
+    this.#random = options.random;
+    this.#counts = options.counts;
+    this.#mix = options.mix;
+    this.#endpoints = options.endpoints;
+    this.#trace = options.trace;
     this.conditions = goodConditions;
-    const hosts = parts.endpoints.length;
+    const hosts = options.endpoints.length;
     this.#hosts = hosts;
     this.#cut = new Uint8Array(hosts * hosts);
-    this.#clear = new Uint8Array(hosts * hosts);
-    this.#underWay = new Int32Array(hosts * hosts);
+    this.#reliable = new Uint8Array(hosts * hosts);
+    this.#inFlight = new Int32Array(hosts * hosts);
     this.#cloggedUntil = new Float64Array(hosts * hosts);
     this.#lastArrival = new Float64Array(hosts * hosts);
   }
 
-  /** Cuts what `cuts` says, and nothing else. */
+  /** Cuts the paths for which `cuts` returns true, and restores all others. */
   cut(cuts: (from: number, to: number) => boolean): void {
     for (let from = 0; from < this.#hosts; from += 1) {
       for (let to = 0; to < this.#hosts; to += 1) {
@@ -75,34 +78,34 @@ export class Network {
     return this.#cut[from * this.#hosts + to] === 1;
   }
 
-  /** Between these the network is good from now on. */
-  clear(hosts: ReadonlySet<number>): void {
+  /** Makes the paths between these hosts reliable from now on. */
+  makeReliable(hosts: ReadonlySet<number>): void {
     this.#cloggedUntil.fill(0);
-    for (const from of hosts) for (const to of hosts) this.#clear[from * this.#hosts + to] = 1;
+    for (const from of hosts) for (const to of hosts) this.#reliable[from * this.#hosts + to] = 1;
   }
 
   clog(from: number, to: number, forMs: number): void {
     this.#cloggedUntil[from * this.#hosts + to] = this.#eventQueue.now + forMs;
   }
 
-  /** The connections between two hosts close, and both see it. */
-  close(one: number, other: number): void {
-    this.#tellClosed(one, other);
-    this.#tellClosed(other, one);
+  /** Closes the connections between two hosts, and notifies both. */
+  close(first: number, second: number): void {
+    this.#notifyClosed(first, second);
+    this.#notifyClosed(second, first);
   }
 
-  /** All that `host` had open is closed: its kernel says so to everybody it reaches. */
+  /** Closes all connections of `host`, and notifies every host that it can reach. */
   closeAll(host: number): void {
     for (let other = 0; other < this.#hosts; other += 1) {
-      if (other !== host && !this.isCut(host, other)) this.#tellClosed(host, other);
+      if (other !== host && !this.isCut(host, other)) this.#notifyClosed(host, other);
     }
   }
 
-  #tellClosed(from: number, to: number): void {
-    const peer = this.#at(from).peer;
+  #notifyClosed(from: number, to: number): void {
+    const peer = this.#endpoint(from).peer;
     this.#eventQueue.after(this.#delay(), () => {
-      const endpoint = this.#at(to);
-      endpoint.hear?.(() => endpoint.closed(peer));
+      const endpoint = this.#endpoint(to);
+      endpoint.deliver?.(() => endpoint.closed(peer));
     });
   }
 
@@ -111,28 +114,28 @@ export class Network {
   }
 
   #send(from: number, message: Message): void {
-    const to = this.#numberOf(message.to);
+    const to = this.#findHostNumber(message.to);
     const sent = this.#prepare(from, message);
-    if (to < 0 || !this.#goes(from, to)) {
+    if (to < 0 || !this.#admit(from, to)) {
       this.#report(from, sent, false);
       return;
     }
     const path = from * this.#hosts + to;
-    this.#launch(from, to, path, sent);
-    if (this.#clear[path] === 0 && this.#random.chance(this.conditions.doublePerMille)) {
+    this.#transmit(from, to, path, sent);
+    if (this.#reliable[path] === 0 && this.#random.chance(this.conditions.duplicatePerMille)) {
       this.#counts["messages doubled"] += 1;
-      this.#launch(from, to, path, sent);
+      this.#transmit(from, to, path, sent);
     }
   }
 
-  /** Whether it is let onto its path. */
-  #goes(from: number, to: number): boolean {
+  /** Returns true if a message can enter the path, and otherwise counts why it was dropped. */
+  #admit(from: number, to: number): boolean {
     const path = from * this.#hosts + to;
     if (this.#cut[path] === 1) this.#counts["messages cut off"] += 1;
-    else if ((this.#underWay[path] ?? 0) >= this.#mix.pathCapacity)
+    else if ((this.#inFlight[path] ?? 0) >= this.#mix.pathCapacity)
       this.#counts["messages over capacity"] += 1;
     else if (
-      this.#clear[path] === 0 &&
+      this.#reliable[path] === 0 &&
       this.conditions.lossPerMille > 0 &&
       this.#random.chance(this.conditions.lossPerMille)
     )
@@ -141,51 +144,52 @@ export class Network {
     return false;
   }
 
-  #launch(from: number, to: number, path: number, message: Message): void {
+  #transmit(from: number, to: number, path: number, message: Message): void {
     const now = this.#eventQueue.now;
-    let at = now + (this.#clear[path] === 1 ? this.#random.below(2) : this.#delay());
+    let at = now + (this.#reliable[path] === 1 ? this.#random.below(2) : this.#delay());
     at = Math.max(at, this.#cloggedUntil[path] ?? 0);
     if (this.#mix.ordered) at = Math.max(at, this.#lastArrival[path] ?? 0);
     this.#lastArrival[path] = at;
-    this.#underWay[path] = (this.#underWay[path] ?? 0) + 1;
+    this.#inFlight[path] = (this.#inFlight[path] ?? 0) + 1;
     this.#eventQueue.after(at - now, () => {
-      this.#underWay[path] = (this.#underWay[path] ?? 0) - 1;
+      this.#inFlight[path] = (this.#inFlight[path] ?? 0) - 1;
       this.#arrive(from, to, path, message);
     });
   }
 
   #arrive(from: number, to: number, path: number, message: Message): void {
-    const endpoint = this.#at(to);
+    const endpoint = this.#endpoint(to);
     if (this.#cut[path] === 1) {
       this.#counts["messages cut off"] += 1;
       this.#report(from, message, false);
       return;
     }
-    if (endpoint.hear === null || endpoint.peer !== message.to) {
+    if (endpoint.deliver === null || endpoint.peer !== message.to) {
       this.#report(from, message, false);
       return;
     }
     this.#counts["messages delivered"] += 1;
     this.#trace(1, from, to, message);
-    endpoint.hear(() => endpoint.receive(message));
+    endpoint.deliver(() => endpoint.receive(message));
     this.#report(from, message, true);
   }
 
   #report(from: number, message: Message, ok: boolean): void {
     if (message.kind !== "snapshot") return;
-    const late = !this.calm && !this.#mix.snapshotsReported;
+    const late = !this.isHealed && !this.#mix.snapshotsReported;
     const delay = this.#delay() + (late ? this.#random.below(REPORT_MS_MAX) : 0);
     this.#eventQueue.after(delay, () => {
-      const endpoint = this.#at(from);
+      const endpoint = this.#endpoint(from);
       if (endpoint.peer !== message.from) return;
-      endpoint.hear?.(() => endpoint.snapshotEnded(message.to, ok));
+      endpoint.deliver?.(() => endpoint.snapshotEnded(message.to, ok));
     });
   }
 
   #prepare(from: number, message: Message): Message {
     let sent = message;
-    // Without that hint a removed leader can hold up the last one who needs its vote: the upgrade ends before progress is asked for.
-    const old = this.#at(from).old && !this.calm;
+    // Without the commit hint, a removed leader can block the last peer that needs its vote. Treat
+    // all hosts as upgraded before progress is required.
+    const old = this.#endpoint(from).old && !this.isHealed;
     if (old && (message.kind === "vote-reply" || message.kind === "prevote-reply")) {
       const { committed: _, ...rest } = message;
       sent = rest;
@@ -197,27 +201,27 @@ export class Network {
 
   #delay(): number {
     const { delayMsMin, delayMsMean } = this.conditions;
-    const part = (this.#random.below(1_000_000) + 1) / 1_000_001;
-    return delayMsMin + Math.min(10 * delayMsMean, Math.floor(-Math.log(part) * delayMsMean));
+    const fraction = (this.#random.below(1_000_000) + 1) / 1_000_001;
+    return delayMsMin + Math.min(10 * delayMsMean, Math.floor(-Math.log(fraction) * delayMsMean));
   }
 
-  /** -1: nobody has this name now. */
-  #numberOf(peer: PeerId): number {
+  /** Returns the number of the host with this peer ID, or -1 if there is none. */
+  #findHostNumber(peer: PeerId): number {
     for (let number = 0; number < this.#hosts; number += 1) {
-      if (this.#at(number).peer === peer) return number;
+      if (this.#endpoint(number).peer === peer) return number;
     }
     return -1;
   }
 
-  #at(host: number): Endpoint {
+  #endpoint(host: number): Endpoint {
     return this.#endpoints[host] as Endpoint;
   }
 }
 
 function freeze(value: object): void {
   Object.freeze(value);
-  for (const part of Object.values(value)) {
-    if (typeof part !== "object" || part === null || part instanceof Uint8Array) continue;
-    if (!Object.isFrozen(part)) freeze(part);
+  for (const child of Object.values(value)) {
+    if (typeof child !== "object" || child === null || child instanceof Uint8Array) continue;
+    if (!Object.isFrozen(child)) freeze(child);
   }
 }

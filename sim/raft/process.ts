@@ -1,32 +1,35 @@
-/** One simulated process: its callbacks die with it, and wait for it while it is stopped. */
+/** A simulated process. Its callbacks are queued while it is paused, and dropped when it dies. */
 
 export class SimProcess {
   alive = true;
   #stopped = false;
   #waiting: (() => void)[] = [];
 
-  /** Held up, as by SIGSTOP. */
+  /** True if the process is paused, as by SIGSTOP. */
   get stopped(): boolean {
     return this.#stopped;
   }
 
-  /** Something happens to this process: now, when it goes on, or never. */
-  hear(what: () => void): void {
+  /**
+   * Runs a callback in this process. It is queued if the process is paused, and dropped if the
+   * process is dead.
+   */
+  deliver(callback: () => void): void {
     if (!this.alive) return;
-    if (this.#stopped) this.#waiting.push(what);
-    else what();
+    if (this.#stopped) this.#waiting.push(callback);
+    else callback();
   }
 
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Goes on: all that came meanwhile happens now, in order. */
+  /** Resumes the process and runs the queued callbacks in order. */
   resume(): void {
     this.#stopped = false;
     const waiting = this.#waiting;
     this.#waiting = [];
-    for (const what of waiting) this.hear(what);
+    for (const callback of waiting) this.deliver(callback);
   }
 
   end(): void {

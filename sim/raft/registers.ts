@@ -1,27 +1,33 @@
-/** The replicated state of a simulated cluster: four registers and the sessions of their clients, small enough to hash at every entry. */
+/**
+ * The replicated state of a simulated cluster: four registers and the client sessions. It is small
+ * enough to hash after every entry.
+ */
 import { assert } from "../../src/lib/assert.ts";
 
 export const REGISTERS = 4;
-/** Bytes of a command, and of the padding that some clients add. */
+/** The size of an encoded command in bytes, excluding padding. */
 const COMMAND_BYTES = 20;
 
 export type Verb = "write" | "cas" | "read";
-/** Registers hold 0 until they are written. */
+/** A client's command. Registers hold 0 until they are written. */
 export interface Command {
   readonly client: number;
-  /** Grows with each command of a client; what is not above the last one that counted has no effect. */
+  /**
+   * Increases with each command of a client. A command has no effect unless its sequence exceeds
+   * that of the last applied one.
+   */
   readonly sequence: number;
   readonly verb: Verb;
   readonly register: number;
   readonly value: number;
-  /** cas: what the register must hold. */
+  /** The expected value, for a compare-and-swap. */
   readonly from: number;
 }
 /** The effect of a command. */
 export interface Outcome {
-  /** False: a copy of a command that had counted before, or one that came too late. */
+  /** False if the command is a duplicate or was superseded by a later one. */
   readonly fresh: boolean;
-  /** cas: whether it swapped; write: 1. */
+  /** 1 for a write or a successful compare-and-swap, and 0 for a failed one. */
   readonly answer: number;
 }
 
@@ -36,7 +42,8 @@ export function encodeCommand(command: Command, padding: number): Uint8Array {
   view.setUint8(9, command.register);
   view.setUint32(10, command.value);
   view.setUint32(14, command.from);
-  for (let at = COMMAND_BYTES; at < bytes.length; at += 1) bytes[at] = (command.value + at) & 255;
+  for (let offset = COMMAND_BYTES; offset < bytes.length; offset += 1)
+    bytes[offset] = (command.value + offset) & 255;
   return bytes;
 }
 
@@ -58,11 +65,16 @@ interface Session {
   answer: number;
 }
 
-/** The replicated state. Two with the same history have the same hash; it costs the same however much there is. */
+/**
+ * The replicated state machine. Instances with the same history have the same hash, which is
+ * updated in constant time.
+ */
 export class Registers {
   readonly #values: Uint32Array = new Uint32Array(REGISTERS);
   readonly #sessions: Map<number, Session> = new Map();
-  /** Sum of what each part contributes, so that a change costs two additions. */
+  /**
+   * The sum of the hashes of all registers and sessions, so that a change needs only two additions.
+   */
   #hash = 0;
 
   get hash(): number {
@@ -73,13 +85,16 @@ export class Registers {
     return this.#values[register] ?? 0;
   }
 
-  /** The answer to the newest command of `client` that counted, if that is `sequence`. */
-  answerOf(client: number, sequence: number): number | null {
+  /**
+   * Returns the result of the client's last applied command if it has this sequence number, and
+   * otherwise null.
+   */
+  getAnswer(client: number, sequence: number): number | null {
     const session = this.#sessions.get(client);
     return session !== undefined && session.sequence === sequence ? session.answer : null;
   }
 
-  sequenceOf(client: number): number {
+  getSequence(client: number): number {
     return this.#sessions.get(client)?.sequence ?? 0;
   }
 
@@ -93,14 +108,15 @@ export class Registers {
     else if (this.value(command.register) === command.from)
       this.#set(command.register, command.value);
     else answer = 0;
-    this.#remember(command.client, command.sequence, answer);
+    this.#recordSession(command.client, command.sequence, answer);
     return { fresh: true, answer };
   }
 
   save(): Uint8Array {
     const bytes = new Uint8Array(REGISTERS * 4 + this.#sessions.size * 12);
     const view = new DataView(bytes.buffer);
-    for (let at = 0; at < REGISTERS; at += 1) view.setUint32(at * 4, this.value(at));
+    for (let offset = 0; offset < REGISTERS; offset += 1)
+      view.setUint32(offset * 4, this.value(offset));
     let at = REGISTERS * 4;
     for (const [client, { sequence, answer }] of this.#sessions) {
       view.setUint32(at, client);
@@ -111,41 +127,50 @@ export class Registers {
     return bytes;
   }
 
-  /** Replaces everything; a snapshot without data is that of an empty cluster. */
+  /** Replaces the state with a snapshot. An empty snapshot represents a new cluster. */
   load(bytes: Uint8Array): void {
     this.#values.fill(0);
     this.#sessions.clear();
     this.#hash = 0;
     if (bytes.length === 0) return;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    for (let at = 0; at < REGISTERS; at += 1) this.#set(at, view.getUint32(at * 4));
-    for (let at = REGISTERS * 4; at < bytes.length; at += 12) {
-      this.#remember(view.getUint32(at), view.getUint32(at + 4), view.getUint32(at + 8));
+    for (let offset = 0; offset < REGISTERS; offset += 1)
+      this.#set(offset, view.getUint32(offset * 4));
+    for (let offset = REGISTERS * 4; offset < bytes.length; offset += 12) {
+      this.#recordSession(
+        view.getUint32(offset),
+        view.getUint32(offset + 4),
+        view.getUint32(offset + 8),
+      );
     }
   }
 
-  /** Registers beyond the last one take writes and hold nothing. */
+  /** Writes to out-of-range registers are accepted and discarded. */
   #set(register: number, value: number): void {
     if (register >= REGISTERS) return;
-    const part = register + 1;
-    this.#hash = (this.#hash - mix(part, this.value(register), 0) + mix(part, value, 0)) >>> 0;
+    const hashKey = register + 1;
+    this.#hash =
+      (this.#hash - mix(hashKey, this.value(register), 0) + mix(hashKey, value, 0)) >>> 0;
     this.#values[register] = value;
   }
 
-  #remember(client: number, sequence: number, answer: number): void {
+  #recordSession(client: number, sequence: number, answer: number): void {
     const session = this.#sessions.get(client);
-    const part = 1000 + client;
+    const hashKey = 1000 + client;
     if (session === undefined) this.#sessions.set(client, { sequence, answer });
     else {
-      this.#hash = (this.#hash - mix(part, session.sequence, session.answer)) >>> 0;
+      this.#hash = (this.#hash - mix(hashKey, session.sequence, session.answer)) >>> 0;
       session.sequence = sequence;
       session.answer = answer;
     }
-    this.#hash = (this.#hash + mix(part, sequence, answer)) >>> 0;
+    this.#hash = (this.#hash + mix(hashKey, sequence, answer)) >>> 0;
   }
 }
 
-/** A 32-bit number that hangs on all three; nothing that holds zero adds nothing. */
+/**
+ * Hashes three numbers to 32 bits. Returns 0 if `b` and `c` are 0, so that empty registers do not
+ * affect the sum.
+ */
 export function mix(a: number, b: number, c: number): number {
   if (b === 0 && c === 0) return 0;
   let h = Math.imul(a, 0x9e3779b1) ^ Math.imul(b + 0x7f4a7c15, 0x85ebca6b);

@@ -1,8 +1,11 @@
-/** The sum of many seeds of the Raft simulator, as lines for a terminal or as a table for docs/. */
-import { addCounts, type Counts, countedNames, noCounts } from "./counts.ts";
+/**
+ * Aggregates the results of many Raft simulator seeds, and formats them as terminal output or as a
+ * table for docs/.
+ */
+import { addCounts, type Counts, counterNames, createCounts } from "./counts.ts";
 import type { RaftRun } from "./simulation.ts";
 
-/** The sum of the seeds that ran. */
+/** The totals of all seeds that have run. */
 export class RaftReport {
   seeds = 0;
   nodeTicks = 0;
@@ -10,7 +13,7 @@ export class RaftReport {
   simulatedMs = 0;
   slowestMs = 0;
   readonly violations: number[] = [];
-  readonly counts: Counts = noCounts();
+  readonly counts: Counts = createCounts();
   #traces = 0;
 
   add(run: RaftRun): void {
@@ -24,34 +27,37 @@ export class RaftReport {
     this.#traces = (Math.imul(this.#traces, 31) + Number.parseInt(run.traceHash, 16)) >>> 0;
   }
 
-  /** The scenario and its amounts; `seconds` of wall time and of one core's work. */
+  /**
+   * Returns the report as label and value pairs. `seconds` is the wall time, and `cpuSeconds` is
+   * the CPU time.
+   */
   rows(seconds: number, cpuSeconds: number): readonly (readonly [string, string])[] {
     return [
       ["scenario", "raft"],
-      ["seeds", count(this.seeds)],
+      ["seeds", formatCount(this.seeds)],
       ["wall time", `${seconds.toFixed(1)} s`],
-      ["processor time", `${cpuSeconds.toFixed(1)} s`],
-      ["simulated time", `${count(this.simulatedMs / 1_000)} s`],
-      ["node-ticks", count(this.nodeTicks)],
-      ["node-ticks per second", count(this.nodeTicks / seconds)],
-      ["events", `${count(this.events)} (${count(this.events / seconds)} a second)`],
-      ...countedNames().map((name) => [name, count(this.counts[name])] as const),
-      ["slowest to go on when healed", `${(this.slowestMs / 1_000).toFixed(1)} s`],
+      ["CPU time", `${cpuSeconds.toFixed(1)} s`],
+      ["simulated time", `${formatCount(this.simulatedMs / 1_000)} s`],
+      ["node-ticks", formatCount(this.nodeTicks)],
+      ["node-ticks per second", formatCount(this.nodeTicks / seconds)],
+      ["events", `${formatCount(this.events)} (${formatCount(this.events / seconds)} per second)`],
+      ...counterNames().map((name) => [name, formatCount(this.counts[name])] as const),
+      ["slowest recovery after healing", `${(this.slowestMs / 1_000).toFixed(1)} s`],
       ["trace of all seeds", this.#traces.toString(16).padStart(8, "0")],
-      ["violations", count(this.violations.length)],
+      ["violations", formatCount(this.violations.length)],
     ];
   }
 }
 
-export function asText(rows: readonly (readonly [string, string])[]): string {
-  return rows.map(([what, value]) => `${what.padEnd(48)}${value}\n`).join("");
+export function formatText(rows: readonly (readonly [string, string])[]): string {
+  return rows.map(([label, value]) => `${label.padEnd(48)}${value}\n`).join("");
 }
 
-export function asMarkdown(rows: readonly (readonly [string, string])[]): string {
-  const lines = rows.map(([what, value]) => `| ${what} | ${value} |\n`).join("");
-  return `| what | how much |\n|---|---:|\n${lines}`;
+export function formatMarkdown(rows: readonly (readonly [string, string])[]): string {
+  const lines = rows.map(([label, value]) => `| ${label} | ${value} |\n`).join("");
+  return `| metric | value |\n|---|---:|\n${lines}`;
 }
 
-function count(value: number): string {
+function formatCount(value: number): string {
   return Math.round(value).toLocaleString("en-US");
 }

@@ -1,12 +1,13 @@
 /**
- * Checks all managers together from outside: one leader a term, one sequence of committed entries, one state after each
- * of them. It sees everything that they do and trusts none of it. The first contradiction is the violation.
+ * Checks all managers together by observing their actions. Each term has at most one leader, there
+ * is one sequence of committed entries, and all managers have the same state after each entry. Only
+ * the first violation is reported.
  */
 import type { Entry, Membership, Message, PeerId, Ready, Snapshot } from "../../src/raft/types.ts";
 import type { Counts } from "./counts.ts";
 import type { DurabilityModel } from "./durability-model.ts";
 
-/** One life of a manager, as the checker sees it. */
+/** The checker's view of one run of a manager process. */
 export class Watch {
   readonly peer: PeerId;
   readonly durability: DurabilityModel;
@@ -16,18 +17,24 @@ export class Watch {
   role: Ready["role"] = "follower";
   leader: PeerId | null = null;
   applied: number;
-  /** The last entry it was told to apply. */
-  handed: number;
-  /** Entries base+1, base+2, … as its core has them. */
+  /** The last index that the core has handed over for applying. */
+  handedIndex: number;
+  /** `entries` mirrors the core's log from index base+1 onward. */
   base: number;
   baseTerm: number;
   entries: Entry[];
-  /** Index of the newest membership entry that it applied, or of the snapshot that brought it. */
+  /**
+   * The index of the latest membership entry that the manager has applied, directly or through a
+   * snapshot.
+   */
   membershipIndex = 0;
-  membershipUnseen = false;
-  /** An earlier version: messages come while it saves and applies a Ready, so that it counts by the membership before. */
-  countsMeanwhile = false;
-  /** By which it may have counted since its last Ready, the newest last. */
+  needsMembershipCheck = false;
+  /**
+   * True for an earlier version, which processes messages while it saves and applies a Ready and so
+   * may still use the previous membership.
+   */
+  mayUsePreviousMembership = false;
+  /** The memberships that the manager may have used since its last Ready, oldest first. */
   memberships: Membership[] = [];
 
   constructor(peer: PeerId, incarnation: number, durability: DurabilityModel, saved: Loaded) {
@@ -39,7 +46,7 @@ export class Watch {
     const covered = snapshot?.index ?? 0;
     this.commit = Math.max(hardState.commit, covered);
     this.applied = covered;
-    this.handed = covered;
+    this.handedIndex = covered;
     const first = entries[0];
     this.base = first === undefined ? covered : first.index - 1;
     this.baseTerm = first === undefined || first.index === covered + 1 ? (snapshot?.term ?? 0) : -1;
@@ -50,7 +57,7 @@ export class Watch {
     return this.base + this.entries.length;
   }
 
-  /** Null: not known any more, or not there. */
+  /** Returns the term of an entry, or null if the entry was compacted or does not exist. */
   termAt(index: number): number | null {
     if (index === this.base) return this.baseTerm < 0 ? null : this.baseTerm;
     return this.entries[index - this.base - 1]?.term ?? null;
@@ -63,59 +70,62 @@ type Loaded = {
   readonly entries: readonly Entry[];
 };
 
-interface Known {
+interface SeenEntry {
   readonly entry: Entry;
   readonly previousTerm: number | null;
 }
 
 export class SafetyChecker {
   violation: string | null = null;
-  /** Everything through here is committed. */
+  /** The highest committed index. */
   commit = 0;
-  /** By index. */
+  /** The committed entries, by index. */
   readonly committed: Entry[] = [];
-  /** The term of the leader that committed it, by index. */
+  /** The term of the leader that committed each entry, by index. */
   readonly #commitTerms: number[] = [];
-  /** Entries of every log that there was, by index. */
-  readonly #known: Known[][] = [];
+  /** All entries that have appeared in any log, by index. */
+  readonly #seenEntries: SeenEntry[][] = [];
   readonly #leaders: Map<number, string> = new Map();
   readonly #votes: Map<string, PeerId> = new Map();
-  /** State hash after each entry that somebody applied, by index. */
+  /** The state hash after each applied entry, by index. */
   readonly #hashes: (number | undefined)[] = [];
   readonly #memberships: Map<number, string> = new Map();
-  /** Indexes of committed membership entries that somebody applied, rising. */
+  /** The indexes of the applied membership entries, in ascending order. */
   #membershipIndexes: number[] = [];
   latestMembership: Membership;
   latestMembershipIndex = 0;
-  readonly everMembers: Set<PeerId> = new Set();
-  /** By client: the last command that counted, and all answers by `client:sequence`. */
+  readonly allTimeMembers: Set<PeerId> = new Set();
+  /**
+   * The last applied sequence number of each client. `#answers` holds all results, keyed by
+   * `client:sequence`.
+   */
   readonly #sequences: Map<number, number> = new Map();
   readonly #answers: Map<string, { readonly answer: number; readonly index: number }> = new Map();
-  /** The newest entry that a client was told of: who asks from now on sees it. */
+  /** The highest index that was acknowledged to a client. Every later read must include it. */
   acknowledged = 0;
   readonly #counts: Counts;
-  readonly #durabilityOf: (peer: PeerId) => DurabilityModel | null;
+  readonly #getDurability: (peer: PeerId) => DurabilityModel | null;
 
   readonly #note: (text: string) => void;
 
   constructor(
     first: Membership,
     counts: Counts,
-    durabilityOf: (peer: PeerId) => DurabilityModel | null,
+    getDurability: (peer: PeerId) => DurabilityModel | null,
     note: (text: string) => void,
   ) {
     this.#note = note;
     this.latestMembership = first;
-    for (const id of [...first.voters, ...first.learners]) this.everMembers.add(id);
+    for (const id of [...first.voters, ...first.learners]) this.allTimeMembers.add(id);
     this.#counts = counts;
-    this.#durabilityOf = durabilityOf;
+    this.#getDurability = getDurability;
   }
 
-  violate(what: string): void {
-    this.violation ??= what;
+  violate(reason: string): void {
+    this.violation ??= reason;
   }
 
-  /** The cluster begins with this, committed; the state's hash there. */
+  /** Records the initial committed entry and the state hash at that index. */
   begin(index: number, term: number, hash: number): void {
     this.commit = index;
     this.committed[index] = { index, term, kind: "empty", data: new Uint8Array(0) };
@@ -130,7 +140,10 @@ export class SafetyChecker {
     }
   }
 
-  /** Before `ready` has any effect. `membership` is asked only when something new is committed. */
+  /**
+   * Checks `ready` before it takes effect. `membership` is called only if new entries are
+   * committed.
+   */
   onReady(watch: Watch, ready: Ready, membership: () => Membership): void {
     if (ready.snapshot !== null) this.#onSnapshot(watch, ready.snapshot);
     if (ready.entries.length > 0) this.#onEntries(watch, ready.entries);
@@ -138,9 +151,11 @@ export class SafetyChecker {
     const { hardState } = ready;
     if (hardState !== null) {
       if (hardState.term < watch.term)
-        this.violate(`${watch.peer}: term fell from ${watch.term} to ${hardState.term}`);
+        this.violate(`${watch.peer}: term decreased from ${watch.term} to ${hardState.term}`);
       if (hardState.commit < watch.commit)
-        this.violate(`${watch.peer}: commit fell from ${watch.commit} to ${hardState.commit}`);
+        this.violate(
+          `${watch.peer}: commit index decreased from ${watch.commit} to ${hardState.commit}`,
+        );
       watch.term = hardState.term;
     }
     if (ready.role === "leader") this.#onLeader(watch, watch.term);
@@ -152,7 +167,7 @@ export class SafetyChecker {
     watch.memberships.splice(0, watch.memberships.length - 1);
   }
 
-  /** Before `message` leaves. */
+  /** Checks `message` before it is sent. */
   onSend(watch: Watch, message: Message): void {
     const { durability, peer } = watch;
     if (message.from !== peer) this.violate(`${peer} sends as ${message.from}`);
@@ -165,15 +180,16 @@ export class SafetyChecker {
         return;
       case "append-reply":
         if (message.rejected) return;
-        // An answer to a leader of a past term does not count: voters for the next leader would have refused it.
+        // Ignore replies to a leader of an earlier term. The voters for the next leader would have
+        // rejected its entries.
         if (durability.term > message.term) return;
-        if (!durability.promised(message.term, null))
+        if (!durability.isHardStateDurable(message.term, null))
           this.violate(
-            `${peer} acknowledges in term ${message.term}, and has term ${durability.term} on its disk`,
+            `${peer} acknowledges in term ${message.term}, but has term ${durability.term} on its disk`,
           );
         if (message.index > Math.max(durability.lastIndex, durability.covered))
           this.violate(
-            `${peer} acknowledges entry ${message.index}, and its disk has entries through ${durability.lastIndex}`,
+            `${peer} acknowledges entry ${message.index}, but its disk has entries through ${durability.lastIndex}`,
           );
         return;
       case "append":
@@ -193,18 +209,20 @@ export class SafetyChecker {
     if (entry.index !== watch.applied + 1)
       this.violate(`${watch.peer} applies entry ${entry.index} after ${watch.applied}`);
     watch.applied = entry.index;
-    const truth = this.committed[entry.index];
-    if (truth === undefined || !isSame(truth, entry))
+    const expected = this.committed[entry.index];
+    if (expected === undefined || !isSame(expected, entry))
       this.violate(`${watch.peer} applies an entry ${entry.index} that is not the committed one`);
     if (!watch.durability.holds(entry.index, entry.term))
       this.violate(`${watch.peer} applies entry ${entry.index}, which its disk does not have`);
-    const known = this.#hashes[entry.index];
-    if (known === undefined) this.#hashes[entry.index] = hash;
-    else if (known !== hash)
-      this.violate(`${watch.peer} is in another state than others after entry ${entry.index}`);
+    const recorded = this.#hashes[entry.index];
+    if (recorded === undefined) this.#hashes[entry.index] = hash;
+    else if (recorded !== hash)
+      this.violate(
+        `${watch.peer} has a different state than the other managers after entry ${entry.index}`,
+      );
     if (entry.kind === "membership") {
       watch.membershipIndex = entry.index;
-      watch.membershipUnseen = true;
+      watch.needsMembershipCheck = true;
     }
   }
 
@@ -214,46 +232,54 @@ export class SafetyChecker {
     this.onLoad(watch, snapshot, hash);
   }
 
-  /** A snapshot became the state of a manager, at its start or later. */
+  /** Checks a snapshot that a manager has loaded, at startup or later. */
   onLoad(watch: Watch, snapshot: Snapshot, hash: number): void {
     watch.applied = snapshot.index;
-    const known = this.#hashes[snapshot.index];
-    if (known === undefined)
-      this.violate(`${watch.peer} loads snapshot ${snapshot.index}, and nobody applied that much`);
-    else if (known !== hash)
-      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} of another state`);
+    const recorded = this.#hashes[snapshot.index];
+    if (recorded === undefined)
+      this.violate(
+        `${watch.peer} loads snapshot ${snapshot.index}, but no manager has applied that index`,
+      );
+    else if (recorded !== hash)
+      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} with the wrong state`);
     watch.membershipIndex = this.#membershipIndexes.findLast((at) => at <= snapshot.index) ?? 0;
-    const truth = this.#memberships.get(watch.membershipIndex);
-    if (truth !== undefined && truth !== textOf(snapshot.membership))
-      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} with another membership`);
-    watch.membershipUnseen = true;
+    const expected = this.#memberships.get(watch.membershipIndex);
+    if (expected !== undefined && expected !== formatMembership(snapshot.membership))
+      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} with the wrong membership`);
+    watch.needsMembershipCheck = true;
   }
 
-  /** The turn is over and the core has heard of what is applied. */
+  /**
+   * Checks a manager's membership at the end of an iteration, when the core knows which entries are
+   * applied.
+   */
   onMembership(watch: Watch, membership: Membership): void {
-    watch.membershipUnseen = false;
+    watch.needsMembershipCheck = false;
     watch.memberships.push(membership);
-    const text = textOf(membership);
-    const known = this.#memberships.get(watch.membershipIndex);
-    if (known === undefined) {
+    const text = formatMembership(membership);
+    const recorded = this.#memberships.get(watch.membershipIndex);
+    if (recorded === undefined) {
       this.#memberships.set(watch.membershipIndex, text);
       if (watch.membershipIndex > this.latestMembershipIndex) {
         this.latestMembershipIndex = watch.membershipIndex;
         this.latestMembership = membership;
         this.#membershipIndexes.push(watch.membershipIndex);
         this.#counts["membership changes applied"] += 1;
-        this.#note(`${watch.peer} is the first to count by ${text}`);
+        this.#note(`${watch.peer} is the first to use membership ${text}`);
         for (const id of [...membership.voters, ...membership.outgoing, ...membership.learners])
-          this.everMembers.add(id);
+          this.allTimeMembers.add(id);
       }
-    } else if (known !== text) {
+    } else if (recorded !== text) {
       this.violate(
-        `${watch.peer} believes in ${text} after membership entry ${watch.membershipIndex}, others in ${known}`,
+        `${watch.peer} has ${text} after membership entry ${watch.membershipIndex}, but other managers have ${recorded}`,
       );
     }
   }
 
-  /** A command took effect at somebody's; the first one to apply the entry says what it did. */
+  /**
+   * Records the effect of a command. The first manager to apply the entry defines the expected
+   * result.
+   */
   onEffect(index: number, client: number, sequence: number, answer: number): void {
     if (this.#hashes[index] !== undefined) return;
     if ((this.#sequences.get(client) ?? 0) >= sequence)
@@ -262,14 +288,14 @@ export class SafetyChecker {
     this.#answers.set(`${client}:${sequence}`, { answer, index });
   }
 
-  /** A client was told that its command took effect. */
+  /** Checks the result that was acknowledged to a client. */
   onAcknowledged(client: number, sequence: number, answer: number): void {
-    const truth = this.#answers.get(`${client}:${sequence}`);
-    if (truth?.answer !== answer)
+    const expected = this.#answers.get(`${client}:${sequence}`);
+    if (expected?.answer !== answer)
       this.violate(
-        `client ${client} was told ${answer} of command ${sequence}, which did ${truth?.answer ?? "nothing"}`,
+        `client ${client} received ${answer} for command ${sequence}, but the actual result was ${expected?.answer ?? "nothing"}`,
       );
-    this.acknowledged = Math.max(this.acknowledged, truth?.index ?? 0);
+    this.acknowledged = Math.max(this.acknowledged, expected?.index ?? 0);
   }
 
   #onVote(watch: Watch, term: number, candidate: PeerId): void {
@@ -278,22 +304,24 @@ export class SafetyChecker {
     if (before === undefined) this.#votes.set(key, candidate);
     else if (before !== candidate)
       this.violate(`${watch.peer} votes for ${before} and ${candidate} in term ${term}`);
-    if (!watch.durability.promised(term, candidate))
-      this.violate(`${watch.peer} tells its vote of term ${term} before it is durable`);
+    if (!watch.durability.isHardStateDurable(term, candidate))
+      this.violate(`${watch.peer} sends its vote in term ${term} before it is durable`);
   }
 
   #onSnapshot(watch: Watch, snapshot: Snapshot): void {
     const { index, term } = snapshot;
     if (index > this.commit || this.committed[index]?.term !== term)
       this.violate(
-        `${watch.peer} takes a snapshot ${index} of term ${term} that was not committed`,
+        `${watch.peer} accepts a snapshot ${index} of term ${term} that was not committed`,
       );
-    if (index <= watch.handed)
-      this.violate(`${watch.peer} takes snapshot ${index}, older than what it applied`);
+    if (index <= watch.handedIndex)
+      this.violate(
+        `${watch.peer} accepts snapshot ${index}, which is older than its applied index`,
+      );
     watch.base = index;
     watch.baseTerm = term;
     watch.entries = [];
-    watch.handed = index;
+    watch.handedIndex = index;
     watch.commit = Math.max(watch.commit, index);
   }
 
@@ -304,7 +332,9 @@ export class SafetyChecker {
       return;
     }
     if (first <= watch.commit)
-      this.violate(`${watch.peer} replaces entry ${first}, and ${watch.commit} are committed`);
+      this.violate(
+        `${watch.peer} replaces entry ${first}, but its commit index is ${watch.commit}`,
+      );
     watch.entries.length = first - 1 - watch.base;
     let previous = watch.termAt(first - 1);
     for (const entry of entries) {
@@ -316,43 +346,54 @@ export class SafetyChecker {
     }
   }
 
-  /** Log matching: index and term name one entry, and one entry before it. */
+  /**
+   * Checks the log matching property: an index and a term identify one entry and its predecessor.
+   */
   #noteEntry(watch: Watch, entry: Entry, previousTerm: number | null): void {
-    const list = this.#known[entry.index];
+    const list = this.#seenEntries[entry.index];
     if (list === undefined) {
-      this.#known[entry.index] = [{ entry, previousTerm }];
+      this.#seenEntries[entry.index] = [{ entry, previousTerm }];
       return;
     }
-    const known = list.find((one) => one.entry.term === entry.term);
-    if (known === undefined) {
+    const recorded = list.find((candidate) => candidate.entry.term === entry.term);
+    if (recorded === undefined) {
       list.push({ entry, previousTerm });
       return;
     }
-    if (!isSame(known.entry, entry))
+    if (!isSame(recorded.entry, entry))
       this.violate(`two entries ${entry.index} of term ${entry.term}, one at ${watch.peer}`);
-    if (previousTerm !== null && known.previousTerm !== null && previousTerm !== known.previousTerm)
+    if (
+      previousTerm !== null &&
+      recorded.previousTerm !== null &&
+      previousTerm !== recorded.previousTerm
+    )
       this.violate(`logs that share entry ${entry.index} differ before it, one at ${watch.peer}`);
   }
 
-  /** It led a term and gave it up before its first Ready as a leader: an earlier version draws none while it compacts. */
+  /**
+   * Handles a peer that won and lost leadership before its first Ready as leader. An earlier
+   * version produces no Ready while it compacts.
+   */
   #onFormerLeader(watch: Watch, { entries, messages }: Ready): void {
     const term = entries.at(-1)?.term;
-    const led = messages.some((message) => message.kind === "heartbeat" && message.term === term);
-    if (led && term !== undefined) this.#onLeader(watch, term);
+    const wasLeader = messages.some(
+      (message) => message.kind === "heartbeat" && message.term === term,
+    );
+    if (wasLeader && term !== undefined) this.#onLeader(watch, term);
   }
 
   #onLeader(watch: Watch, term: number): void {
     const name = `${watch.peer}/${watch.incarnation}`;
-    const known = this.#leaders.get(term);
-    if (known === name) return;
-    if (known !== undefined) {
-      this.violate(`term ${term} has two leaders: ${known} and ${name}`);
+    const recorded = this.#leaders.get(term);
+    if (recorded === name) return;
+    if (recorded !== undefined) {
+      this.violate(`term ${term} has two leaders: ${recorded} and ${name}`);
       return;
     }
     this.#leaders.set(term, name);
     this.#counts.leaderships += 1;
     this.#note(`${watch.peer} leads term ${term}`);
-    // Entries that a later term committed meanwhile need not be in its log (Raft 5.4.3).
+    // The new leader need not have entries that were committed in a later term (Raft 5.4.3).
     for (let index = Math.max(1, watch.base + 1); index <= this.commit; index += 1) {
       if ((this.#commitTerms[index] ?? 0) >= term) continue;
       if (watch.termAt(index) !== this.committed[index]?.term) {
@@ -369,22 +410,26 @@ export class SafetyChecker {
     }
     if (commit > this.commit) this.#onNewCommit(watch, commit, membership());
     if (watch.termAt(commit) !== this.committed[commit]?.term)
-      this.violate(`${watch.peer} commits another entry ${commit}`);
+      this.violate(`${watch.peer} commits a different entry at index ${commit}`);
     watch.commit = commit;
   }
 
   #onNewCommit(watch: Watch, commit: number, membership: Membership): void {
     const term = watch.termAt(commit) ?? 0;
-    // By counting, a leader commits entries of its own term alone; when it lost its office in the same turn, it had led that term.
-    const led = this.#leaders.get(term) === `${watch.peer}/${watch.incarnation}`;
-    if (!led || (watch.role === "leader" && term !== watch.term))
+    // A leader may only commit entries of its own term by counting replicas. If it stepped down in
+    // the same iteration, it must have led that term.
+    const wasLeader = this.#leaders.get(term) === `${watch.peer}/${watch.incarnation}`;
+    if (!wasLeader || (watch.role === "leader" && term !== watch.term))
       this.violate(
         `${watch.peer}, ${watch.role} of term ${watch.term}, is the first to commit entry ${commit} of term ${term}`,
       );
-    const lack = this.#lackOf(membership, commit, term);
-    const before = watch.countsMeanwhile ? watch.memberships : [];
-    if (lack !== null && !before.some((one) => this.#lackOf(one, commit, term) === null))
-      this.violate(`${watch.peer} commits entry ${commit}, which ${lack}`);
+    const shortfall = this.#findQuorumShortfall(membership, commit, term);
+    const before = watch.mayUsePreviousMembership ? watch.memberships : [];
+    if (
+      shortfall !== null &&
+      !before.some((candidate) => this.#findQuorumShortfall(candidate, commit, term) === null)
+    )
+      this.violate(`${watch.peer} commits entry ${commit}, which ${shortfall}`);
     for (let index = this.commit + 1; index <= commit; index += 1) {
       const entry = watch.entries[index - watch.base - 1];
       if (entry !== undefined) this.committed[index] = entry;
@@ -395,25 +440,32 @@ export class SafetyChecker {
     this.commit = commit;
   }
 
-  /** Why no quorum of `membership` has the entry on disk; null when one has. */
-  #lackOf(membership: Membership, index: number, term: number): string | null {
-    const holds = (id: PeerId): boolean => this.#durabilityOf(id)?.holds(index, term) ?? false;
-    for (const half of [membership.voters, membership.outgoing]) {
-      const durable = half.filter(holds).length;
-      if (half.length > 0 && durable <= half.length / 2)
-        return `${durable} of ${half.length} voters have on disk`;
+  /**
+   * Describes how the entry falls short of being on disk at a quorum of `membership`. Returns null
+   * if a quorum has it.
+   */
+  #findQuorumShortfall(membership: Membership, index: number, term: number): string | null {
+    const holds = (id: PeerId): boolean => this.#getDurability(id)?.holds(index, term) ?? false;
+    for (const voterSet of [membership.voters, membership.outgoing]) {
+      const durable = voterSet.filter(holds).length;
+      if (voterSet.length > 0 && durable <= voterSet.length / 2)
+        return `${durable} of ${voterSet.length} voters have on disk`;
     }
     return null;
   }
 
   #onCommitted(watch: Watch, entries: readonly Entry[]): void {
     for (const entry of entries) {
-      if (entry.index !== watch.handed + 1)
-        this.violate(`${watch.peer} is to apply entry ${entry.index} after ${watch.handed}`);
-      watch.handed = entry.index;
-      const truth = this.committed[entry.index];
-      if (truth === undefined || !isSame(truth, entry))
-        this.violate(`${watch.peer} is to apply an entry ${entry.index} that was not committed`);
+      if (entry.index !== watch.handedIndex + 1)
+        this.violate(
+          `${watch.peer} is about to apply entry ${entry.index} after ${watch.handedIndex}`,
+        );
+      watch.handedIndex = entry.index;
+      const expected = this.committed[entry.index];
+      if (expected === undefined || !isSame(expected, entry))
+        this.violate(
+          `${watch.peer} is about to apply an entry ${entry.index} that was not committed`,
+        );
     }
   }
 }
@@ -427,7 +479,7 @@ function isSame(a: Entry, b: Entry): boolean {
   return true;
 }
 
-function textOf({ voters, outgoing, learners, learnersNext }: Membership): string {
+function formatMembership({ voters, outgoing, learners, learnersNext }: Membership): string {
   const list = (ids: readonly PeerId[]): string => [...ids].sort().join(" ");
   return `(${list(voters)})(${list(outgoing)})(${list(learners)})(${list(learnersNext)})`;
 }

@@ -1,13 +1,16 @@
-/** One seed of the Raft simulator from beginning to end: production core, driver and log over a simulated world. */
+/**
+ * Runs one seed of the Raft simulator, which uses the production core, driver and log in a
+ * simulated environment.
+ */
 
 import type { Message, PeerId, Snapshot } from "../../src/raft/types.ts";
 import { checkHistory } from "../history/check.ts";
 import { kv } from "../history/models.ts";
 import { createRandom, type SimRandom } from "../random.ts";
 import { Clients } from "./clients.ts";
-import { type Counts, noCounts } from "./counts.ts";
+import { type Counts, createCounts } from "./counts.ts";
 import { createEventQueue } from "./event-queue.ts";
-import { drawFaultMix, type FaultMix } from "./fault-mix.ts";
+import { type FaultMix, generateFaultMix } from "./fault-mix.ts";
 import { heal } from "./heal.ts";
 import { Host, type HostContext } from "./host.ts";
 import { Nemesis } from "./nemesis.ts";
@@ -15,31 +18,34 @@ import { Network } from "./network.ts";
 import { SafetyChecker } from "./safety-checker.ts";
 import { probeLeaders } from "./stale-read-probe.ts";
 
-/** Steps of the model that checking one history may take. */
+/** The maximum number of model steps for checking one history. */
 const HISTORY_WORK = 200_000;
 
 export interface RaftRun {
   readonly seed: number;
-  /** The first broken promise; null: none. */
+  /** The first invariant violation, or null if there was none. */
   readonly violation: string | null;
   readonly traceHash: string;
   readonly nodeTicks: number;
   readonly events: number;
   readonly simulatedMs: number;
-  /** How long the healed core took to go on, in ms. */
+  /** The time that the healed hosts took to make progress, in ms. */
   readonly healedMs: number;
   readonly counts: Counts;
 }
-export type Trace = (atMs: number, what: string) => void;
+export type Trace = (atMs: number, description: string) => void;
 
-/** Runs `seed`; `trace` is told every event. The mix is the seed's unless another one is handed in. */
+/**
+ * Runs `seed` and calls `trace` with every event. `change` can modify the fault mix that the seed
+ * generates.
+ */
 export async function runRaftSeed(
   seed: number,
   trace: Trace | null = null,
   change: (mix: FaultMix) => FaultMix = (mix) => mix,
 ): Promise<RaftRun> {
   const random = createRandom(seed, "raft");
-  const mix = change(drawFaultMix(random.fork("mix")));
+  const mix = change(generateFaultMix(random.fork("mix")));
   return await new Simulation(seed, random, mix, trace).run();
 }
 
@@ -48,9 +54,9 @@ class Simulation {
   readonly #random: SimRandom;
   readonly #mix: FaultMix;
   readonly #eventQueue = createEventQueue();
-  readonly #counts = noCounts();
+  readonly #counts = createCounts();
   readonly #tracer: Tracer;
-  readonly #first: Snapshot;
+  readonly #initialSnapshot: Snapshot;
   readonly #checker: SafetyChecker;
   readonly #context: HostContext;
   readonly #hosts: readonly Host[];
@@ -67,11 +73,13 @@ class Simulation {
     const counts = this.#counts;
     this.#tracer = createTracer(() => eventQueue.now, trace);
     const { note, message } = this.#tracer;
-    this.#first = firstSnapshot(mix.hosts.map((_, number) => `m${number}`).slice(0, mix.voters));
+    this.#initialSnapshot = firstSnapshot(
+      mix.hosts.map((_, number) => `m${number}`).slice(0, mix.voters),
+    );
     const checker = new SafetyChecker(
-      this.#first.membership,
+      this.#initialSnapshot.membership,
       counts,
-      (peer) => this.#durabilityOf(peer),
+      (peer) => this.#getDurability(peer),
       note,
     );
     this.#checker = checker;
@@ -90,17 +98,17 @@ class Simulation {
       (traits, number) => new Host(number, traits, random.fork(`host ${number}`), this.#context),
     );
     this.#hosts = hosts;
-    const parts = { eventQueue, mix, counts };
+    const shared = { eventQueue, mix, counts };
     const network = new Network({
-      ...parts,
+      ...shared,
       random: random.fork("network"),
       endpoints: hosts,
       trace: message,
     });
     this.#network = network;
-    this.#clients = new Clients({ ...parts, random: random.fork("clients"), hosts, checker });
+    this.#clients = new Clients({ ...shared, random: random.fork("clients"), hosts, checker });
     this.#nemesis = new Nemesis({
-      ...parts,
+      ...shared,
       random: random.fork("nemesis"),
       hosts,
       network,
@@ -113,9 +121,9 @@ class Simulation {
     const { note } = this.#tracer;
     const mix = this.#mix;
     note(`mix: ${JSON.stringify({ ...mix, weights: [...mix.weights] })}`);
-    await this.#found();
-    const healedMs = await this.#disturbAndHeal();
-    if (!this.#isOver()) this.#checkClients();
+    await this.#bootstrap();
+    const healedMs = await this.#injectFaultsAndHeal();
+    if (!this.#hasViolation()) this.#checkClients();
     const operations = this.#clients.history.length;
     note(`commit ${this.#checker.commit}, ${this.#nodeTicks} ticks, ${operations} operations`);
     return {
@@ -130,11 +138,11 @@ class Simulation {
     };
   }
 
-  #isOver(): boolean {
+  #hasViolation(): boolean {
     return this.#checker.violation !== null;
   }
 
-  #durabilityOf(peer: PeerId): Host["durability"] | null {
+  #getDurability(peer: PeerId): Host["durability"] | null {
     for (const host of this.#hosts) {
       if (host.peer === peer) return host.durability;
       const before = host.formerDurability.get(peer);
@@ -143,61 +151,63 @@ class Simulation {
     return null;
   }
 
-  async #found(): Promise<void> {
-    const { index, term } = this.#first;
+  async #bootstrap(): Promise<void> {
+    const { index, term } = this.#initialSnapshot;
     this.#checker.begin(index, term, 0);
-    let founded = false;
+    let isBootstrapped = false;
     const voters = this.#hosts.slice(0, this.#mix.voters);
-    Promise.all(voters.map((host) => host.found(this.#first))).then(
+    Promise.all(voters.map((host) => host.createInitialLog(this.#initialSnapshot))).then(
       () => {
-        founded = true;
+        isBootstrapped = true;
       },
-      (error: unknown) => this.#checker.violate(`founding: ${String(error)}`),
+      (error: unknown) => this.#checker.violate(`bootstrapping: ${String(error)}`),
     );
-    this.#eventQueue.stir();
-    await this.#eventQueue.run(60_000, () => founded || this.#isOver());
+    this.#eventQueue.requestMicrotaskFlush();
+    await this.#eventQueue.run(60_000, () => isBootstrapped || this.#hasViolation());
   }
 
-  /** Lets clients and faults loose for a while, then heals everything; returns how long that took, in ms. */
-  async #disturbAndHeal(): Promise<number> {
+  /**
+   * Runs the clients and the fault phase, then heals the cluster. Returns the recovery time, in ms.
+   */
+  async #injectFaultsAndHeal(): Promise<number> {
     const eventQueue = this.#eventQueue;
     const [hosts, clients, nemesis] = [this.#hosts, this.#clients, this.#nemesis];
     for (const host of hosts) host.start();
     clients.start();
     nemesis.start();
     probeLeaders({ eventQueue, hosts, clients });
-    this.#makeNoise();
-    await eventQueue.run(eventQueue.now + this.#mix.safetyMs, () => this.#isOver());
+    this.#startBackgroundWrites();
+    await eventQueue.run(eventQueue.now + this.#mix.safetyMs, () => this.#hasViolation());
     nemesis.stop();
-    if (this.#isOver()) return 0;
+    if (this.#hasViolation()) return 0;
     const random = this.#random.fork("heal");
     return await heal({ ...this.#context, network: this.#network, hosts, clients, random });
   }
 
-  #makeNoise(): void {
+  #startBackgroundWrites(): void {
     const { noisePerMille } = this.#mix;
     if (noisePerMille === 0) return;
     const noise = this.#random.fork("noise");
-    const again = (): void => {
+    const tick = (): void => {
       if (this.#clients.stopped) return;
       if (noise.chance(noisePerMille)) {
-        this.#clients.noise(this.#nemesis.leader() ?? noise.pick(this.#hosts));
+        this.#clients.writeNoise(this.#nemesis.leader() ?? noise.pick(this.#hosts));
       }
-      this.#eventQueue.after(10, again);
+      this.#eventQueue.after(10, tick);
     };
-    again();
+    tick();
   }
 
   #checkClients(): void {
     const { verdict, stuck } = checkHistory(this.#clients.history, kv, HISTORY_WORK);
     this.#counts[verdict === "unknown" ? "histories too dear to check" : "histories checked"] += 1;
     if (verdict === "not-linearizable") {
-      this.#checker.violate(`what clients saw is not linearizable: ${JSON.stringify(stuck)}`);
+      this.#checker.violate(`the client history is not linearizable: ${JSON.stringify(stuck)}`);
     }
   }
 }
 
-/** The empty state that every founder of the cluster starts from. */
+/** Returns the empty snapshot that every initial member starts from. */
 function firstSnapshot(voters: readonly PeerId[]): Snapshot {
   return {
     index: 1,
@@ -213,7 +223,7 @@ interface Tracer {
   hash(): string;
 }
 
-/** Everything that happens goes into one hash; it is put into words only when somebody listens. */
+/** Creates a tracer that hashes every event. Messages are formatted only if `trace` is set. */
 function createTracer(now: () => number, trace: Trace | null): Tracer {
   let hash = 0x811c9dc5;
   const add = (value: number): void => {
@@ -230,13 +240,13 @@ function createTracer(now: () => number, trace: Trace | null): Tracer {
       add(now() * 64 + code);
       add(from * 64 + to);
       add(message.kind.length * 65536 + message.term);
-      trace?.(now(), `${message.from} to ${message.to}: ${textOf(message)}`);
+      trace?.(now(), `${message.from} to ${message.to}: ${formatMessage(message)}`);
     },
     hash: () => (hash >>> 0).toString(16).padStart(8, "0"),
   };
 }
 
-function textOf(message: Message): string {
+function formatMessage(message: Message): string {
   const { from: _, to: __, kind, ...rest } = message;
   return `${kind} ${JSON.stringify(rest, (key, value) => {
     if (key === "data") return undefined;

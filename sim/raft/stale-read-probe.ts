@@ -1,6 +1,6 @@
 /**
- * Reads where a stale answer is likeliest: at a deposed leader that does not know it yet, when a later one has had a write
- * acknowledged, and at each new leader at once. Random clients seldom meet these moments.
+ * Issues reads when a stale result is most likely: at a newly elected leader, and at a deposed
+ * leader after its successor has acknowledged a write. Random clients rarely hit these moments.
  */
 
 import type { Clients } from "./clients.ts";
@@ -8,33 +8,33 @@ import type { EventQueue } from "./event-queue.ts";
 import { TICK_MS } from "./fault-mix.ts";
 import type { Host } from "./host.ts";
 
-export interface ProbeParts {
+export interface ProbeOptions {
   readonly eventQueue: EventQueue;
   readonly hosts: readonly Host[];
   readonly clients: Clients;
 }
 
-/** Looks for such moments each tick, until the clients stop. */
-export function probeLeaders({ eventQueue, hosts, clients }: ProbeParts): void {
+/** Checks for new and deposed leaders on every tick, until the clients stop. */
+export function probeLeaders({ eventQueue, hosts, clients }: ProbeOptions): void {
   let newestTerm = 0;
-  const look = (): void => {
+  const poll = (): void => {
     if (clients.stopped) return;
-    const leaders = hosts.filter(leads).sort((a, b) => termOf(b) - termOf(a));
+    const leaders = hosts.filter(isLeader).sort((a, b) => getTerm(b) - getTerm(a));
     const [newest, ...older] = leaders;
-    if (newest !== undefined && termOf(newest) > newestTerm) {
-      newestTerm = termOf(newest);
+    if (newest !== undefined && getTerm(newest) > newestTerm) {
+      newestTerm = getTerm(newest);
       clients.probe(newest);
     }
-    if (newest !== undefined) for (const host of older) clients.overtake(newest, host);
-    eventQueue.after(TICK_MS, look);
+    if (newest !== undefined) for (const host of older) clients.probeDeposedLeader(newest, host);
+    eventQueue.after(TICK_MS, poll);
   };
-  look();
+  poll();
 }
 
-function leads({ running, process }: Host): boolean {
+function isLeader({ running, process }: Host): boolean {
   return running?.watch.role === "leader" && process?.stopped !== true;
 }
 
-function termOf({ running }: Host): number {
+function getTerm({ running }: Host): number {
   return running?.watch.term ?? 0;
 }

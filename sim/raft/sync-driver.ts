@@ -1,10 +1,13 @@
-/** A synchronous Raft driver, as earlier versions have it: each Ready is saved before its replies are sent and it is applied. */
+/**
+ * A synchronous Raft driver, as used by earlier versions. It saves each Ready before sending its
+ * replies and applying it.
+ */
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { errorMessage } from "../../src/lib/errors.ts";
 import type { RaftDriver, RaftDriverOptions } from "../../src/manager/raft-driver.ts";
 import type { Ready, Snapshot } from "../../src/raft/types.ts";
 
-/** `options.core` is made with asyncStorageWrites: false. */
+/** `options.core` must be created with `asyncStorageWrites: false`. */
 export class SyncDriver implements RaftDriver {
   readonly #options: RaftDriverOptions;
   readonly #subscriptions: (() => void)[] = [];
@@ -13,8 +16,8 @@ export class SyncDriver implements RaftDriver {
   #busy = false;
   #compacting = false;
   #applied: number;
-  /** As the last Ready said: a follower that knows no leader. */
-  #follows = true;
+  /** True if the last Ready showed a follower without a known leader. */
+  #isLeaderless = true;
   #reads: Ready["reads"][number][] = [];
 
   constructor(options: RaftDriverOptions) {
@@ -37,14 +40,14 @@ export class SyncDriver implements RaftDriver {
   start(): void {
     const { core, transport, clock } = this.#options;
     this.#running = true;
-    const told = (work: () => void): void => {
+    const runAndWake = (work: () => void): void => {
       this.#guarded(work);
       this.wake();
     };
     this.#subscriptions.push(
-      transport.onMessage((message) => told(() => core.step(message))),
-      transport.onClosed((peer) => told(() => core.peerUnreachable(peer))),
-      transport.onSnapshotSent((peer, ok) => told(() => core.snapshotSent(peer, ok))),
+      transport.onMessage((message) => runAndWake(() => core.step(message))),
+      transport.onClosed((peer) => runAndWake(() => core.peerUnreachable(peer))),
+      transport.onSnapshotSent((peer, ok) => runAndWake(() => core.snapshotSent(peer, ok))),
     );
     this.#tick(clock.now());
   }
@@ -69,7 +72,7 @@ export class SyncDriver implements RaftDriver {
   }
 
   async compact(snapshot: Snapshot, keepFrom: number): Promise<boolean> {
-    // Between two Readys only: this version knows no other moment.
+    // This version can only compact between two Ready batches.
     if (this.#busy) return false;
     this.#busy = true;
     this.#compacting = true;
@@ -105,7 +108,7 @@ export class SyncDriver implements RaftDriver {
     const { core, clock, tickMs } = this.#options;
     this.#guarded(() => {
       core.tick();
-      if (this.#follows) this.#campaignAlone();
+      if (this.#isLeaderless) this.#campaignIfSoleVoter();
     });
     if (core.hasReady()) this.wake();
     const now = clock.now();
@@ -113,39 +116,39 @@ export class SyncDriver implements RaftDriver {
     clock.wakeAt(next, () => this.#tick(next));
   }
 
-  #campaignAlone(): void {
+  #campaignIfSoleVoter(): void {
     const { core } = this.#options;
     const { role, leader, id, membership } = core.status();
     const { voters, outgoing } = membership;
-    const alone = voters.length === 1 && voters[0] === id && outgoing.length === 0;
-    if (role === "follower" && leader === null && alone) core.campaign();
+    const isSoleVoter = voters.length === 1 && voters[0] === id && outgoing.length === 0;
+    if (role === "follower" && leader === null && isSoleVoter) core.campaign();
   }
 
   #pump(): void {
     if (!this.#running || this.#busy) return;
     const { core } = this.#options;
-    if (core.hasReady()) this.#take(core.ready());
-    else this.#turned();
+    if (core.hasReady()) this.#processReady(core.ready());
+    else this.#endTurn();
   }
 
-  #take(ready: Ready): void {
+  #processReady(ready: Ready): void {
     const { transport, storage } = this.#options;
     this.#busy = true;
-    this.#follows = ready.role === "follower" && ready.leader === null;
+    this.#isLeaderless = ready.role === "follower" && ready.leader === null;
     transport.send(ready.messages);
     if (ready.hardState === null && ready.entries.length === 0 && ready.snapshot === null) {
-      this.#done(ready);
+      this.#finishReady(ready);
       return;
     }
     storage.save(ready).then(
       () => {
-        if (this.#running) this.#guarded(() => this.#done(ready));
+        if (this.#running) this.#guarded(() => this.#finishReady(ready));
       },
       (error: unknown) => this.fail(error),
     );
   }
 
-  #done(ready: Ready): void {
+  #finishReady(ready: Ready): void {
     const { core, machine, transport } = this.#options;
     if (ready.snapshot !== null) {
       this.#applied = ready.snapshot.index;
@@ -159,11 +162,11 @@ export class SyncDriver implements RaftDriver {
     core.advance();
     this.#reads.push(...ready.reads);
     this.#busy = false;
-    this.#turned();
+    this.#endTurn();
     if (core.hasReady()) this.wake();
   }
 
-  #turned(): void {
+  #endTurn(): void {
     const { machine } = this.#options;
     const answered = this.#reads.filter(({ index }) => index <= this.#applied);
     if (answered.length > 0) {

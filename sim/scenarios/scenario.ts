@@ -1,10 +1,10 @@
-/** A scenario narrows the mix of faults that a seed draws. */
+/** A scenario restricts the fault mix that a seed generates. */
 import type { FaultMix } from "../fault-mix.ts";
 
 export interface Scenario {
   readonly name: string;
-  /** One line for --help. */
+  /** A one-line description for --help. */
   readonly about: string;
-  /** The mix of a run, from the one its seed drew. */
-  mix(drawn: FaultMix): FaultMix;
+  /** Derives the run's fault mix from the one that the seed generated. */
+  mix(base: FaultMix): FaultMix;
 }
