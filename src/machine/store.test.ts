@@ -119,7 +119,7 @@ it("allocates the lowest free address and validates fixed addresses", () => {
   for (const bad of ["10.0.0.0", "10.0.0.1/24", "10.0.0.0/30", "10.0.0/24", "x/24"]) {
     expect(() => parseSubnet(bad)).toThrow("invalid");
   }
-  expect(() => parseAddress("1.2.3.256")).toThrow("over 255");
+  expect(() => parseAddress("1.2.3.256")).toThrow("greater than 255");
 });
 
 it("names follow docker-machine's rules and fit in a hostname", () => {

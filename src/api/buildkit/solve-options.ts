@@ -101,7 +101,7 @@ export function readSolveOptions(
     unsupportedCaches: parseCacheImports(options["cache-imports"] ?? "[]")
       .map(({ Type = "" }) => Type)
       .filter((type) => type !== "registry" && type !== "local"),
-    embedsCache: embedsCache,
+    embedsCache,
     pulls,
     credentials: new Map(),
     // "scratch" is a placeholder; each build step supplies its own image.
