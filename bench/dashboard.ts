@@ -1,6 +1,8 @@
 /**
- * The dashboard's page of a large cluster in headless Chromium: how long it takes to open, and what it costs to follow changes.
- * `node dist/bench/dashboard.js [--nodes 200] [--tasks 5000] [--rounds 9] [--seconds 20] [--page FOLDER]`
+ * Measures the dashboard of a large cluster in headless Chromium: its load time and the cost of
+ * following changes.
+ * `node dist/bench/dashboard.js [--nodes 200] [--tasks 5000] [--rounds 9] [--seconds 20] [--page
+ * FOLDER]`
  */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
@@ -14,17 +16,17 @@ const { values } = parseArgs({
     tasks: { type: "string", default: "5000" },
     rounds: { type: "string", default: "9" },
     seconds: { type: "string", default: "20" },
-    /** Folder with the page as the packages have it: one file of code. */
+    /** The directory of the page as it is packaged, with its code in a single bundle. */
     page: { type: "string" },
   },
 });
-/** As many tasks change each second as in a rolling update of a large service. */
+/** The rate of task changes, which matches a rolling update of a large service. */
 const changesPerSecond = 10;
 
-/** A browser starts processes in reserve after it has opened a page. */
+/** The time to wait for the spare processes that a browser starts after opening a page. */
 const settleMs = 3000;
 
-/** Milliseconds from the request of the page until its picture is on the screen. */
+/** A script that returns the milliseconds from requesting the page until it is painted. */
 const untilDrawn = `new Promise((resolve) => {
   const isThere = () => document.querySelector(".nodes .tasks") !== null;
   const drawn = () => requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));

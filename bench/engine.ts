@@ -1,6 +1,7 @@
 /**
- * One machine's engine beside Debian's dockerd, both up at the same time: how long `docker run --rm busybox true` takes, in
- * turns, and what each costs while 50 containers do nothing. The processes of the containers themselves are not counted.
+ * Compares Shoal's engine with Debian's dockerd while both are running. It alternates between them
+ * to time `docker run --rm busybox true`, and measures the resources that each uses with 50 idle
+ * containers. The containers' own processes are not counted.
  */
 import { mkdtemp, readdir, readFile, readlink, rm } from "node:fs/promises";
 import { cpus, loadavg } from "node:os";
@@ -10,15 +11,15 @@ import { busyboxTar } from "../cluster-tests/lib/swarm.ts";
 import { compared, engines, heading, median, nodeScript, socketOf, sweep } from "./peer.ts";
 
 const idleContainers = 50;
-/** Idle containers that are started together on each engine. */
+/** The number of idle containers that are started concurrently on each engine. */
 const atOnce = 5;
 const idleMs = 30_000;
-/** Clock ticks of /proc/PID/stat in a second. */
+/** The number of clock ticks per second in /proc/PID/stat. */
 const ticksPerSecond = 100;
 const flag = process.argv.indexOf("--rounds");
 const rounds = flag === -1 ? 20 : Number(process.argv[flag + 1]);
 
-/** An engine on its node. */
+/** An engine and the node that it runs on. */
 class Machine {
   readonly node: string;
   readonly #folder: string;
@@ -38,7 +39,10 @@ class Machine {
     return (performance.now() - started) / 1_000;
   }
 
-  /** Processor time, in seconds, and memory, in MB, of all that the engine runs beside its containers' programs. */
+  /**
+   * Returns the CPU time in seconds and the memory in MB of all engine processes, excluding
+   * container processes.
+   */
   async cost(): Promise<{ readonly cpu: number; readonly memory: number }> {
     const keeper = await readFile(join(this.#folder, "nodes", this.node, "unshare.pid"), "utf8");
     const children = `/proc/${keeper.trim()}/task/${keeper.trim()}/children`;
@@ -48,10 +52,10 @@ class Machine {
     let memory = 0;
     for (const pid of (await readdir("/proc")).filter((name) => /^\d+$/.test(name))) {
       if ((await readlink(`/proc/${pid}/ns/pid`).catch(() => "")) !== namespace) continue;
-      // Empty for one that has just ended.
+      // The result is empty if the process has just exited.
       const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(() => "");
       const memoryOf = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => "");
-      // The shell that keeps the node up, and its sleep.
+      // Skip the shell that keeps the node alive, and its sleep process.
       if (memoryOf === "" || /^\d+ \((bash|sleep)\)/.test(stat)) continue;
       const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
       cpu += (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
@@ -74,7 +78,7 @@ try {
   const load = () => loadavg()[0]?.toFixed(2);
   process.stdout.write(`${cpus().length} CPUs, load ${load()}; ${rounds} rounds in turns\n`);
   const runs = machines.map((): number[] => []);
-  // The first of each is not counted: it reads the programs from the disk.
+  // The first round is not counted, because it loads the binaries from disk.
   for (let round = 0; round <= rounds; round++) {
     for (const [at, machine] of machines.entries()) {
       const seconds = await machine.secondsOf("run", "--rm", "busybox", "true");

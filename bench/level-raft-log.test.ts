@@ -1,4 +1,4 @@
-/** Goal: the twin on level keeps the same promises as the own log. Method: the same suite. */
+/** Runs the Storage test suite of Shoal's Raft log against the LevelDB reference implementation. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

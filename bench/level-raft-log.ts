@@ -1,6 +1,7 @@
 /**
- * Raft's Storage on level: the twin that the own log is measured and tested against (docs/decisions/0006, 0007).
- * One synced batch a group of saves. What level drops without a word is noticed by counting: the head names the last entry.
+ * A reference implementation of Raft's Storage on LevelDB, against which Shoal's own log is
+ * measured and tested (docs/decisions/0006, 0007). Each group of saves is one synced batch. The
+ * head record stores the last index, so that entries that LevelDB silently drops are detected.
  */
 import { Level } from "level";
 import { getNumber, putNumber, toDataView } from "../src/io/raft-log/bytes.ts";
@@ -15,10 +16,13 @@ import type { Entry, HardState, SavedState, Snapshot, Storage } from "../src/raf
 const HEAD = "head";
 const SNAPSHOT = "snapshot";
 const KINDS: readonly Entry["kind"][] = ["normal", "membership", "empty"];
-/** Of an entry's record, before its data: sum, term, kind. */
+/** The size of an entry's header: checksum, term and kind. */
 const HEADER_BYTES = 13;
 
-/** Opens the database in `directory`, made if it is not there. Throws ShoalError("internal") naming it when it is damaged. */
+/**
+ * Opens or creates the database in `directory`. Throws an "internal" ShoalError with the path if it
+ * is corrupt.
+ */
 export async function openLevelRaftLog(directory: string): Promise<Storage> {
   const level = new Level<string, Uint8Array>(directory, { valueEncoding: "view" });
   try {
@@ -30,7 +34,10 @@ export async function openLevelRaftLog(directory: string): Promise<Storage> {
   }
 }
 
-/** State kept beside entries and snapshot; JSON, in the order of these fields. */
+/**
+ * The metadata that is stored with the entries and the snapshot. It is serialized as JSON, in this
+ * field order.
+ */
 interface Head {
   readonly hardState: HardState;
   readonly firstIndex: number;
@@ -41,7 +48,7 @@ type Operation =
   | { readonly type: "put"; readonly key: string; readonly value: Uint8Array }
   | { readonly type: "del"; readonly key: string };
 interface Waiting {
-  /** Null: a job that is none of the saves. */
+  /** The change to save, or null if the job is not a save. */
   readonly change: SaveChange | null;
   readonly run: () => Operation[];
   readonly resolve: () => void;
@@ -54,7 +61,7 @@ class LevelRaftLog implements Storage {
   readonly #loaded: SavedState;
   #head: Head;
   #waiting: Waiting[] = [];
-  /** Resolves when nothing waits any more. */
+  /** Resolves when the queue is empty. */
   #work: Promise<void> = Promise.resolve();
   #working = false;
   #dead: ShoalError | null = null;
@@ -171,7 +178,7 @@ async function read(level: Level<string, Uint8Array>, directory: string): Promis
   let head: Head | null = null;
   let snapshot: Snapshot | null = null;
   for await (const [key, found] of level.iterator()) {
-    // A copy, and no Buffer: level's may be a part of a larger one.
+    // Copy to a plain Uint8Array, because LevelDB's Buffer may be a slice of a larger one.
     const value = new Uint8Array(found);
     if (key === SNAPSHOT) {
       const frame = snapshotFrame(value);
@@ -197,7 +204,7 @@ async function read(level: Level<string, Uint8Array>, directory: string): Promis
   return { hardState: head.hardState, snapshot, entries };
 }
 
-/** In the order of numbers. */
+/** Returns a key that sorts in index order. */
 function keyOf(index: number): string {
   return `e${String(index).padStart(16, "0")}`;
 }

@@ -1,6 +1,7 @@
 /**
- * Measures a durable Raft log on this disk: our own (plain and encrypted) and the twin on level, interleaved; and
- * fdatasync from Node's pool against a thread of its own. `node dist/bench/log.js [ROUNDS]`
+ * Measures durable Raft logs on this disk, alternating between Shoal's log (plain and encrypted)
+ * and the LevelDB reference. Also compares fdatasync on Node's thread pool with a dedicated thread.
+ * `node dist/bench/log.js [ROUNDS]`
  */
 import { pbkdf2 } from "node:crypto";
 import { closeSync, fdatasync, fdatasyncSync, openSync, writeSync } from "node:fs";
@@ -16,9 +17,12 @@ import type { Entry, Storage } from "../src/raft/types.ts";
 import { openLevelRaftLog } from "./level-raft-log.ts";
 
 const valueBytes = 256;
-/** Saves in flight at once, one entry each: what a driver with so many proposals under way asks for. */
+/**
+ * The numbers of concurrent single-entry saves. Each simulates a driver with that many proposals in
+ * flight.
+ */
 const inFlight = [1, 10, 100, 500] as const;
-/** Syncs of one measurement, about. */
+/** The approximate number of syncs per measurement. */
 const syncsEach = 150;
 
 interface Subject {
@@ -82,7 +86,7 @@ async function benchLogs(): Promise<void> {
   for (const { storage } of subjects) await storage.close();
 }
 
-/** Keeps `flight` saves under way until about `syncsEach` groups went through. */
+/** Keeps `flight` saves in flight until about `syncsEach` groups have completed. */
 async function measure(
   subject: Subject,
   flight: number,
@@ -115,7 +119,10 @@ async function measure(
   };
 }
 
-/** One write of 4 KiB and its sync, in a preallocated file; with Node's pool idle, and with four jobs in it. */
+/**
+ * Measures a 4 KiB write and sync in a preallocated file, with Node's thread pool idle and with
+ * four jobs in it.
+ */
 async function benchSyncs(): Promise<void> {
   const fd = openSync(join(root, "probe"), "w+");
   const zeros = new Uint8Array(8 * 1024 * 1024);
@@ -167,7 +174,7 @@ async function benchSyncs(): Promise<void> {
   closeSync(fd);
 }
 
-/** One job after the other in Node's pool, as a burst of image layers or name look-ups makes them. */
+/** Keeps Node's thread pool busy, as a burst of image layers or DNS lookups would. */
 async function keepBusy(ended: () => boolean): Promise<void> {
   while (!ended()) {
     await new Promise<void>((resolve) => {

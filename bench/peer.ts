@@ -1,14 +1,17 @@
-/** Ours and Debian's dockerd, each on a node of its own: namespaces, a socket and a cgroup that end with the bench (swarm-node.sh). */
+/**
+ * Runs Shoal and Debian's dockerd on separate nodes. Each node has namespaces, a socket and a
+ * cgroup that are removed when the benchmark ends (swarm-node.sh).
+ */
 import { join } from "node:path";
 import { checkout, must, run } from "../cluster-tests/lib/command.ts";
 
 export interface Engine {
   readonly name: string;
-  /** Shell command that opens $DIR/docker.sock; $N is the node's name. */
+  /** A shell command that starts the engine on $DIR/docker.sock. $N is the node's name. */
   readonly command: string;
 }
 
-/** The daemon of the built checkout in `folder`. */
+/** Returns the engine definition for the built checkout in `folder`. */
 export function shoalIn(folder: string, name: string): Engine {
   return {
     name,
@@ -25,7 +28,7 @@ export const engines: readonly Engine[] = [
   },
 ];
 
-/** One command of swarm-node.sh; files of the nodes are in `folder`. */
+/** Runs one swarm-node.sh command. The nodes' files are in `folder`. */
 export async function nodeScript(
   folder: string,
   engine: Engine,
@@ -44,7 +47,7 @@ export function median(values: readonly number[]): number {
   return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
 }
 
-/** Our figure, the peer's and their ratio, as a line of a table. */
+/** Formats Shoal's result, the other engine's result and their ratio as a table row. */
 export function compared(what: string, ours: number, theirs: number): string {
   const show = (value: number) => (Number.isNaN(value) ? "-" : value.toFixed(3)).padStart(9);
   return `${what.padEnd(48)} ${show(ours)} ${show(theirs)} ${show(ours / theirs)}\n`;
@@ -54,7 +57,7 @@ export function heading(peer = "dockerd"): string {
   return `${"medians".padEnd(48)} ${"shoal".padStart(9)} ${peer.padStart(9)} ${"ratio".padStart(9)}\n`;
 }
 
-/** Removes cgroups that the engines left under names of the benches. */
+/** Removes the cgroups that the engines left behind under the benchmarks' names. */
 export async function sweep(): Promise<void> {
   await run("bash", [
     "-c",

@@ -1,6 +1,7 @@
 /**
- * Places the tasks of swarmkit's own scheduler benchmark, as the leader does: the controller reads the store and decides, and
- * the store applies what it decided. `node dist/bench/scheduler.js [--rounds 5] [--services one|own]`
+ * Places the tasks of swarmkit's scheduler benchmark as the leader does: the controller reads the
+ * store and decides, and the store applies the decisions.
+ * `node dist/bench/scheduler.js [--rounds 5] [--services one|own]`
  */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
@@ -15,7 +16,7 @@ import type { ActionGroup, Store } from "../src/store/types.ts";
 interface Shape {
   readonly nodes: number;
   readonly tasks: number;
-  /** Time of swarmkit's benchmark, and ours at most, in milliseconds. */
+  /** The time of swarmkit's benchmark, followed by Shoal's time limit, in milliseconds. */
   readonly swarmkitMs: number;
   readonly goalMs: number;
 }
@@ -27,7 +28,7 @@ const shapes: readonly [Shape, ...Shape[]] = [
   { nodes: 100_000, tasks: 1_000, swarmkitMs: 72_000, goalMs: 1_000 },
 ];
 const now = 1_000 as InstantMs;
-/** Placement uses no chance. */
+/** Placement does not use randomness. */
 const noChance = { below: (): number => 0, id: (): string => "" };
 
 const { values: options } = parseArgs({
@@ -47,7 +48,10 @@ function apply(store: Store, groups: readonly ActionGroup[]): void {
   }
 }
 
-/** A cluster in which every task waits; like swarmkit's, each is planned by itself unless they are all of one service. */
+/**
+ * Creates a cluster in which every task is pending. As in swarmkit's benchmark, each task is
+ * planned separately unless all belong to one service.
+ */
 function waitingCluster({ nodes, tasks }: Shape): Store {
   const store = createStore();
   const rows: ActionGroup[] = [];
@@ -65,7 +69,7 @@ function waitingCluster({ nodes, tasks }: Shape): Store {
 
 interface Cost {
   readonly wallMs: number;
-  /** Processor time of all threads of this process, also of those that collect garbage. */
+  /** The CPU time of all threads in this process, including garbage collection. */
   readonly cpuMs: number;
 }
 
@@ -77,7 +81,7 @@ function costOf(work: () => void): Cost {
   return { wallMs: performance.now() - began, cpuMs: (user + system) / 1000 };
 }
 
-/** The cost of deciding where each task goes, and that of writing the decisions into the store. */
+/** Measures the cost of placing the tasks, and the cost of writing the decisions to the store. */
 function measure(shape: Shape): { readonly placing: Cost; readonly storing: Cost } {
   const store = waitingCluster(shape);
   let groups: readonly ActionGroup[] = [];
@@ -102,7 +106,7 @@ const form =
 process.stdout.write(
   `load average ${loadavg()[0]?.toFixed(2)}, medians of ${rounds} rounds, ${form}\n`,
 );
-// A leader that places tasks has done so before: its code is compiled.
+// Warm up the JIT compiler, because a real leader has placed tasks before.
 for (let round = 0; round < warmUpRounds; round += 1) measure({ ...shapes[0], tasks: 5_000 });
 for (const shape of shapes) {
   const runs = Array.from({ length: rounds }, () => measure(shape));

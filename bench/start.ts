@@ -1,6 +1,6 @@
 /**
- * Start times of the packaged programs: `shoal version` beside `node -e 0`, and shoald until its API answers.
- * `node dist/bench/start.js`, after `script/package`.
+ * Measures the startup time of the packaged programs: `shoal version` compared with `node -e 0`,
+ * and shoald until its API responds. Run `node dist/bench/start.js` after `script/package`.
  */
 import { loadavg } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { LoneNode } from "../cluster-tests/lib/lone-node.ts";
 const commandRounds = 20;
 const daemonRounds = 7;
 const programs = join(checkout, "dist/package/bin");
-/** Certificates that Node would read at each start, whatever the program. */
+/** Clear the extra CA certificates, which Node would otherwise load at every start. */
 const env = { NODE_EXTRA_CA_CERTS: "" };
 
 async function timeOf(work: () => Promise<unknown>): Promise<number> {

@@ -1,6 +1,7 @@
 /**
- * Ours and Debian's dockerd or an earlier commit, measured in one run by one driver: time to running, CPU a task, failover, rescheduling.
- * Mutations go through the docker command; observation is polling of the Engine API. Rounds of the two engines alternate.
+ * Compares Shoal with Debian's dockerd or with an earlier commit: time until tasks run, CPU per
+ * task, failover and rescheduling. Changes are made with the Docker CLI and observed by polling the
+ * Engine API. Rounds alternate between the two engines.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { request } from "node:http";
@@ -218,7 +219,7 @@ class Cluster {
   }
 }
 
-/** CPU seconds used so far by everything in the measured nodes. */
+/** Returns the CPU seconds used so far by all processes in the measured nodes. */
 async function cpuSeconds(): Promise<number> {
   for (const path of [
     "/sys/fs/cgroup/cpuacct/shbench/cpuacct.usage",
@@ -236,7 +237,7 @@ async function timed(work: () => Promise<void>): Promise<number> {
   return (performance.now() - started) / 1000;
 }
 
-/** One round on one engine. */
+/** Runs one round on one engine. */
 async function measure(cluster: Cluster, round: number): Promise<readonly Sample[]> {
   const samples: Sample[] = [];
   const add = (what: string, unit: string, value: number) => samples.push({ what, unit, value });
@@ -334,7 +335,8 @@ async function main(): Promise<void> {
   await mkdir("/var/tmp", { recursive: true });
   const root = await mkdtemp("/var/tmp/shoal-bench-");
   try {
-    // One archive for all nodes: an import on each would make five images, and Shoal would copy the newest to the others.
+    // Use one archive for all nodes. Importing on each would create five different images, and
+    // Shoal would copy the newest to the other nodes.
     const tar = await dockerArchive(root, await busyboxTar(root), "busybox:latest");
     for (let round = 0; round < rounds; round += 1) {
       for (const engine of measured) {

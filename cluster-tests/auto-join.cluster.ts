@@ -1,4 +1,7 @@
-/** Goal: a machine joins with the settings and the token from cloud-init's user data, and with no command. */
+/**
+ * Verifies that a machine joins a swarm automatically, using the settings and token in its
+ * cloud-init user data.
+ */
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -36,7 +39,7 @@ test.each([
   expect(await joinToken("ls", "-q")).toMatchObject({ code: 0, out: "" });
 });
 
-test("the first machine joins, and the second is told that the token is used up", async () => {
+test("the first machine joins, and the second reports that the token is used up", async () => {
   const { out } = await joinToken("create", "--format", "cloud-init", ...source, "worker");
   const userData = parse(out) as {
     write_files: { content: string }[];

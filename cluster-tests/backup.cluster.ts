@@ -1,4 +1,7 @@
-/** Goal: a swarm whose only manager is lost goes on from a backup on another machine. How: three real daemons, and the commands of docs/guides/back-up-and-restore.md. */
+/**
+ * Verifies that a swarm that has lost its only manager can be restored from a backup on another
+ * node. Uses three real daemons and the commands in docs/guides/back-up-and-restore.md.
+ */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { must, programs, until } from "./lib/command.ts";
@@ -19,7 +22,7 @@ async function started(name: string): Promise<LoneNode> {
 const shoal = (node: LoneNode, ...args: string[]) =>
   must(join(programs, "shoal"), ["-H", `unix://${node.socket}`, "swarm", ...args]);
 
-test("services, secrets, networks and labels are there, and the old worker joins again", async () => {
+test("restores services, secrets, networks and labels, and the old worker rejoins", async () => {
   const [lost, worker, spare] = [
     await started("lost"),
     await started("w1"),

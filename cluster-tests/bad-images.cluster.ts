@@ -1,4 +1,7 @@
-/** Goal: a broken archive leaves nothing behind, and what cannot run says why. How: archives cut, spoiled and evil, loaded and imported over the API. */
+/**
+ * Verifies that an invalid archive leaves nothing behind, and that a task with an unusable image
+ * reports why. Loads and imports truncated, corrupt and malicious archives through the API.
+ */
 import { mkdir, open, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -19,13 +22,13 @@ afterAll(async () => {
   await manager?.destroy();
 }, 60_000);
 
-test("broken archives leave nothing", async () => {
+test("invalid archives leave nothing behind", async () => {
   const folder = manager.folder;
   const files = join(folder, "images");
   await mkdir(files);
   const good = await readFile(await dockerArchive(files, busybox, "good:1"));
   const spoiled = await readFile(await ociArchive(files, busybox, "spoiled:1", { spoil: true }));
-  // A root file system with a file that climbs out of it.
+  // This root file system has a file whose path escapes the root.
   const evil = join(files, "evil.tar");
   await writeFile(join(files, "x"), "x");
   await must("tar", [
@@ -96,7 +99,8 @@ test("broken archives leave nothing", async () => {
       wrong.push(`${what}: ${answer.status} ${answer.text}: the archive is wrong, not the daemon`);
   }
   expect(wrong.join("\n")).toBe("");
-  // A link that leads out is allowed in an image; what is written through it must not be there outside.
+  // An image may contain a symlink that points outside, but writes through it must not reach the
+  // host.
   const through = await manager.call("POST", "/images/load", linkImage, tar);
   expect(through.text).toBeTruthy();
   for (const path of ["/tmp/shoal-evil", "/var/tmp/shoal-evil"])
@@ -106,7 +110,7 @@ test("broken archives leave nothing", async () => {
   expect(await held()).toBe(heldBefore);
 });
 
-test("a task whose image is missing or of another architecture is rejected with the reason", async () => {
+test("a task whose image is missing or has the wrong architecture is rejected with the reason", async () => {
   const files = join(manager.folder, "images");
   const tar = { headers: { "Content-Type": "application/x-tar" } };
   const other = await readFile(await dockerArchive(files, busybox, "other:1", "s390x"));

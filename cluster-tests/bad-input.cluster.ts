@@ -1,6 +1,7 @@
 /**
- * Goal: whatever is asked wrongly is refused with docker's status code and words, and changes nothing.
- * How: tables of raw requests against a manager and a node that is in no swarm; all that the API shows is compared before and after.
+ * Verifies that invalid requests are rejected with Docker's status code and message, and change
+ * nothing. Sends raw requests to a manager and to a node outside any swarm, and compares the API's
+ * state before and after.
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -22,7 +23,7 @@ afterAll(async () => {
   for (const node of [stranger, worker, manager]) await node?.destroy();
 }, 60_000);
 
-test("a daemon refuses wrong flags by name, before it touches anything", async () => {
+test("the daemon rejects and names invalid flags before changing anything", async () => {
   for (const [flags, words] of [
     [["--data-rot", "/x"], "unknown flag: --data-rot"],
     [["run"], 'shoald takes no arguments: "run"'],
@@ -190,7 +191,7 @@ function badJoins(address: string): readonly Case[] {
   ];
 }
 
-test("a node in no swarm refuses what needs one, and a bad init or join leaves it there", async () => {
+test("a node outside a swarm rejects swarm requests, and stays outside after a failed init or join", async () => {
   const cases = [...needingASwarm, ...badInits(manager.address), ...badJoins(manager.address)];
   const wrong: string[] = [];
   for (const [what, method, path, body, status, words] of cases) {
@@ -203,7 +204,7 @@ test("a node in no swarm refuses what needs one, and a bad init or join leaves i
   expect(wrong.join("\n")).toBe("");
 });
 
-test("joining: twice, with a spoiled, rotated or foreign token", async () => {
+test("rejects a second join, and a join with a corrupt, rotated or foreign token", async () => {
   await manager.init();
   await manager.loadBusybox();
   await worker.loadBusybox();
@@ -273,7 +274,7 @@ test("joining: twice, with a spoiled, rotated or foreign token", async () => {
   expect(Swarm.LocalNodeState).toBe("inactive");
 });
 
-/** Roots and authorities that no swarm takes. */
+/** Returns invalid root certificates and CA settings, which every swarm must reject. */
 function badRoots(path: string, spec: object): readonly Case[] {
   const update = (what: string, CAConfig: object, words: string): Case => [
     ...([`swarm ${what}`, "POST", path, { ...spec, CAConfig }, 400, words] as const),
@@ -286,7 +287,7 @@ function badRoots(path: string, spec: object): readonly Case[] {
   ];
 }
 
-test("nodes and swarm: the last manager, a node that is up, stale versions, bad specs", async () => {
+test("rejects invalid node and swarm changes: the last manager, a running node, stale versions, invalid specs", async () => {
   const nodes =
     await manager.get<
       { ID: string; Version: { Index: number }; Spec: { Role: string; Availability: string } }[]
@@ -396,7 +397,7 @@ test("nodes and swarm: the last manager, a node that is up, stale versions, bad 
   ]);
 });
 
-test("leaving removes every container, cgroup and sandbox; a worker first, then the last manager", async () => {
+test("leaving removes every container, cgroup and sandbox, on a worker and on the last manager", async () => {
   await manager.docker("network", "create", "-d", "overlay", "everyone");
   await manager.docker(
     "service",

@@ -1,6 +1,6 @@
 /**
- * Goal: networks that cannot be, and requests that no API version has, are refused with docker's status code and words.
- * How: tables of raw requests against a manager; all that the API shows is compared before and after.
+ * Verifies that invalid networks and unsupported API requests are rejected with Docker's status
+ * code and message. Sends raw requests to a manager, and compares the API's state before and after.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { network, overlay, refuse } from "./lib/bad-requests.ts";
@@ -19,7 +19,7 @@ afterAll(async () => {
   await manager?.destroy();
 }, 60_000);
 
-test("networks: names, drivers, subnets, gateways, overlaps", async () => {
+test("rejects networks with invalid names, drivers, subnets or gateways, and overlapping subnets", async () => {
   await manager.docker("network", "create", "-d", "overlay", "--subnet", "10.50.0.0/24", "fifty");
   await manager.docker(
     "service",
@@ -130,7 +130,7 @@ test("networks: names, drivers, subnets, gateways, overlaps", async () => {
   ]);
 });
 
-test("requests of other API versions, to unknown paths and of another content type are refused", async () => {
+test("rejects unsupported API versions, unknown paths and wrong content types", async () => {
   const raw = async (path: string) => await manager.call("GET", path, undefined, { raw: true });
   const future = await raw("/v9.99/nodes");
   expect([future.status, future.message]).toEqual([
@@ -150,9 +150,9 @@ test("requests of other API versions, to unknown paths and of another content ty
   expect([form.status, form.message.includes("must be 'application/json'")]).toEqual([400, true]);
 });
 
-test("a subnet that is full says so, and a task starts when an address is free", async () => {
+test("a task reports an exhausted subnet, and starts when an address is released", async () => {
   await manager.docker("network", "create", "-d", "overlay", "--subnet", "10.60.0.0/29", "small");
-  // Without virtual addresses, which would take some, too.
+  // Use DNS round robin, because virtual IPs would also consume addresses.
   const where = ["--network", "small", "--endpoint-mode", "dnsrr"];
   const args = ["--no-resolve-image", ...where, "--stop-signal", "KILL", "--replicas"];
   await manager.docker(

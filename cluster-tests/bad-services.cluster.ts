@@ -1,4 +1,7 @@
-/** Goal: a service that is asked for wrongly is refused in docker's words and changes nothing. How: a table of raw requests against a manager. */
+/**
+ * Verifies that invalid service requests are rejected with Docker's messages and change nothing.
+ * Sends a table of raw requests to a manager.
+ */
 import { afterAll, beforeAll, test } from "vitest";
 import { type Case, create, invalid, refuse, service } from "./lib/bad-requests.ts";
 import { LoneNode } from "./lib/lone-node.ts";
@@ -295,7 +298,7 @@ const badRequests: readonly Case[] = [
   ["broken filter", "GET", "/services?filters={", undefined, 400, "invalid"],
 ];
 
-test("services: unknown fields, wrong types, bad names, numbers, references and placements", async () => {
+test("rejects services with unknown fields, wrong types, and invalid names, numbers, references or placements", async () => {
   await manager.docker("network", "create", "-d", "overlay", "front");
   await manager.docker(
     "service",

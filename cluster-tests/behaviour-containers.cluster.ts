@@ -1,4 +1,7 @@
-/** Goal: what a service asks for is what its container gets; signals, logs, events and filters are docker's. How: tasks print what they see, on three netns machines. */
+/**
+ * Verifies that containers get the settings of their service, and that signals, logs, events and
+ * filters match Docker's. Tasks on three network-namespace nodes print what they observe.
+ */
 import { spawn } from "node:child_process";
 import { beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
@@ -16,7 +19,7 @@ beforeAll(async () => {
 const once = ["--restart-condition", "none"];
 
 describe.concurrent("inside the container", () => {
-  test("limits are the cgroup's", async () => {
+  test("resource limits are applied to the cgroup", async () => {
     const flags = ["--limit-memory", "48m", "--limit-cpu", "0.25", "--limit-pids", "40"];
     const look = [
       "cat /sys/fs/cgroup/memory/memory.limit_in_bytes",
@@ -31,7 +34,7 @@ describe.concurrent("inside the container", () => {
       "100000",
       "40",
     ]);
-    // More memory than it may have: killed; more processes than it may have: refused.
+    // Exceeding the memory limit kills the task. Exceeding the process limit makes fork fail.
     await services.create("hungry", [...once, "--limit-memory", "16m"], "tail", "/dev/zero");
     const killed = await services.until("hungry", "its end", ([row]) => {
       return row?.Status.State === "failed" ? (row.Status.Err ?? "") : null;
@@ -47,7 +50,7 @@ describe.concurrent("inside the container", () => {
     await services.printed("forks", /can't fork/);
   });
 
-  test("devices that a label names, with the rights that it gives", async () => {
+  test("devices from a label are available with the specified permissions", async () => {
     const label = ["--label", "shoal.devices=/dev/net/tun:/dev/said:r"];
     const look = "true < /dev/said && echo opens; true > /dev/said || echo refused; ls /dev/net";
     await services.create("device", [...once, ...label], "sh", "-c", look);
@@ -101,7 +104,7 @@ describe.concurrent("inside the container", () => {
     ]) {
       expect(printed.split("\n")).toContain(line);
     }
-    // Docker's fourteen with NET_ADMIN, without CHOWN.
+    // The mask is Docker's 14 default capabilities, plus NET_ADMIN, minus CHOWN.
     expect(printed).toMatch(/CapBnd:\t00000000a80435fa/);
     const hosts = await services.hosts();
     const [row] = await services.settled("kernel", 1);
@@ -113,7 +116,7 @@ describe.concurrent("inside the container", () => {
     expect(container?.Names).toEqual([`/kernel.1.${row?.ID}`]);
   });
 
-  test("bind mounts show the node's folder, read-only ones refuse", async () => {
+  test("bind mounts expose the node's directory, and read-only mounts reject writes", async () => {
     const source = swarm.storage;
     const mounts = [
       "--mount",
@@ -138,7 +141,7 @@ describe.concurrent("inside the container", () => {
   });
 });
 
-describe.concurrent("what a container cannot have is told", () => {
+describe.concurrent("reports settings that cannot be applied to a container", () => {
   for (const { what, flags, reason } of [
     {
       what: "user",
@@ -167,7 +170,7 @@ describe.concurrent("what a container cannot have is told", () => {
 describe.concurrent("stopping", () => {
   const loop = "while :; do sleep 0.05; done";
 
-  test("the stop signal comes, the grace is the task's, its last words are kept", async () => {
+  test("a task receives its stop signal and grace period, and its final output is kept", async () => {
     const trap = "trap 'echo got term; sleep 1; echo bye; exit 7' TERM; echo up";
     await services.create("polite", ["--stop-grace-period", "9s"], "sh", "-c", `${trap}; ${loop}`);
     await services.create(
@@ -189,7 +192,7 @@ describe.concurrent("stopping", () => {
       await services.printed(name, /^up$/m);
     }
     const started = Date.now();
-    // Replaced, so that the old task's row stays to be read.
+    // Replace the tasks instead of removing them, so that the old tasks can still be inspected.
     for (const name of ["polite", "usr1", "deaf"])
       await services.update(name, "--args", "sleep 1d", "--stop-signal", "KILL");
     const ended = async (name: string) =>
@@ -210,8 +213,8 @@ describe.concurrent("stopping", () => {
   });
 });
 
-describe.concurrent("what docker tells", () => {
-  test("logs of tasks on all nodes: follow takes up new tasks, tail, since and timestamps", async () => {
+describe.concurrent("Docker CLI output", () => {
+  test("service logs cover all nodes, follow new tasks, and support tail, since and timestamps", async () => {
     const count =
       "i=0; while [ $i -lt 5 ]; do i=$((i+1)); echo line $i; echo err $i >&2; done; sleep 1d";
     await services.create("talk", ["--replicas", "3"], "sh", "-c", count);
@@ -240,7 +243,7 @@ describe.concurrent("what docker tells", () => {
     } finally {
       follower.kill("SIGTERM");
     }
-    // Of each task the last line, whichever stream it is of.
+    // Expect the last line of each task, from either stream.
     const tail = await swarm.dockerRun(m1, ["service", "logs", "--raw", "--tail", "1", "talk"]);
     const last = (tail.out + tail.err).trimEnd().split("\n");
     expect(last).toHaveLength(4);
@@ -261,7 +264,7 @@ describe.concurrent("what docker tells", () => {
     await services.remove("talk");
   });
 
-  test("events of services, networks, nodes and containers, with what changed", async () => {
+  test("events for services, networks, nodes and containers include what changed", async () => {
     const since = String(Math.floor(Date.now() / 1_000));
     await services.create("news", ["--constraint", "node.role==manager"]);
     await services.settled("news", 1);
@@ -294,7 +297,7 @@ describe.concurrent("what docker tells", () => {
     }
   });
 
-  test("service ps and node ps: filters", async () => {
+  test("service ps and node ps support filters", async () => {
     await services.create("list", ["--replicas", "3"]);
     const rows = await services.settled("list", 3);
     const hosts = await services.hosts();

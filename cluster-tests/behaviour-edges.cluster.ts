@@ -1,4 +1,7 @@
-/** Goal: features of services that meet each other do what swarm does. How: updates, placement, restarts and networks are combined on three netns machines. */
+/**
+ * Verifies that combinations of service features behave as in Docker Swarm. Combines updates,
+ * placement, restarts and networks on three network-namespace nodes.
+ */
 import { beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { addressesOf, isRunning, Services } from "./lib/services.ts";
@@ -16,7 +19,7 @@ beforeAll(async () => {
 const quick = ["--update-monitor", "100ms", "--restart-delay", "200ms"];
 
 describe.concurrent("an update", () => {
-  test("frees a service that could not be placed", async () => {
+  test("unblocks a service that could not be placed", async () => {
     await services.create("stuck", [
       ...quick,
       "--replicas",
@@ -32,8 +35,8 @@ describe.concurrent("an update", () => {
     expect(await services.updated("stuck", "completed")).toBe("update completed");
   });
 
-  test("runs a task anew whose policy would not", async () => {
-    // A task that ends within the monitoring period counts as failed, also with code 0.
+  test("reruns a task that its restart policy would not restart", async () => {
+    // A task that exits within the monitoring period counts as failed, even with code 0.
     const flags = ["--restart-condition", "none", "--update-failure-action", "continue"];
     await services.create("job", [...quick, ...flags], "true");
     const done = (count: number) =>
@@ -47,7 +50,7 @@ describe.concurrent("an update", () => {
     expect((await done(4)).map((row) => row.Slot)).toEqual([1, 1, 2, 2]);
   });
 
-  test("goes through with one task a node, and where nothing fits beside the old task", async () => {
+  test("completes with one task per node, and when the new task does not fit next to the old one", async () => {
     const { MemTotal } = await swarm.api<{ MemTotal: number }>(m1, "/info");
     const memory = ["--reserve-memory", String(Math.floor(MemTotal * 0.6))];
     await services.create("full", [...quick, "--replicas", "3", ...memory]);
@@ -64,7 +67,7 @@ describe.concurrent("an update", () => {
     await services.remove("full");
   });
 
-  test("that is paused: scaling up makes tasks of the new spec, down takes any", async () => {
+  test("that is paused uses the new spec when scaling up, and removes any task when scaling down", async () => {
     await services.create("paused", [...quick, "--replicas", "2"]);
     await services.settled("paused", 2);
     await services.update("paused", "--image", "no-such-image:5");
@@ -80,7 +83,7 @@ describe.concurrent("an update", () => {
     await services.containersGone("paused");
   });
 
-  test("of its networks moves the tasks over", async () => {
+  test("of the networks moves the tasks to the new networks", async () => {
     await services.create("nets", [...quick, "--network", "one"]);
     const [old] = await services.settled("nets", 1);
     await services.update("nets", "--network-add", "two", "--network-rm", "one");
@@ -96,7 +99,7 @@ describe.concurrent("an update", () => {
     await services.remove("nets");
   });
 
-  test("of a service that is removed in the middle ends with it", async () => {
+  test("ends when its service is removed", async () => {
     await services.create("cut", [...quick, "--replicas", "4", "--update-delay", "1h"]);
     await services.settled("cut", 4);
     await services.update("cut", "--env-add", "V=2");
@@ -106,7 +109,7 @@ describe.concurrent("an update", () => {
     expect(await services.docker("service", "ls", "-q", "--filter", "name=cut")).toBe("");
   });
 
-  test("start-first of a global service: both run on each node for a moment, one stays", async () => {
+  test("of a global service with start-first briefly runs both tasks on each node, then keeps one", async () => {
     await services.create("gfirst", [
       ...quick,
       "--mode",
@@ -124,7 +127,7 @@ describe.concurrent("an update", () => {
     expect(new Set(now.map((row) => row.NodeID)).size).toBe(3);
   });
 
-  test("through a failing start-first, rolled back: the old tasks were never stopped", async () => {
+  test("that fails with start-first rolls back without stopping the old tasks", async () => {
     const flags = ["--update-order", "start-first", "--update-failure-action", "rollback"];
     await services.create("safe", [...quick, ...flags, "--replicas", "2"]);
     const old = (await services.settled("safe", 2)).map((row) => row.ID).sort();
@@ -139,7 +142,7 @@ describe.concurrent("an update", () => {
 });
 
 describe.concurrent("restarts", () => {
-  test("attempts are counted for each slot", async () => {
+  test("attempts are counted per slot", async () => {
     await services.create(
       "slots",
       ["--replicas", "2", "--restart-delay", "100ms", "--restart-max-attempts", "1"],
@@ -155,7 +158,7 @@ describe.concurrent("restarts", () => {
     ).toBe("0/2");
   });
 
-  test("a command that is not there: failed, with the name in the reason", async () => {
+  test("a missing command fails the task, and the reason names the command", async () => {
     await services.create("absent", ["--restart-condition", "none"], "/no/such/command");
     const reason = await services.until("absent", "its end", ([row]) =>
       row?.Status.State === "failed" || row?.Status.State === "rejected"
@@ -165,7 +168,7 @@ describe.concurrent("restarts", () => {
     expect(reason).toMatch(/^failed .*\/no\/such\/command.*(no such file|not found)/);
   });
 
-  test("a process that a signal ended is told by 128 and its number", async () => {
+  test("a process killed by a signal reports 128 plus the signal number", async () => {
     await services.create(
       "signal",
       ["--restart-condition", "none"],
@@ -180,8 +183,8 @@ describe.concurrent("restarts", () => {
   });
 });
 
-test("while tasks are replaced the service's name always answers, never with one that was told to stop", async () => {
-  // The old tasks take their time to stop: they must be gone from the name as soon as they are told to.
+test("the service name always resolves during a replacement, and never to a stopping task", async () => {
+  // The old tasks stop slowly. They must be removed from DNS as soon as their stop is requested.
   const slow = "trap 'sleep 1; exit' TERM; while :; do sleep 0.05; done";
   const where = ["--network", "one", "--endpoint-mode", "dnsrr"];
   const flags = ["--stop-grace-period", "10s", "--replicas", "3", ...where, ...quick];
@@ -204,7 +207,7 @@ test("while tasks are replaced the service's name always answers, never with one
   const told = (await looks()).flatMap((look) =>
     look.filter((row) => row.DesiredState === "shutdown" && isRunning(row)),
   );
-  // The old tasks were seen stopping, for a second each.
+  // The old tasks were observed while stopping, for one second each.
   expect(new Set(told.map((row) => row.ID)).size).toBe(3);
   await services.printed(
     "asker",
@@ -218,13 +221,14 @@ test("while tasks are replaced the service's name always answers, never with one
     expect(seen.length).toBeGreaterThanOrEqual(2);
     for (const address of seen) expect(addresses).toContain(address);
   }
-  // With a task stopping for a second in each of three slots, two answer for most of three seconds.
+  // Each of the three slots has a stopping task for one second, so DNS returns two addresses for
+  // most of three seconds.
   const two = answers.filter((answer) => answer.split(" ").length === 3).length;
   expect(two).toBeGreaterThan(20);
   await services.remove("named", "asker");
 });
 
-test("a name can be used again at once: of a service, and of a network when its tasks have gone", async () => {
+test("a service name can be reused immediately, and a network name once its tasks are gone", async () => {
   for (let round = 1; round <= 3; round += 1) {
     await services.docker("network", "create", "-d", "overlay", "again");
     await services.create("again", ["--replicas", "2", "--network", "again"]);
@@ -241,7 +245,7 @@ test("a name can be used again at once: of a service, and of a network when its 
   await services.containersGone("again");
 });
 
-test("drain in the middle of an update: the update ends on the nodes that are left", async () => {
+test("an update completes on the remaining nodes when a node is drained", async () => {
   await services.create("both", [...quick, "--replicas", "6", "--update-delay", "300ms"]);
   await services.settled("both", 6);
   await services.update("both", "--env-add", "V=2");
@@ -254,7 +258,7 @@ test("drain in the middle of an update: the update ends on the nodes that are le
   await services.remove("both");
 });
 
-test("a node that dies in the middle of an update does not stop it", async () => {
+test("an update continues when a node dies", async () => {
   await services.create("dies", [...quick, "--replicas", "4", "--update-delay", "1500ms"]);
   await services.settled("dies", 4);
   await services.update("dies", "--env-add", "V=2");

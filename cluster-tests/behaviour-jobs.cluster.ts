@@ -1,4 +1,7 @@
-/** Goal: a job does each of its runs once, and docker's command shows how far it is. How: jobs on three managers, one of which is powered off while it leads. */
+/**
+ * Verifies that each run of a job executes once, and that the Docker CLI shows its progress. Uses
+ * three managers, and powers off the leader.
+ */
 import { beforeAll, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { type Look, Services } from "./lib/services.ts";
@@ -8,7 +11,7 @@ const swarm = testSwarm("jobs", 3, 0);
 const services = new Services(swarm);
 
 beforeAll(async () => {
-  // The last test sees it run, after the others and under another leader.
+  // The last test checks that this job runs, after the other tests and under a different leader.
   const schedule = ["--label", "shoal.schedule=* * * * *", "--label", "shoal.schedule.missed=run"];
   await services.create("minutely", ["--mode", "replicated-job", ...schedule], "true");
 }, 120_000);
@@ -17,7 +20,7 @@ const completed = (rows: Look): Look => rows.filter((row) => row.Status.State ==
 const listed = (name: string): Promise<string> =>
   services.docker("service", "ls", "--format", "{{.Mode}}: {{.Replicas}}", "-f", `name=${name}`);
 
-test("docker waits for a job, lists how far it is, and runs it again", async () => {
+test("the Docker CLI waits for a job, lists its progress, and reruns it", async () => {
   const job = ["--mode", "replicated-job", "--replicas", "3", "--max-concurrent", "1"];
   const flags = ["--no-resolve-image", "--name", "three", ...job];
   const created = await services.docker("service", "create", ...flags, "busybox", "true");
@@ -41,7 +44,7 @@ test("docker waits for a job, lists how far it is, and runs it again", async () 
   await services.containersGone("three");
 });
 
-test("a global job leaves a drained node out until it is active", async () => {
+test("a global job skips a drained node until it is active", async () => {
   const [, drained = ""] = swarm.managers;
   await services.docker("node", "update", "--availability", "drain", drained);
   await services.create("each", ["--mode", "global-job"], "true");
@@ -54,7 +57,7 @@ test("a global job leaves a drained node out until it is active", async () => {
   expect(new Set(all.map(({ NodeID }) => NodeID)).size).toBe(3);
 });
 
-test("the leader dies while a job runs: each run is done once", async () => {
+test("each run executes once when the leader dies during a job", async () => {
   const leader = await until("a leader", () => swarm.leader(services.manager));
   const witness = new Services(swarm, swarm.managers.find((machine) => machine !== leader) ?? "");
   const job = ["--mode", "replicated-job", "--replicas", "12", "--max-concurrent", "3"];
@@ -72,7 +75,7 @@ test("the leader dies while a job runs: each run is done once", async () => {
   expect((await witness.printed("dozen", /^(?:done\n?){12}/)).split("\n")).toHaveLength(12);
 });
 
-test("a job with a schedule runs each minute", async () => {
+test("a scheduled job runs every minute", async () => {
   const witness = await until("a manager that answers", async () => {
     for (const machine of swarm.managers) {
       const answer = await swarm.dockerRun(machine, ["service", "inspect", "minutely"]);

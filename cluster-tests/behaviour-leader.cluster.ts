@@ -1,4 +1,7 @@
-/** Goal: what a leader began, the next one ends: updates, restart delays, attempts. How: the leader of three managers is powered off in the middle of each. */
+/**
+ * Verifies that a new leader continues the previous leader's updates, restart delays and attempt
+ * counts. Powers off the leader of three managers during each.
+ */
 import { expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { at, isRunning, Services } from "./lib/services.ts";
@@ -6,12 +9,12 @@ import { testSwarm } from "./lib/test-swarm.ts";
 
 const swarm = testSwarm("heir", 3, 0);
 
-test("the leader dies while a service is updated, one waits to restart, one has used up its attempts", async () => {
+test("a new leader continues an update and a restart delay, and respects exhausted restart attempts", async () => {
   const [m1 = ""] = swarm.managers;
   const leader = await until("a leader", () => swarm.leader(m1));
   const witness = swarm.managers.find((machine) => machine !== leader) ?? "";
   const services = new Services(swarm, witness);
-  // None of their tasks is on the leader, so that nothing moves because of its death.
+  // Keep the tasks off the leader, so that its death does not reschedule any of them.
   const away = ["--constraint", `node.hostname!=${leader}`];
   const rolling = ["--update-delay", "1s", "--update-monitor", "500ms", "--replicas", "5"];
   await services.create("rolls", [...away, ...rolling]);
@@ -32,8 +35,8 @@ test("the leader dies while a service is updated, one waits to restart, one has 
   await services.updated("rolls", "updating");
   const looks = services.watch("rolls");
   await swarm.machine("kill", leader);
-  // Both are waited for at once: the successor runs for three seconds only, and a later one waited longer.
-  // The next test needs all three machines, however this one ends.
+  // Wait for both concurrently, because the replacement runs for only three seconds and later ones
+  // have longer delays. The next test needs all three nodes, even if this one fails.
   const [message, again] = await Promise.all([
     services.updated("rolls", "completed"),
     services.until("waits", "its successor's run", (rows) => {
@@ -47,14 +50,14 @@ test("the leader dies while a service is updated, one waits to restart, one has 
     expect(running).toBeGreaterThanOrEqual(4);
   }
   const now = await services.settled("rolls", 5);
-  // Each slot was replaced once, by whichever leader.
+  // Each slot was replaced exactly once, by either leader.
   for (const row of now) {
     const made = (await services.rows("rolls")).filter((one) => one.Slot === row.Slot);
     expect(made).toHaveLength(2);
   }
   const waited = at(again.Status.Timestamp) - at(failed.Status.Timestamp);
   expect(waited).toBeGreaterThanOrEqual(6_000);
-  // A leader that had forgotten when it began would wait anew.
+  // If the new leader had lost the start time, it would restart the delay.
   expect(waited).toBeLessThan(8_500);
   expect((await services.rows("spent")).map((row) => row.Status.State)).toEqual([
     "failed",
@@ -64,7 +67,7 @@ test("the leader dies while a service is updated, one waits to restart, one has 
   await swarm.allReady(witness);
 });
 
-test("the leader dies while a failed update is rolled back", async () => {
+test("a new leader completes the rollback of a failed update", async () => {
   const [m1 = ""] = swarm.managers;
   const leader = await until("a leader", () => swarm.leader(m1));
   const witness = swarm.managers.find((machine) => machine !== leader) ?? "";

@@ -1,4 +1,8 @@
-/** Goal: names and addresses on overlay networks are those of the tasks that run, on every node at once. How: tasks on three netns machines ask their resolver while others come, die and go. */
+/**
+ * Verifies that DNS names on overlay networks promptly reflect the running tasks on every node.
+ * Tasks on three network-namespace nodes query their resolver while other tasks start, fail and
+ * stop.
+ */
 import { beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { kill, pidsOf } from "./lib/kill.ts";
@@ -16,14 +20,16 @@ beforeAll(async () => {
 
 const once = ["--restart-condition", "none"];
 
-/** The distinct addresses that `name` has for a task of `service`, which prints them over and over. */
+/**
+ * Returns the command for a task that repeatedly resolves `name` and prints the distinct addresses.
+ */
 function asksFor(name: string): readonly string[] {
   const ask = `nslookup -type=a ${name} 2>/dev/null | grep '^Address: [0-9.]*$' | cut -d' ' -f2 | sort`;
   return ["sh", "-c", `while :; do echo "at" $(${ask}) "end"; sleep 0.1; done`];
 }
 
 describe("names and addresses", () => {
-  test("service name, tasks.NAME, alias and container names answer on every node, on their networks only", async () => {
+  test("service names, tasks.NAME, aliases and container names resolve on every node, but only on their networks", async () => {
     await services.create("web", ["--replicas", "3", "--network", "name=front,alias=www"]);
     const rows = await services.settled("web", 3);
     const addresses = rows.flatMap(addressesOf).sort();
@@ -51,12 +57,13 @@ describe("names and addresses", () => {
       const lines = printed.split("\n").filter((line) => line.endsWith(` ${name}`));
       const given = lines.map((line) => line.slice(0, -name.length).trim());
       if (name.startsWith("tasks.")) expect(given).toEqual([all, all, all]);
-      // One address for the service, the same everywhere, and none of its tasks has it.
+      // The service has one virtual IP, which is the same on every node and differs from all task
+      // addresses.
       else expect([new Set(given).size, addresses.includes(given[0] ?? "")]).toEqual([1, false]);
     }
     const own = addressesOf(first ?? rows[0] ?? ({} as never))[0] ?? "";
     expect(printed.split("\n").filter((line) => line === own).length).toBe(3);
-    // Another network does not know them.
+    // The names do not resolve on another network.
     await services.create(
       "stranger",
       [...once, "--network", "back"],
@@ -67,12 +74,12 @@ describe("names and addresses", () => {
     const strange = await services.printed("stranger", /^done$/m);
     expect(strange).toMatch(/NXDOMAIN|can't find/);
     expect(strange).toContain("code 1");
-    // An internal network leads nowhere else.
+    // An internal network has no external route.
     expect(strange.split("\n")).toContain("0");
     await services.remove("asks", "stranger");
   });
 
-  test("two networks: an interface each, and it is known by its address on each", async () => {
+  test("a task on two networks has an interface on each, and resolves to its address on each", async () => {
     await services.create("both", ["--network", "front", "--network", "back"]);
     const [row] = await services.settled("both", 1);
     const addresses = addressesOf(row ?? ({} as never));
@@ -88,7 +95,7 @@ describe("names and addresses", () => {
     await services.remove("both", "on-front", "on-back");
   });
 
-  test("the name forgets a task that dies within a second, and no address is used twice", async () => {
+  test("a dead task is removed from DNS within a second, and no address is used twice", async () => {
     await services.create(
       "probe",
       ["--constraint", `node.hostname==${w2}`, "--network", "front"],
@@ -138,7 +145,7 @@ describe("names and addresses", () => {
     await services.remove("flock", "probe");
   });
 
-  test("addresses under churn: at no time do two live tasks have the same", async () => {
+  test("two live tasks never share an address under churn", async () => {
     await services.docker(
       "network",
       "create",
@@ -187,7 +194,7 @@ describe("names and addresses", () => {
   });
 });
 
-test("containers that users make join an attachable network on every node, and keep their place while daemons die", async () => {
+test("standalone containers join an attachable network on every node, and stay attached when daemons die", async () => {
   await services.docker("network", "create", "-d", "overlay", "--attachable", "open");
   await services.create("shop", ["--network", "open"], "httpd", "-f", "-p", "80");
   await services.settled("shop", 1);
@@ -224,7 +231,7 @@ test("containers that users make join an attachable network on every node, and k
       ...["inspect", "-f", "{{.NetworkSettings.Networks.open.IPAddress}}", name],
     );
   await reachEachOther();
-  // Managers' books of them are no tasks for users.
+  // The managers' attachment records are not listed as tasks.
   const tasks = await services.docker("node", "ps", "--format", "{{.Name}}", m1, w1, w2);
   expect(tasks).toContain("shop.1");
   expect(tasks).not.toMatch(/^\./m);
@@ -242,8 +249,7 @@ test("containers that users make join an attachable network on every node, and k
   await reachEachOther();
   expect([await addressOf(m1, "one"), await addressOf(w1, "two")]).toEqual(before);
 
-  // Its restart policy starts it again.
-  // The command may end with the container that it is in.
+  // The restart policy restarts the container. The exec command may die with it.
   await swarm.dockerRun(w1, ["exec", "two", "kill", "1"]);
   await until("the restart", async () => {
     const count = await swarm.docker(w1, "inspect", "-f", "{{.RestartCount}}", "two");
@@ -259,7 +265,7 @@ test("containers that users make join an attachable network on every node, and k
   });
 });
 
-test("a worker that leaves takes down its tasks and its networks", async () => {
+test("a worker that leaves removes its tasks and networks", async () => {
   await services.create("here", ["--mode", "global", "--network", "front"]);
   await services.settled("here", 3);
   const sandboxes = async () =>

@@ -1,4 +1,7 @@
-/** Goal: tasks are where the nodes allow: constraints, preferences, reservations, drain, pause, a dead node. How: nodes of three netns machines are labelled, drained, paused and killed under running services. */
+/**
+ * Verifies task placement under constraints, preferences, reservations, drain, pause and node
+ * failure. Labels, drains, pauses and kills three network-namespace nodes while services run.
+ */
 import { beforeEach, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { at, Services } from "./lib/services.ts";
@@ -37,7 +40,7 @@ async function availability(machine: string, wanted: "active" | "pause" | "drain
   await services.docker("node", "update", "--availability", wanted, machine);
 }
 
-test("constraints: every key, both operators, and the reason when none fits", async () => {
+test("constraints support every key and both operators, and report why no node matches", async () => {
   const nodes = await swarm.api<readonly PlacedNode[]>(m1, "/nodes");
   const node = nodes.find((one) => one.Description.Hostname === w2);
   const { OS = "", Architecture = "" } = node?.Description.Platform ?? {};
@@ -78,17 +81,17 @@ test("constraints: every key, both operators, and the reason when none fits", as
       );
     }
   }
-  // A label makes the waiting ones go.
+  // Adding the label lets the pending tasks start.
   await label(w2, "zone=mars");
   await services.placedOn("nowhere", [w2, w2]);
 });
 
-test("a label that changes moves what may not stay, and its container ends", async () => {
+test("changing a label moves tasks that no longer match, and stops their containers", async () => {
   const flags = ["--constraint", "node.labels.zone==east", "--restart-delay", "200ms"];
   await services.create("east", ["--replicas", "2", ...flags]);
   await services.placedOn("east", [m1, w1]);
   await label(w1, "zone=west");
-  // Its state and what is wanted of it are written one after the other.
+  // The task's state and desired state are written separately.
   const rejected = await services.until("east", "a rejected task that is shut down", (rows) => {
     const ended = rows.filter((row) => row.Status.State === "rejected");
     return ended.find((row) => row.DesiredState === "shutdown") ?? null;
@@ -103,7 +106,7 @@ test("a label that changes moves what may not stay, and its container ends", asy
   });
 });
 
-test("placement preferences give each zone the same, nodes without label as one more zone", async () => {
+test("placement preferences spread tasks evenly across zones, and treat unlabeled nodes as one more zone", async () => {
   await services.create("even", ["--replicas", "4", "--placement-pref", "spread=node.labels.zone"]);
   await services.placedOn("even", [m1, w1, w2, w2]);
   await label(m1, "zone");
@@ -111,7 +114,7 @@ test("placement preferences give each zone the same, nodes without label as one 
   await services.placedOn("odd", [m1, m1, w1, w1, w2, w2]);
 });
 
-test("what does not fit waits with the reason, and goes when another service goes", async () => {
+test("a task that does not fit stays pending with a reason, and starts when another service is removed", async () => {
   const { MemTotal, NCPU } = await swarm.api<{ MemTotal: number; NCPU: number }>(m1, "/info");
   const much = String(Math.floor(MemTotal * 0.6));
   await services.create("fat", ["--replicas", "3", "--reserve-memory", much]);
@@ -128,7 +131,7 @@ test("what does not fit waits with the reason, and goes when another service goe
   await services.settled("late", 1);
 });
 
-test("drain moves tasks at once whatever their delay; the node comes back empty", async () => {
+test("drain moves tasks immediately regardless of restart delay, and the node is empty when reactivated", async () => {
   await services.create("moves", ["--replicas", "6", "--restart-delay", "1h"]);
   await services.placedOn("moves", [m1, m1, w1, w1, w2, w2]);
   await services.create("every", ["--mode", "global", "--restart-delay", "1h"]);
@@ -139,7 +142,7 @@ test("drain moves tasks at once whatever their delay; the node comes back empty"
   await services.placedOn("moves", [m1, m1, m1, w2, w2, w2]);
   await services.placedOn("every", [m1, w2]);
   expect(Date.now() - started).toBeLessThan(5_000);
-  // Stop first: in each slot the old task had ended before the new one ran.
+  // With stop-first, the old task of each slot exited before the new one started.
   const rows = await services.rows("moves");
   for (const slot of [1, 2, 3, 4, 5, 6]) {
     const [now, was] = rows.filter((row) => row.Slot === slot);
@@ -159,7 +162,7 @@ test("drain moves tasks at once whatever their delay; the node comes back empty"
   await services.placedOn("moves", [m1, m1, m1, w1, w1, w2, w2, w2]);
 });
 
-test("pause keeps what runs and gives nothing new: not to a replicated, not to a global service", async () => {
+test("pause keeps running tasks and assigns no new replicated or global tasks", async () => {
   await services.create("stays", ["--replicas", "3"]);
   await services.create(
     "each",
@@ -175,7 +178,7 @@ test("pause keeps what runs and gives nothing new: not to a replicated, not to a
   await services.settled("stays", 6);
   const spread = await services.runsOn("stays");
   expect(spread.filter((host) => host === w1)).toHaveLength(1);
-  // Its global task dies there: it is told to stop, and nobody takes its place.
+  // Kill the global task on the paused node. It is shut down and not replaced.
   const hosts = await services.hosts();
   const dies = (await services.rows("each")).find((row) => hosts.get(row.NodeID ?? "") === w1);
   const pid = dies?.Status.ContainerStatus?.PID ?? 0;
@@ -187,14 +190,14 @@ test("pause keeps what runs and gives nothing new: not to a replicated, not to a
   });
   await new Promise((next) => setTimeout(next, 500));
   expect(await services.runsOn("each")).toEqual([m1, w2]);
-  // An update passes the paused node by.
+  // An update skips the paused node.
   await services.update("each", "--env-add", "A=1", "--update-monitor", "100ms");
   await services.updated("each", "completed");
   await availability(w1, "active");
   await services.placedOn("each", [m1, w1, w2]);
 });
 
-test("a global service follows the label of nodes", async () => {
+test("a global service follows node label changes", async () => {
   await services.create("gpu", ["--mode", "global", "--constraint", "node.labels.gpu==yes"]);
   expect(
     await services.docker("service", "ls", "--format", "{{.Replicas}}", "--filter", "name=gpu"),
@@ -205,18 +208,18 @@ test("a global service follows the label of nodes", async () => {
   await services.placedOn("gpu", [w1, w2]);
   await label(w1, "gpu");
   await services.placedOn("gpu", [w2]);
-  // No update is told of: the service did not change.
+  // There is no update status, because the service did not change.
   expect((await services.inspect("gpu")).UpdateStatus).toBeUndefined();
 });
 
-test("a node that dies: its tasks go elsewhere, its global task is gone; both are right when it is back", async () => {
+test("a dead node's replicated tasks move and its global task stops, and both are correct after it returns", async () => {
   await services.create("live", ["--replicas", "3", "--restart-delay", "1h"]);
   await services.create("global", ["--mode", "global"]);
   await services.placedOn("live", [m1, w1, w2]);
   await services.placedOn("global", [m1, w1, w2]);
   await swarm.machine("kill", w2);
   await swarm.nodeIs(m1, w2, "down");
-  // The node is down before its tasks are told to be: they count as running for a moment more.
+  // The node is marked down before its tasks are, so they briefly still count as running.
   const hosts = await until("three to run on the nodes that live", async () => {
     const on = await services.runsOn("live");
     return on.length === 3 && !on.includes(w2) ? on : null;

@@ -1,4 +1,8 @@
-/** Goal: rolling updates and rollbacks go as swarm's: order, parallelism, delay, monitor, failure actions, texts. How: several services are updated side by side on three netns machines while their tasks are watched. */
+/**
+ * Verifies that rolling updates and rollbacks match Docker Swarm in order, parallelism, delay,
+ * monitoring, failure actions and messages. Updates several services concurrently on three
+ * network-namespace nodes and watches their tasks.
+ */
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { at, isRunning, type Look, Services, type TaskRow } from "./lib/services.ts";
@@ -13,7 +17,7 @@ function running(look: Look): number {
   return look.filter(isRunning).length;
 }
 
-/** The task that runs and the one before it, by slot. */
+/** Returns the running task and its predecessor for each slot. */
 function pairs(rows: Look): readonly (readonly [Look[number], Look[number]])[] {
   const slots = [...new Set(rows.map((row) => row.Slot))];
   return slots.flatMap((slot) => {
@@ -23,7 +27,7 @@ function pairs(rows: Look): readonly (readonly [Look[number], Look[number]])[] {
 }
 
 describe.concurrent("an update", () => {
-  test("stop-first, one at a time: never more than wanted, one less at most, the delay between slots", async () => {
+  test("with stop-first and parallelism 1 runs at most one task too few, never too many, and delays between slots", async () => {
     const flags = ["--update-delay", "700ms", "--update-monitor", "100ms", "--replicas", "4"];
     await services.create("first", flags);
     await services.settled("first", 4);
@@ -47,7 +51,7 @@ describe.concurrent("an update", () => {
     }
   });
 
-  test("stop-first waits for the old task's whole stop, however slow", async () => {
+  test("with stop-first waits until the old task has stopped, however long that takes", async () => {
     const command = ["sh", "-c", "trap 'sleep 1.5; exit' TERM; while :; do sleep 0.05; done"];
     await services.create("slow-stop", ["--stop-grace-period", "10s"], ...command);
     await services.settled("slow-stop", 1);
@@ -60,7 +64,7 @@ describe.concurrent("an update", () => {
     expect(at(now?.Status.Timestamp ?? "")).toBeGreaterThanOrEqual(at(was?.Status.Timestamp ?? ""));
   });
 
-  test("start-first, two at a time: never less than wanted, two more at most", async () => {
+  test("with start-first and parallelism 2 runs at most two extra tasks, and never too few", async () => {
     const flags = ["--update-order", "start-first", "--update-parallelism", "2"];
     await services.create("second", [...flags, "--update-monitor", "100ms", "--replicas", "4"]);
     await services.settled("second", 4);
@@ -72,7 +76,8 @@ describe.concurrent("an update", () => {
       const made = look.filter((row) => row.DesiredState !== "shutdown").length;
       expect(made).toBeLessThanOrEqual(6);
     }
-    // The update is complete when the new tasks run: the last old ones may still be stopping.
+    // The update completes when the new tasks are running, so the last old tasks may still be
+    // stopping.
     const rows = await services.until("second", "all old tasks ended", (found) =>
       found.every((row) => row.DesiredState === "running" || !isRunning(row)) ? found : null,
     );
@@ -81,7 +86,7 @@ describe.concurrent("an update", () => {
     }
   });
 
-  test("a bad image: paused after the first slot, the others run on; a good one goes on from there", async () => {
+  test("to a bad image pauses after the first slot, leaves the others running, and continues with a good image", async () => {
     await services.create("bad", ["--replicas", "3", ...replaced, "--update-monitor", "500ms"]);
     const good = await services.settled("bad", 3);
     await services.update("bad", "--image", "no-such-image:1");
@@ -97,18 +102,18 @@ describe.concurrent("an update", () => {
     const alive = rows.filter(serves).map((row) => row.ID);
     expect(alive).toHaveLength(2);
     for (const id of alive) expect(good.some((row) => row.ID === id)).toBe(true);
-    // Paused: the restart policy works on, the update does not.
+    // While the update is paused, the restart policy still applies.
     await new Promise((next) => setTimeout(next, 800));
     expect((await services.rows("bad")).filter(serves).map((row) => row.ID)).toEqual(alive);
     await services.update("bad", "--image", "busybox");
     expect(await services.updated("bad", "completed")).toBe("update completed");
-    // The two that never changed are what is wanted again: they stay.
+    // The two tasks that were never updated match the spec again, so they are kept.
     const now = await services.settled("bad", 3);
     for (const id of alive) expect(now.some((row) => row.ID === id)).toBe(true);
   });
 
-  test("a command that crashes, with rollback: back to what ran, and a second rollback is refused", async () => {
-    // The delay keeps the update on the first slot until that one's failure is known.
+  test("to a crashing command rolls back to the previous spec, and a second rollback is rejected", async () => {
+    // The delay keeps the update on the first slot until its failure is detected.
     const flags = ["--update-failure-action", "rollback", "--update-delay", "1s"];
     await services.create("crash", [
       "--replicas",
@@ -128,7 +133,7 @@ describe.concurrent("an update", () => {
     expect(await services.updated("crash", "rollback_completed")).toBe("rollback completed");
     for (const look of await looks()) expect(running(look)).toBeLessThanOrEqual(3);
     const now = await services.settled("crash", 3);
-    // Slots that the update had not come to yet kept their task.
+    // Slots that the update had not reached kept their tasks.
     expect(now.filter((row) => good.some((old) => old.ID === row.ID))).toHaveLength(2);
     const spec = await services.docker(
       "service",
@@ -145,7 +150,7 @@ describe.concurrent("an update", () => {
     ]);
   });
 
-  test("failure action continue goes through all slots and completes", async () => {
+  test("with failure action continue updates all slots and completes", async () => {
     const flags = ["--update-failure-action", "continue", "--update-monitor", "300ms"];
     await services.create("onward", ["--replicas", "2", ...replaced, ...flags]);
     const good = await services.settled("onward", 2);
@@ -158,12 +163,13 @@ describe.concurrent("an update", () => {
     await services.remove("onward");
   });
 
-  test("failures up to the ratio are borne, one more is not", async () => {
-    // An image that one of the two workers has: of two slots one fails, or both when nobody has it.
+  test("tolerates failures up to the maximum ratio, but no more", async () => {
+    // Only one of the two workers has this image, so one of the two slots fails. Both fail if
+    // neither worker has it.
     const [w1 = ""] = swarm.workers;
     await swarm.docker(w1, "import", join(swarm.storage, "busybox.tar"), "rare:1");
     const flags = ["--update-max-failure-ratio", "0.5", "--update-monitor", "300ms"];
-    // Global: each task has its own node, so that it is known which one fails.
+    // Use a global service, so that each task has a fixed node and the failing one is known.
     const place = ["--mode", "global", "--constraint", "node.role==worker"];
     for (const name of ["half", "whole"]) {
       await services.create(name, [...replaced, ...flags, ...place]);
@@ -180,7 +186,7 @@ describe.concurrent("an update", () => {
     await services.remove("half", "whole");
   });
 
-  test("failing after the monitor does not count", async () => {
+  test("ignores failures after the monitoring period", async () => {
     await services.create("late", [...replaced, "--update-monitor", "300ms"]);
     await services.settled("late", 1);
     await services.update("late", "--args", "sh -c 'sleep 1.5; exit 4'");
@@ -192,7 +198,7 @@ describe.concurrent("an update", () => {
     await services.remove("late");
   });
 
-  test("start-first with a task that fails: the old one serves on", async () => {
+  test("with start-first keeps the old task running if the new one fails", async () => {
     const flags = ["--update-order", "start-first", "--update-monitor", "500ms"];
     await services.create("keeps", [...replaced, ...flags]);
     const [old] = await services.settled("keeps", 1);
@@ -205,7 +211,7 @@ describe.concurrent("an update", () => {
     await services.remove("keeps");
   });
 
-  test("rollback by hand: to the spec before, with the rollback's own parallelism; twice is there and back", async () => {
+  test("is rolled back manually with the rollback's parallelism, and a second rollback restores it", async () => {
     const flags = [
       "--update-monitor",
       "100ms",
@@ -243,7 +249,7 @@ describe.concurrent("an update", () => {
     expect(await services.docker(...env)).toBe("[V=2]");
   });
 
-  test("a new update takes the place of one under way", async () => {
+  test("supersedes an update that is in progress", async () => {
     const flags = ["--update-delay", "1h", "--update-monitor", "100ms", "--replicas", "3"];
     await services.create("twice", flags);
     await services.settled("twice", 3);
@@ -272,7 +278,7 @@ describe.concurrent("an update", () => {
     expect(made.map((row) => row.Spec.ContainerSpec.Env)).toEqual([["V=3"], ["V=3"], ["V=3"]]);
   });
 
-  test("a global service is updated node by node", async () => {
+  test("of a global service proceeds node by node", async () => {
     await services.create("all", ["--mode", "global", "--update-monitor", "100ms"]);
     await services.settled("all", 3);
     const looks = services.watch("all");
@@ -286,7 +292,7 @@ describe.concurrent("an update", () => {
     expect(new Set(now.map((row) => row.NodeID)).size).toBe(3);
   });
 
-  test("only placement changed: who may stay, stays", async () => {
+  test("of only the placement keeps the tasks that still match", async () => {
     await services.create("stays", ["--replicas", "3", "--update-monitor", "100ms"]);
     const rows = await services.settled("stays", 3);
     await services.update("stays", "--constraint-add", "node.platform.os==linux");
@@ -302,8 +308,9 @@ describe.concurrent("an update", () => {
   });
 });
 
-test("docker's own waiting command ends with the update, and says what it saw", async () => {
-  // The command looks five times a second: an update that is over by then is one it has not seen converge.
+test("is awaited by the Docker CLI, which prints its progress", async () => {
+  // The CLI polls five times a second, so it would not report convergence for an update that
+  // finishes sooner.
   await services.create("waits", ["--replicas", "2", "--update-monitor", "1s"]);
   await services.settled("waits", 2);
   const update = ["service", "update", "--no-resolve-image", "--env-add", "V=2", "waits"];

@@ -1,4 +1,8 @@
-/** Goal: restarts, history and scaling are swarm's, to the state and the text. How: small services on three netns machines, read back through the API and the docker command. */
+/**
+ * Verifies that restarts, task history and scaling match Docker Swarm, including states and
+ * messages. Runs small services on three network-namespace nodes, and inspects them with the API
+ * and the Docker CLI.
+ */
 import { describe, expect, test } from "vitest";
 import { at, isRunning, Services } from "./lib/services.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
@@ -6,7 +10,7 @@ import { testSwarm } from "./lib/test-swarm.ts";
 const swarm = testSwarm("behave", 1, 2);
 const services = new Services(swarm);
 
-describe.concurrent("a task that ends", () => {
+describe.concurrent("a task that exits", () => {
   for (const { condition, command, state, error, restarts } of [
     { condition: "none", command: "true", state: "complete", error: undefined, restarts: false },
     {
@@ -50,12 +54,12 @@ describe.concurrent("a task that ends", () => {
       expect(ended.Status.ContainerStatus?.ExitCode ?? 0).toBe(command === "true" ? 0 : 1);
       if (restarts) {
         await services.until(name, "three tasks", (rows) => (rows.length >= 3 ? true : null));
-        // Every task but the youngest was told to stop; all are of one slot.
+        // All tasks belong to one slot, and all but the newest have been shut down.
         const rows = await services.rows(name);
         expect(rows.slice(1).every((row) => row.DesiredState === "shutdown")).toBe(true);
         expect(new Set(rows.map((row) => row.Slot))).toEqual(new Set([1]));
       } else {
-        // Long enough for three restarts.
+        // Wait long enough for three restarts.
         await new Promise((next) => setTimeout(next, 1_200));
         const rows = await services.rows(name);
         expect(rows.map((row) => [row.ID, row.DesiredState])).toEqual([[ended.ID, "shutdown"]]);
@@ -64,7 +68,7 @@ describe.concurrent("a task that ends", () => {
     });
   }
 
-  test("its successor is made at once in desired ready, and runs when the delay is over", async () => {
+  test("gets a replacement immediately with desired state ready, which runs after the restart delay", async () => {
     await services.create("patient", ["--restart-delay", "3s"], "sh", "-c", "sleep 0.2; exit 9");
     const [next, first] = await services.until("patient", "a prepared successor", (rows) => {
       const [next, first] = rows;
@@ -83,7 +87,7 @@ describe.concurrent("a task that ends", () => {
     await services.remove("patient");
   });
 
-  test("max attempts: so many restarts, then no more, and none of its history is lost", async () => {
+  test("is restarted up to the maximum number of attempts, and keeps its full history", async () => {
     const flags = ["--restart-delay", "100ms", "--restart-max-attempts", "2"];
     await services.create("thrice", flags, "false");
     await services.until("thrice", "three failures", (rows) =>
@@ -96,7 +100,7 @@ describe.concurrent("a task that ends", () => {
       "shutdown failed",
       "shutdown failed",
     ]);
-    // The spec version is what attempts are counted by: a new one begins anew.
+    // Attempts are counted per spec version, so an update resets the count.
     await services.update("thrice", "--env-add", "AGAIN=1");
     await services.until("thrice", "a new run", (now) =>
       now.some((row) => !rows.some((old) => old.ID === row.ID)) ? true : null,
@@ -104,7 +108,7 @@ describe.concurrent("a task that ends", () => {
     await services.remove("thrice");
   });
 
-  test("max attempts in a window: old restarts are forgiven", async () => {
+  test("does not count restarts that are outside the restart window", async () => {
     const flags = ["--restart-delay", "100ms", "--restart-max-attempts", "1"];
     await services.create(
       "slow",
@@ -121,7 +125,7 @@ describe.concurrent("a task that ends", () => {
     await services.remove("slow");
   });
 
-  test("five tasks a slot are kept, and listed under each other", async () => {
+  test("five tasks per slot are kept and listed together", async () => {
     await services.create("flap", ["--restart-delay", "50ms", "--replicas", "2"], "true");
     const seen = new Set<string>();
     await services.until("flap", "twenty tasks", (rows) => {
@@ -130,7 +134,7 @@ describe.concurrent("a task that ends", () => {
     });
     for (const slot of [1, 2]) {
       const kept = (await services.rows("flap")).filter((row) => row.Slot === slot);
-      // One more while the reaper is on its way.
+      // There may be one extra task until the reaper runs.
       expect(kept.length).toBeGreaterThanOrEqual(5);
       expect(kept.length).toBeLessThanOrEqual(6);
     }
@@ -145,12 +149,12 @@ describe.concurrent("a task that ends", () => {
   });
 });
 
-test("scaling down takes second copies and high slots first, scaling up fills the lowest free slots", async () => {
+test("scaling down first removes tasks that share a node and high slots, and scaling up fills the lowest free slots", async () => {
   await services.create("many", ["--replicas", "6"]);
   await services.settled("many", 6);
   await services.docker("service", "scale", "-d", "many=3");
   const three = await services.settled("many", 3);
-  // Six were two a node: one a node is left, the one of the lower number.
+  // Each node had two of the six tasks, and keeps the one with the lower slot number.
   expect(new Set(three.map((row) => row.NodeID)).size).toBe(3);
   const left = three.map((row) => row.Slot ?? 0);
   await services.until("many", "the others gone with their rows", (rows) =>
@@ -160,15 +164,15 @@ test("scaling down takes second copies and high slots first, scaling up fills th
   const five = await services.settled("many", 5);
   const free = [1, 2, 3, 4, 5, 6].filter((slot) => !left.includes(slot)).slice(0, 2);
   expect(five.map((row) => row.Slot).sort()).toEqual([...left, ...free].sort());
-  // Nobody who stayed was restarted.
+  // None of the remaining tasks was restarted.
   for (const row of three) expect(five.some((now) => now.ID === row.ID)).toBe(true);
   await services.docker("service", "scale", "-d", "many=0");
   await services.until("many", "no row at all", (rows) => (rows.length === 0 ? true : null));
   await services.remove("many");
 });
 
-test("a slot that is waiting goes before one that runs", async () => {
-  // A fourth task has no place: one a node is allowed.
+test("scaling down removes a pending slot before a running one", async () => {
+  // The fourth task cannot be placed, because only one per node is allowed.
   await services.create("one-each", ["--replicas", "4", "--replicas-max-per-node", "1"]);
   const waiting = await services.until(
     "one-each",
@@ -189,7 +193,7 @@ test("a slot that is waiting goes before one that runs", async () => {
   await services.remove("one-each");
 });
 
-test("labels of a service restart nothing; force does; removal leaves no container", async () => {
+test("changing service labels restarts nothing, --force restarts the tasks, and removal leaves no container", async () => {
   await services.create("still", ["--replicas", "2", "--label", "tier=a"]);
   const first = await services.settled("still", 2);
   await services.update("still", "--label-add", "tier=b", "--update-parallelism", "2");
@@ -197,7 +201,7 @@ test("labels of a service restart nothing; force does; removal leaves no contain
   await services.docker("service", "scale", "-d", "still=3");
   const scaled = await services.settled("still", 3);
   for (const row of first) expect(scaled.some((now) => now.ID === row.ID)).toBe(true);
-  // Both slots that are asked to be replaced are; monitoring is short so that the test is.
+  // Both slots must be replaced. A short monitoring period keeps the test fast.
   await services.update(
     "still",
     "--force",

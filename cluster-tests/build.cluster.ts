@@ -1,4 +1,8 @@
-/** Goal: `docker build` makes what its Dockerfile says, and a build that ends early leaves nothing half made. How: the docker command against one daemon, with its classic builder, with the buildx plugin where it is installed, and a client of BuildKit's protocol. */
+/**
+ * Verifies that `docker build` follows its Dockerfile, and that an interrupted build leaves no
+ * partial results. Runs against one daemon with the classic builder, the buildx plugin if it is
+ * installed, and a BuildKit protocol client.
+ */
 import { spawn, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -18,10 +22,10 @@ afterAll(async () => {
   await node?.destroy();
 }, 60_000);
 
-/** The environment in which docker's command takes its classic builder. */
+/** Returns the environment that makes the Docker CLI use the classic builder. */
 const environment = () => ({ DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "0" });
 
-/** Makes a context; a name with a slash at its end is a directory. */
+/** Creates a build context. A name with a trailing slash is a directory. */
 async function contextOf(files: Readonly<Record<string, string>>): Promise<string> {
   const folder = await mkdtemp(join(node.folder, "context-"));
   for (const [name, text] of Object.entries(files)) {
@@ -37,7 +41,7 @@ async function build(
   const folder = await contextOf(files);
   return await run("docker", ["build", ...options, folder], { env: environment() });
 }
-/** Builds `lines` on busybox, and answers what the last command, `show`, prints. */
+/** Builds `lines` on top of busybox, and returns the output of the final command, `show`. */
 async function shown(lines: string, files: Readonly<Record<string, string>>, show: string) {
   const Dockerfile = `FROM busybox\n${lines}\nCMD ${show}\n`;
   const { code, out, err } = await build({ Dockerfile, ...files }, "-t", "shown");
@@ -77,7 +81,7 @@ test.each([
   60_000,
 );
 
-test("the same steps make the same image", async () => {
+test("the same steps produce the same image", async () => {
   const Dockerfile = `FROM busybox AS used
 RUN echo data > /data
 FROM busybox
@@ -93,7 +97,7 @@ LABEL a=b`;
   expect(alone.out.trim()).toBe(await node.docker("image", "inspect", "-f", "{{.Id}}", "busybox"));
 }, 60_000);
 
-test("the files of an archive keep their owners", async () => {
+test("files from an archive keep their owners", async () => {
   const folder = await contextOf({ Dockerfile: "FROM busybox\nADD --chown=9:9 a.tar /x\n", f: "" });
   await must("tar", ["--owner=3", "--group=4", "-C", folder, "-cf", join(folder, "a.tar"), "f"]);
   await must("docker", ["build", "-t", "added", folder], { env: environment() });
@@ -101,14 +105,14 @@ test("the files of an archive keep their owners", async () => {
   expect(owners).toBe("9:9\n3:4");
 }, 60_000);
 
-test("a changed file is copied again, a touched one is not", async () => {
+test("a modified file is copied again, but a touched file uses the cache", async () => {
   const Dockerfile = "FROM busybox\nCOPY f /f\n";
   await build({ Dockerfile, f: "1" });
   expect((await build({ Dockerfile, f: "1" })).out).toContain("Using cache");
   expect((await build({ Dockerfile, f: "2" })).out).not.toContain("Using cache");
 }, 60_000);
 
-test("an image can bring the steps of its build to a node that has not built it", async () => {
+test("an image provides the build cache on a node that did not build it", async () => {
   const files = { Dockerfile: "FROM busybox\nCOPY f /f\nRUN date +%N > /made\n", f: "1" };
   const inline = ["--build-arg", "BUILDKIT_INLINE_CACHE=1"];
   expect((await build(files, "-t", "carried", ...inline)).code).toBe(0);
@@ -133,7 +137,7 @@ test.each([
   "%s is refused, and leaves no container",
   async (line, message, exitCode) => {
     const folder = await contextOf({ Dockerfile: `FROM busybox\n${line}\n` });
-    // A link of the context leads nowhere but into the context.
+    // Symlinks in the context resolve only within the context.
     await symlink("/etc", join(folder, "out"));
     const { code, err } = await run("docker", ["build", "--force-rm", folder], {
       env: environment(),
@@ -146,7 +150,7 @@ test.each([
   60_000,
 );
 
-test("the classic builder builds unused stages, and keeps the containers that it is asked to keep", async () => {
+test("the classic builder builds unused stages, and keeps intermediate containers on request", async () => {
   const Dockerfile = "FROM busybox\nRUN echo 1 >/one\nRUN exit 3\nFROM busybox\n";
   const kept = async (...options: readonly string[]) => {
     expect((await build({ Dockerfile }, "--no-cache", ...options)).code).toBe(3);
@@ -159,7 +163,7 @@ test("the classic builder builds unused stages, and keeps the containers that it
   expect(await kept("--rm=false")).toEqual(["", "A /one"]);
 }, 60_000);
 
-test("a built layer holds only its files, has their size, and keeps its digest in an archive", async () => {
+test("a built layer contains only its own files, reports their size, and keeps its digest in an archive", async () => {
   const since = String(Date.now() / 1000);
   const { out } = await build({ Dockerfile: "FROM scratch\nCOPY six /\n", six: "12345\n" }, "-q");
   const id = out.trim();
@@ -203,7 +207,7 @@ RUN test ! -e /optional && grep "^${target} builder$" /result
   60_000,
 );
 
-test("a client that goes away ends its build; so does the end of the daemon", async () => {
+test("a build is canceled when its client disconnects or the daemon stops", async () => {
   const folder = await contextOf({ Dockerfile: "FROM busybox\nRUN echo begun; sleep 600\n" });
   const begin = async () => {
     const client = spawn("docker", ["build", folder], {
@@ -232,7 +236,7 @@ test("a client that goes away ends its build; so does the end of the daemon", as
   expect(await must("ls", [join(node.dataRoot, "images/tmp")])).toBe("");
 }, 120_000);
 
-test("BuildKit's protocol makes the same image as the classic builder, and shows no stages", async () => {
+test("BuildKit's protocol produces the same image as the classic builder, and lists no intermediate stages", async () => {
   const Dockerfile = `FROM busybox AS one
 RUN echo staged > /staged
 FROM busybox
@@ -258,7 +262,7 @@ RUN --mount=type=secret,id=key test "$(cat /run/secrets/key)" = hid-7c1e && echo
   expect(out).toBe("");
 }, 60_000);
 
-test("a build takes the result of another one, images and directories as its contexts", async () => {
+test("a build accepts other builds, images and directories as named contexts", async () => {
   const first = "FROM busybox\nRUN echo 1 > /one\nENV A=env\n";
   const { definition } = await runClientBuild(node.socket, { files: { Dockerfile: first } });
   const Dockerfile = `FROM base
@@ -278,7 +282,10 @@ RUN --mount=from=image,target=/m cat /one /top; echo $A; ls /m/bin/busybox
   expect(lines.join("\n")).toContain("1\ntop\nenv\n/m/bin/busybox");
 }, 60_000);
 
-/** Commands that build with BuildKit's client: the buildx plugin, and docker before 23, which has it built in. */
+/**
+ * The commands that use BuildKit's client: the buildx plugin, and the Docker CLI before version 23,
+ * which has it built in.
+ */
 const clients = [
   { name: "the buildx plugin", command: "docker", args: ["buildx"], probe: /buildx/ },
   { name: "docker 20.10", command: "/usr/bin/docker", args: [], probe: /version (19|20)\./ },
@@ -292,7 +299,7 @@ for (const { name, command, args, probe } of clients) {
         env: { DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "1" },
       });
 
-    test("builds with its progress, its options and its outputs", async () => {
+    test("builds with progress output, options and outputs", async () => {
       const Dockerfile = `FROM busybox
 COPY d grüße /d/
 RUN --mount=type=secret,id=key cat /run/secrets/key > /k
@@ -315,7 +322,7 @@ RUN --network=none echo said
     }, 120_000);
 
     test.skipIf(args.length === 0)(
-      "advises on a Dockerfile without a build",
+      "checks a Dockerfile without building it",
       async () => {
         const folder = await contextOf({ Dockerfile: "FROM nowhere\nCMD sleep 1\n" });
         const { code, out, err } = await builds(folder, "--check");
@@ -327,7 +334,7 @@ RUN --network=none echo said
     );
 
     test.skipIf(args.length === 0)(
-      "tells the targets and arguments of a Dockerfile",
+      "lists the targets and arguments of a Dockerfile",
       async () => {
         const Dockerfile = "ARG V=1\n# tools is for others\nFROM a:$V AS tools\nFROM tools\n";
         const folder = await contextOf({ Dockerfile });
@@ -340,7 +347,7 @@ RUN --network=none echo said
     );
 
     test.skipIf(args.length === 0)(
-      "keeps its cache in a directory, and takes it from there",
+      "exports its cache to a directory and imports it again",
       async () => {
         const folder = await contextOf({ Dockerfile: "FROM busybox\nRUN date +%N >/made\n" });
         const cache = await contextOf({});
@@ -354,7 +361,7 @@ RUN --network=none echo said
       120_000,
     );
 
-    test("says why it failed", async () => {
+    test("reports why a build failed", async () => {
       const folder = await contextOf({ Dockerfile: "FROM busybox\n\nRUN exit 7\n" });
       const { code, err } = await builds(folder);
       expect(code).toBe(1);
@@ -365,7 +372,7 @@ RUN --network=none echo said
   });
 }
 
-test("what is built on a manager runs on every node, without a registry", async () => {
+test("an image built on a manager runs on every node without a registry", async () => {
   const worker = await LoneNode.create("builder-w", 2, node);
   try {
     await worker.start();
@@ -384,7 +391,8 @@ test("what is built on a manager runs on every node, without a registry", async 
       const log = await node.docker("service", "logs", "--raw", "built");
       return (log.match(/copied\nmade/g) ?? []).length === 2;
     });
-    // Without a digest the worker asks the manager what the name stands for, again after another build.
+    // Without a digest, the worker asks the manager to resolve the name, and does so again after a
+    // rebuild.
     const unpinned = ["--detach", "--no-resolve-image"];
     const flags = ["--name", "loose", "--constraint", "node.role==worker", ...unpinned];
     for (const said of ["first", "second"]) {

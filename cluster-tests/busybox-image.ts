@@ -1,4 +1,4 @@
-/** A busybox image as archives for tests, made from the host's static busybox. */
+/** Creates busybox image archives for tests from the host's static busybox. */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { packTar } from "modern-tar";
@@ -34,10 +34,10 @@ const applets = [
 ];
 const directories = ["bin", "dev", "etc", "proc", "root", "sys", "tmp", "usr/bin", "var/www"];
 
-/** The same root is the same layer, whenever it is made. */
+/** A fixed timestamp makes the layer reproducible. */
 const mtime = new Date(0);
 
-/** A root file system with busybox and its usual names. */
+/** Returns a root file system with busybox and its usual applet links. */
 export async function busyboxRoot(): Promise<Uint8Array> {
   const busybox = await readFile("/usr/bin/busybox");
   return await packTar([
@@ -63,7 +63,7 @@ export async function busyboxRoot(): Promise<Uint8Array> {
   ]);
 }
 
-/** docker-archive of an image with busyboxRoot as its only layer. */
+/** Returns a Docker archive of an image whose only layer is busyboxRoot. */
 export async function busyboxArchive(
   tag: string,
   change: (config: Record<string, unknown>) => Record<string, unknown> = (config) => config,
@@ -86,7 +86,7 @@ export async function busyboxArchive(
   ]);
 }
 
-/** One chunk as a stream. */
+/** Returns a stream with a single chunk. */
 export async function* stream(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes;
 }

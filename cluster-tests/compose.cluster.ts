@@ -1,6 +1,6 @@
 /**
- * Goal: people's compose files run with a node as with dockerd, whichever of the two clients they have.
- * How: one file with six services is brought up, scaled, killed in part and taken down by docker-compose 1 and by `docker compose`.
+ * Verifies that Compose files work as they do with dockerd. Both docker-compose 1 and `docker
+ * compose` start, scale, partly kill and remove a project with six services.
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -8,7 +8,7 @@ import { checkout, run, until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 const file = join(checkout, "cluster-tests/compose-shop.yml");
-/** Longest that one command of a client may take. */
+/** The timeout for one client command. */
 const commandMaxMs = 60_000;
 const clients = [
   {

@@ -1,4 +1,8 @@
-/** Goal: the death of a daemon, of a core, or of both breaks no connection that is there. How: clients that talk without a pause, by a published port of each node and by the virtual address, while each node's processes are killed. */
+/**
+ * Verifies that established connections survive the death of a daemon, a core, or both. Clients
+ * send continuously through each node's published port and through the virtual IP while each node's
+ * processes are killed.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { beforeAll, expect, test } from "vitest";
 import { switchName } from "../src/machine/netns/network.ts";
@@ -8,14 +12,18 @@ import { kill, type Program, pidsOf } from "./lib/kill.ts";
 import { Services } from "./lib/services.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
 
-/** Answers that each client must get after every kill: more than any buffer on the way holds. */
+/**
+ * The number of responses that each client must receive after every kill. It exceeds what any
+ * buffer on the path can hold.
+ */
 const answersMin = 20;
 
 const swarm = testSwarm("talks", 1, 1);
 const services = new Services(swarm);
 
 beforeAll(async () => {
-  // A node whose daemon starts slowly on a busy machine keeps its tasks: this is about connections alone.
+  // Use a long heartbeat so that a node keeps its tasks if its daemon restarts slowly. This test
+  // covers only connections.
   await services.docker("swarm", "update", "--dispatcher-heartbeat", "20s");
 }, 120_000);
 
@@ -50,7 +58,7 @@ class Talk {
   }
 }
 
-test("kill -9 of shoald, of the core and of both, on every node", async () => {
+test("connections survive kill -9 of shoald, the core and both, on every node", async () => {
   const front = ["--network", "front"];
   await services.docker("network", "create", "-d", "overlay", "front");
   const echo = ["sh", "-c", "exec nc -ll -p 7 -e cat"];

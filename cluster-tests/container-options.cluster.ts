@@ -1,6 +1,7 @@
 /**
- * Each option of container create, update and exec has its effect on the real kernel. The rows are in
- * options/. All of them share one node, and each runs again without each of its fields as a control.
+ * Verifies that each option of container create, update and exec takes effect on the real kernel.
+ * The test cases are in options/ and share one node. As a control, each case also runs with each of
+ * its fields omitted.
  */
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
@@ -90,7 +91,7 @@ afterAll(async () => {
   await node?.destroy();
 });
 
-/** An error response of the API. It counts as the result of a row. */
+/** An API error response. It counts as the result of a test case. */
 class Refusal extends Error {}
 
 async function call(method: string, path: string, fields?: Fields): Promise<string> {
@@ -114,7 +115,7 @@ function textOf(stream: string): string {
     .trim();
 }
 
-/** Runs an exec instance and returns its output. If it has standard input, that receives one line. */
+/** Runs an exec instance and returns its output. If stdin is attached, sends one line to it. */
 async function exec(id: string, fields: Fields): Promise<string> {
   const created = await call("POST", `/containers/${id}/exec`, {
     AttachStdout: true,
@@ -175,7 +176,7 @@ async function inContainer(
   }
 }
 
-/** Sends the fields with each operation and returns what the row observes. */
+/** One runner per API operation. It sends the fields and returns what the test case observes. */
 const runners: Record<keyof typeof kernelRows, (row: Row, fields: Fields) => Promise<string>> = {
   ContainerCreate: ({ observe, with: context }, fields) =>
     typeof observe === "string"
@@ -205,7 +206,7 @@ describe.each(Object.entries(runners))("%s", (operation, runner) => {
     test.skipIf(lacks)(
       `${paths.join(", ")}${lacks ? ` [SKIPPED: this machine lacks ${row.needs}]` : ""}`,
       async () => {
-        // The controls come first, so that they cannot see what the full run leaves on the node.
+        // Run the controls first, so that they cannot see what the full run leaves on the node.
         for (const omitted of row.noControl ? [] : paths) {
           const rest = Object.fromEntries(
             Object.entries(row.set).filter(([path]) => path !== omitted),

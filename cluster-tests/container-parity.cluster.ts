@@ -96,7 +96,7 @@ describe("diff and commit", () => {
   });
 });
 
-test("a directory as the command fails with the words that clients map to exit code 126", async () => {
+test("a directory as the command fails with the message that clients map to exit code 126", async () => {
   const { code, err } = await node.dockerRun("run", "--rm", "--network", "none", "busybox", "/etc");
   expect(code).toBe(126);
   expect(err).toContain("is a directory: permission denied");
@@ -241,7 +241,7 @@ test("a stopped container is unhealthy and keeps the results of its checks", asy
   expect(await node.docker("ps", "-aq", "-f", "health=healthy")).toBe("");
 });
 
-test("a container in another one's network namespace has that one's hosts file and domain name", async () => {
+test("a container that shares a network namespace gets its owner's hosts file and domain name", async () => {
   await node.docker(
     "run",
     "-d",
@@ -258,7 +258,7 @@ test("a container in another one's network namespace has that one's hosts file a
   expect(await inspect("guest", "Config.Domainname")).toBe("a.test");
 });
 
-test("a variable without a value does not unset an earlier one of the same request", async () => {
+test("a variable without a value does not unset an earlier one in the same request", async () => {
   const file = join(node.folder, "variables");
   await writeFile(file, "STAGE=file\n");
   const options = ["--env-file", file, "-e", "STAGE"];

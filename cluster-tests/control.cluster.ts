@@ -1,4 +1,7 @@
-/** The docker command controls a real container: stop, kill, pause, wait, attach and the like. Needs root, the built core and docker. */
+/**
+ * Tests container control with the Docker CLI, including stop, kill, pause, wait and attach.
+ * Requires root, the built core and the Docker CLI.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type EngineApi, openEngineApi } from "./engine-api.ts";
 import { missing } from "./engine-node.ts";
@@ -15,7 +18,7 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
     await api?.close();
   });
 
-  test("stop asks and then kills; who waits hears the code; events say it all", async () => {
+  test("stop signals and then kills, wait returns the exit code, and events report each step", async () => {
     const since = String(Math.floor(Date.now() / 1000));
     const id = await api.run("polite", "trap 'exit 3' TERM; echo up; while :; do sleep 0.05; done");
     await expect.poll(async () => (await docker("logs", "polite")).out).toBe("up\n");
@@ -46,7 +49,7 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
     expect((await docker("ps", "-aq")).out).toBe("");
   });
 
-  test("pause holds it, a signal reaches it, rename, update and stats work", async () => {
+  test("pause, signals, rename, update and stats work", async () => {
     await api.run(
       "c",
       "trap 'echo hup' HUP; i=0; while :; do i=$((i+1)); echo $i >/n; sleep 0.01; done",
@@ -69,7 +72,7 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
     );
     expect(stats.out).toMatch(/^c \d.* \/ 32MiB \d+\n$/);
     const usage = await api.node.engine.control.usage("c");
-    // Both versions of control groups count page faults.
+    // Both cgroup versions count page faults.
     expect(usage?.memory.details?.["pgfault"]).toBeGreaterThan(0);
     expect((await docker("rename", "c", "dd")).code).toBe(0);
     expect(await told("dd", "{{.Name}}")).toBe("/dd");
@@ -78,9 +81,9 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
     expect((await docker("inspect", "dd")).err).toContain("No such object: dd");
   });
 
-  test("attach shows what it says and gives it what is typed", async () => {
+  test("attach shows the container's output and forwards input", async () => {
     await api.run("talker", 'read x; echo "got $x"; exit 4', { openStdin: true });
-    // Docker's command stays until the container ends, and ends as it does.
+    // The Docker CLI waits for the container and exits with its code.
     expect((await api.docker(["attach", "talker"], "one\n")).code).toBe(4);
     expect((await docker("logs", "talker")).out).toBe("got one\n");
     await api.run("shell", "exec sh", { openStdin: true, tty: true });
@@ -97,7 +100,7 @@ describe.skipIf(missing !== null)(`docker and a container (needs: ${missing})`, 
     expect(await told("shell", "{{.State.Status}}")).toBe("running");
   });
 
-  test("an init takes care of orphans and hands signals on", async () => {
+  test("an init process reaps orphans and forwards signals", async () => {
     const script = "trap 'echo bye; exit 5' TERM; (sleep 0.01 &); while :; do sleep 0.05; done";
     await api.run("init", script, { init: true });
     expect((await docker("exec", "init", "cat", "/proc/1/comm")).out).toBe("docker-init\n");

@@ -1,4 +1,7 @@
-/** Goal: `docker cp` puts each file where dockerd puts it, with the same owner. How: one node, a running and a stopped container. */
+/**
+ * Verifies that `docker cp` puts each file at the same path and with the same owner as dockerd
+ * does. Uses one node with a running and a stopped container.
+ */
 import { mkdir, mkdtemp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";

@@ -1,6 +1,7 @@
 /**
- * Goal: kill -9 of shoald, of shoal-core and of both, at random moments while services come, grow and go, loses nothing.
- * How: three nodes, each with its own kind of kill; then the books, the engines, the kernel and the exit codes are compared.
+ * Verifies that nothing is lost when shoald, shoal-core or both are killed at random times while
+ * services are created, scaled and removed. Each of three nodes gets one kind of kill. Afterward,
+ * the test compares the store, the engines, the kernel state and the exit codes.
  */
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -11,9 +12,9 @@ import { kill, pidsOf } from "./lib/kill.ts";
 import type { ApiTask } from "./lib/swarm.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
 
-/** Of each kind. */
+/** The number of kills of each kind. */
 const kills = isLong ? 40 : 8;
-/** Longest pause before a kill; a kill falls anywhere in it. */
+/** The maximum random delay before a kill. */
 const pauseMsMax = 1_500;
 
 const pauses = createRandom(testSeed, "pauses");
@@ -42,7 +43,7 @@ test(`${kills} kills each of shoald, of shoal-core and of both`, async () => {
   const codes = new Map<string, number>();
   await swarm.explained(() => Promise.all([everyone, changeServices(m1, codes, () => killing)]));
 
-  // All that is wanted runs, once; all that runs is wanted.
+  // Every desired task runs exactly once, and nothing else runs.
   const services = await swarm.api<{ Spec: { Name: string } }[]>(m1, "/services");
   for (const { Spec } of services) {
     if (Spec.Name.startsWith("s")) await swarm.converged(m1, Spec.Name, 5, { timeoutMs: 60_000 });
@@ -53,7 +54,8 @@ test(`${kills} kills each of shoald, of shoal-core and of both`, async () => {
     async () => ((await enginesHoldTheTasks(m1)) ? true : null),
     60_000,
   );
-  // Many chose their own end: the check above saw something. How many were ordered to depends on how long a killed daemon is away.
+  // Many tasks must have exited on their own, or the check above proves nothing. The number of
+  // tasks that managers stopped depends on how long the daemons were down.
   expect(ends.own).toBeGreaterThan(kills);
   const live = (await swarm.api<ApiTask[]>(m1, "/tasks")).filter(
     (task) => task.Status.State === "running",
@@ -79,7 +81,7 @@ async function killAgainAndAgain(
   const random = createRandom(testSeed, programs.join());
   for (let count = 0; count < kills; count += 1) {
     await new Promise((next) => setTimeout(next, random.below(pauseMsMax)));
-    // A kill that finds nothing to kill is none.
+    // Wait for the processes, so that every kill has a target.
     const pids = await until(
       `a living ${programs.join(" and ")} on ${machine}`,
       async () => {
@@ -91,12 +93,16 @@ async function killAgainAndAgain(
       60_000,
     );
     kill(pids);
-    // Back before the next kill, core included: a node that never lives runs no task to lose.
+    // Wait for the daemon and core to recover before the next kill. A node that is never up has no
+    // tasks to lose.
     await swarm.answers(machine);
   }
 }
 
-/** Creates, scales and removes services, some of which end by themselves with a code that is kept in `codes`. */
+/**
+ * Creates, scales and removes services. Some exit on their own, with a code that is recorded in
+ * `codes`.
+ */
 async function changeServices(
   manager: string,
   codes: Map<string, number>,
@@ -131,7 +137,7 @@ async function changeServices(
   }
 }
 
-/** Whether each running task has one container, and no container is without one. */
+/** Returns true if running tasks and containers correspond one to one. */
 async function enginesHoldTheTasks(manager: string): Promise<boolean> {
   const tasks = await swarm.api<ApiTask[]>(manager, "/tasks");
   const running = new Set(
@@ -148,14 +154,14 @@ async function enginesHoldTheTasks(manager: string): Promise<boolean> {
   return seen.size === running.size;
 }
 
-/** Whether no container, no container's cgroup and no overlay sandbox is left on any node. */
+/** Returns true if no container, container cgroup or overlay sandbox remains on any node. */
 async function workersAreEmpty(): Promise<boolean> {
   for (const machine of swarm.workers) {
     const containers = await swarm.api<Container[]>(machine, "/containers/json?all=true");
     if (containers.length > 0) return false;
     const sandboxes = await swarm.machine("ssh", machine, "ls", "/run/shoal/netns");
     if (sandboxes.trim() !== "") return false;
-    // One word, as the words are joined for the machine's shell.
+    // The pattern must have no spaces, because the arguments are joined for the node's shell.
     const pattern = `/sys/fs/cgroup/memory/shoal-machines/*/${machine}/containers/*/`;
     const groups = await swarm.machine("ssh", machine, `ls -d ${pattern} 2>/dev/null | wc -l`);
     if (groups.trim() !== "0") return false;
@@ -163,7 +169,7 @@ async function workersAreEmpty(): Promise<boolean> {
   return true;
 }
 
-test("a followed log goes on after its node's daemon was killed: no line is missing, none comes twice", async () => {
+test("a followed log continues without missing or duplicate lines after its node's daemon is killed", async () => {
   const [m1 = ""] = swarm.managers;
   const [w1 = ""] = swarm.workers;
   const counts = "i=0; while :; do i=$((i+1)); echo line $i; sleep 0.1; done";
@@ -176,7 +182,8 @@ test("a followed log goes on after its node's daemon was killed: no line is miss
   const follower = spawn("docker", ["service", "logs", "-f", "counts"], {
     env: { ...process.env, ...swarm.dockerEnvironment(m1) },
   });
-  // Of each task, as a node that is away for 3 s is down and gets a new one.
+  // Track lines per task, because a node that is silent for 3 s is marked down and its task is
+  // replaced.
   const heard = new Map<string, number[]>();
   let total = 0;
   createInterface(follower.stdout).on("line", (text) => {
@@ -199,12 +206,15 @@ test("a followed log goes on after its node's daemon was killed: no line is miss
   await swarm.docker(m1, "service", "rm", "counts");
 }, 90_000);
 
-/** Tasks that ended with their code, and tasks that the managers ended because their node was away for too long. */
+/**
+ * Counts the tasks that exited on their own, and those that managers stopped because their node was
+ * silent for too long.
+ */
 const ends = { own: 0, ordered: 0 };
 
 /**
- * Every task of the service is over: with the code it chose, or shut down by order (a node that is away for 3 s is
- * down, and its tasks are not to go on). Any other code is one that was lost or made up.
+ * Checks that every task of the service either exited with its own code, or was shut down because
+ * its node was silent for 3 s. Any other code means that the real one was lost.
  */
 async function checkExits(machine: string, service: string, code: number): Promise<void> {
   let seen: readonly ApiTask[] = [];

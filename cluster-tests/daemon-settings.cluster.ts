@@ -1,4 +1,7 @@
-/** Goal: dockerd's network and container settings take effect on a real kernel, and changing them does not disturb running containers. */
+/**
+ * Verifies that dockerd's network and container settings take effect on a real kernel, and that
+ * changing them does not affect running containers.
+ */
 import { writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -144,7 +147,7 @@ test("containers reach each other over IPv6", async () => {
   expect(await run([], ping(await addressOf("web", "GlobalIPv6Address")))).toBe("yes");
 });
 
-test("a published port is open only on the address of ip", async () => {
+test("a published port listens only on the address of the ip setting", async () => {
   expect(await node.docker("port", "web")).toBe("80/tcp -> 10.199.0.1:8080");
   expect((await download("10.199.0.1:8080")).code).toBe(0);
   expect((await download("127.0.0.1:8080")).code).not.toBe(0);

@@ -1,6 +1,7 @@
 /**
- * Goal: a daemon whose files are damaged says which one and what to do, changes nothing, and lets run what runs.
- * How: one node with services; it is stopped, one file is cut or one of its bits is flipped, it is started, and the file is put back.
+ * Verifies that a daemon with a corrupt file names the file and a remedy, changes nothing, and
+ * leaves containers running. Each case stops a node with services, truncates a file or flips a bit,
+ * starts the node, and then restores the file.
  */
 import {
   copyFile,
@@ -43,11 +44,12 @@ beforeAll(async () => {
     "7d",
   );
   await node.converged("web", 3);
-  // Enough writes for a snapshot, and for a log that goes on after it.
+  // Write enough for a snapshot and for some log entries after it.
   for (let count = 0; count < 12; count += 1)
     await node.docker("node", "update", "--label-add", `count=${count}`, node.name);
   await node.stop();
-  // The worker's database has all in its log now; when it is opened again that becomes a table.
+  // All of the worker database's data is now in its write-ahead log. Reopening converts that log to
+  // a table.
   await must("cp", ["-a", join(node.dataRoot, "swarm"), join(node.folder, "with-log")]);
   await node.start();
   await node.converged("web", 3);
@@ -62,7 +64,7 @@ afterAll(async () => {
 
 type Harm = (path: string) => Promise<void>;
 
-/** Flips one bit at a share of the file's length. */
+/** Flips one bit at a fraction of the file's length. */
 function flip(share = 0.5): Harm {
   return async (path) => {
     const bytes = await readFile(path);
@@ -71,7 +73,10 @@ function flip(share = 0.5): Harm {
     await writeFile(path, bytes);
   };
 }
-/** Flips bits all over: parts of a database that are out of use may be damaged unnoticed. */
+/**
+ * Flips bits throughout the file, because corruption in unused parts of a database may go
+ * unnoticed.
+ */
 const flipAll: Harm = async (path) => {
   const bytes = await readFile(path);
   for (let at = 0; at < bytes.length; at += 50) bytes[at] = (bytes[at] ?? 0) ^ 0x04;
@@ -82,14 +87,17 @@ const cut: Harm = async (path) => {
 };
 const remove: Harm = (path) => rm(path);
 
-/** Raft segments are allocated ahead: their end is zeros. */
+/** Finds the end of the written data. Raft segments are preallocated, so they end in zeros. */
 function lastWritten(bytes: Uint8Array): number {
   let at = bytes.length - 1;
   while (at > 0 && bytes[at] === 0) at -= 1;
   return at;
 }
 
-/** The one file below the data root whose path ends as the pattern says; the last of several. */
+/**
+ * Returns the file under the data root whose path matches the pattern. If several match, returns
+ * the last.
+ */
 async function find(pattern: RegExp): Promise<string> {
   const all = await readdir(node.dataRoot, { recursive: true });
   const found = all.filter((path) => pattern.test(path)).sort();
@@ -98,7 +106,10 @@ async function find(pattern: RegExp): Promise<string> {
   return join(node.dataRoot, path);
 }
 
-/** All files but locks and spare room, with their sums: what a refused start must not change. Level writes its own anew when it opens. */
+/**
+ * Lists the checksums of the files that a failed start must not change. Locks and reserved space
+ * are excluded. LevelDB rewrites its own files when it opens.
+ */
 async function inventory(): Promise<string> {
   return await node.inside(
     "sh",
@@ -107,7 +118,10 @@ async function inventory(): Promise<string> {
   );
 }
 
-/** A file to harm, how, and what the daemon must say. It names the file, or the directory of a log or a database. */
+/**
+ * A file, how to corrupt it, and the expected error. The error names the file, or the directory of
+ * a log or database.
+ */
 type Case = readonly [what: string, pattern: RegExp, harm: Harm, words: RegExp];
 
 const again = /Restore the file from a backup, or remove .* and join again/;
@@ -170,7 +184,7 @@ const logCases: readonly Case[] = [
   ["worker database, log", /worker\/db\/\d+\.log$/, flip(), away],
   ["worker database, log cut", /worker\/db\/\d+\.log$/, cut, away],
 ];
-/** `image`: hex digits of an image's id, which is its configuration's digest. */
+/** `image` is the hex image ID, which is the digest of the image's configuration. */
 const engineCases = (image: string): readonly Case[] => [
   ["image record, a bit", /images\/records\/\w+\.json$/, flip(), restore],
   ["image configuration, a bit", new RegExp(`images/blobs/.*${image}$`), flip(), restore],
@@ -179,7 +193,7 @@ const engineCases = (image: string): readonly Case[] => [
   ["container record, cut", /containers\/[0-9a-f]{64}\/config\.json$/, cut, restore],
 ];
 
-/** Harms one file, starts, and tells what was not as it must be. */
+/** Corrupts one file, starts the daemon, and returns the failed expectations. */
 async function refused([what, pattern, harm, words]: Case): Promise<readonly string[]> {
   const wrong: string[] = [];
   const path = await find(pattern);
@@ -207,7 +221,7 @@ async function restoreSwarm(from: "with-log" | "with-table"): Promise<void> {
   await must("cp", ["-a", join(node.folder, from), join(node.dataRoot, "swarm")]);
 }
 
-test("damaged logs, snapshots, state, certificates and databases are named, and containers go on", async () => {
+test("reports corrupt logs, snapshots, state, certificates and databases, and containers keep running", async () => {
   const wrong: string[] = [];
   for (const one of swarmCases) {
     wrong.push(...(await refused(one)));
@@ -216,14 +230,15 @@ test("damaged logs, snapshots, state, certificates and databases are named, and 
   for (const one of logCases) {
     await restoreSwarm("with-log");
     wrong.push(...(await refused(one)));
-    // Level has thrown the broken part away by now; what is left must not pass for the whole.
+    // LevelDB has discarded the corrupt part by now. The remainder must not be accepted as
+    // complete.
     wrong.push(...(await refused([`${one[0]}, once more`, one[1], async () => {}, one[3]])));
   }
   await restoreSwarm("with-table");
   expect(wrong.join("\n")).toBe("");
 });
 
-test("damaged records of images and containers are named, and containers go on", async () => {
+test("reports corrupt image and container records, and containers keep running", async () => {
   const wrong: string[] = [];
   const saved = join(node.folder, "saved");
   const [record = ""] = await readdir(join(node.dataRoot, "images", "records"));
@@ -248,11 +263,11 @@ function difference(before: string, after: string): string {
   ].join("\n");
 }
 
-test("a torn tail of the raft log is cut with a warning, and the manager goes on", async () => {
+test("truncates a torn tail of the Raft log with a warning, and the manager starts", async () => {
   const path = await find(/raft-\w+\/segment-\d+$/);
   const bytes = await readFile(path);
   const end = lastWritten(bytes);
-  // The last save is half there, as a power loss leaves it.
+  // Leave the last save partially written, as a power loss would.
   bytes.fill(0, end - 40, end + 1);
   await writeFile(path, bytes);
   await node.start();
@@ -274,7 +289,7 @@ test("a torn tail of the raft log is cut with a warning, and the manager goes on
   await node.stop();
 });
 
-test("a second daemon on the same data root refuses and says whose it is", async () => {
+test("a second daemon on the same data root refuses to start and names the owner", async () => {
   await node.start();
   const { pid } = JSON.parse(await readFile(join(node.dataRoot, "lock"), "utf8")) as {
     pid: number;
@@ -293,7 +308,7 @@ test("a second daemon on the same data root refuses and says whose it is", async
   await node.stop();
 });
 
-test("a worker's database that was moved away comes back from the managers, with the containers that run", async () => {
+test("a worker restores a missing database from the managers and keeps its running containers", async () => {
   const database = join(node.dataRoot, "swarm", "worker");
   await rename(database, join(node.folder, "away"));
   await mkdir(database);

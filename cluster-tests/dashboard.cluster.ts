@@ -1,4 +1,7 @@
-/** Goal: the dashboard follows and changes a real swarm. How: headless Chromium on three managers; SHOAL_PICTURES names a folder for screenshots. */
+/**
+ * Verifies that the dashboard displays and changes a real swarm, using headless Chromium and three
+ * managers. Set SHOAL_PICTURES to a directory to save screenshots.
+ */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -34,7 +37,7 @@ test.skipIf(!hasBrowser)(
     onTestFinished(() => swarm.destroy());
     const [first = ""] = swarm.managers;
     const [address, ...others] = (await swarm.addresses()).values();
-    // The browser may hold the daemons up.
+    // Use a long heartbeat, because the browser may starve the daemons of CPU.
     await swarm.docker(first, "swarm", "update", "--dispatcher-heartbeat", "20s");
     await swarm.loadBusybox();
     const look = async (name: string) => {

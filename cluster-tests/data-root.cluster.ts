@@ -1,6 +1,7 @@
 /**
- * Goal: Shoal removes and unmounts only what it made, and its data root works under another path.
- * How: an operator's files and mounts are put in and around the data root of one node, which is then used and restarted.
+ * Verifies that Shoal removes and unmounts only what it created, and that its data root can be
+ * moved. The tests put an operator's files and mounts in and around a node's data root, then use
+ * and restart the node.
  */
 import { existsSync } from "node:fs";
 import { mkdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
@@ -37,8 +38,8 @@ async function isMounted(path: string): Promise<boolean> {
   return (await node.inside("cat", "/proc/self/mountinfo")).includes(` ${path} `);
 }
 
-describe("after a start of the daemon", () => {
-  /** Each file, and the entry that `docker info` names for it. */
+describe("after the daemon starts", () => {
+  /** Each foreign file, and the entry that `docker info` reports for it. */
   const foreign = [
     ["volumes/metadata.db", "volumes/metadata.db"],
     ["volumes/.snapshots/1", "volumes/.snapshots"],
@@ -72,12 +73,12 @@ describe("after a start of the daemon", () => {
     await node.docker("swarm", "leave", "--force");
   });
 
-  test.each(foreign)("%s is still there, and is named", async (path, named) => {
+  test.each(foreign)("%s is kept and reported", async (path, named) => {
     expect(await readFile(inRoot(path), "utf8")).toBe("precious");
     expect(await warnings()).toContain(inRoot(named));
   });
 
-  test("a file in the exec root is still there", () => {
+  test("a file in the exec root is kept", () => {
     expect(existsSync(join(node.execRoot, "secrets/token"))).toBe(true);
   });
 
@@ -89,7 +90,7 @@ describe("after a start of the daemon", () => {
     expect(existsSync(inRoot("volumes/half"))).toBe(false);
   });
 
-  test("removing a volume leaves the files beside its content, and its device", async () => {
+  test("removing a volume keeps the files next to its content, and its device", async () => {
     await node.docker("volume", "create", "loose");
     await node.docker("volume", "rm", "loose", "bound", "shop_db");
     expect(existsSync(inRoot("volumes/loose/rows"))).toBe(true);
@@ -97,14 +98,14 @@ describe("after a start of the daemon", () => {
     expect(existsSync(inRoot("volumes/shop_db"))).toBe(false);
   });
 
-  test("a warning ends when its file is removed", async () => {
+  test("a warning is cleared when its file is removed", async () => {
     await rm(inRoot("containers/notes.txt"));
     expect(await warnings()).not.toContain("notes.txt");
   });
 });
 
 describe("a disk that the operator mounted", () => {
-  test.each(["_data", "_data/below"])("at %s of a volume stays, with its data", async (place) => {
+  test.each(["_data", "_data/below"])("at %s of a volume is kept with its data", async (place) => {
     await node.docker("volume", "create", "pg");
     const path = inRoot(`volumes/pg/${place}`);
     await node.inside("sh", "-c", `mkdir -p ${path}; mount -t tmpfs disk ${path}`);
@@ -118,7 +119,7 @@ describe("a disk that the operator mounted", () => {
     await node.docker("volume", "rm", "pg");
   });
 
-  test("below a bind's source survives a copy from a stopped container and an rbind volume", async () => {
+  test("under a bind source survives a copy from a stopped container and an rbind volume", async () => {
     const source = join(node.folder, "shared");
     await node.inside("sh", "-c", `mkdir -p ${source}/disk; mount -t tmpfs disk ${source}/disk`);
     const box = await node.docker("create", ...isolated, "-v", `${source}:/s`, "busybox", "true");
@@ -131,7 +132,7 @@ describe("a disk that the operator mounted", () => {
     expect(await isMounted(`${source}/disk`)).toBe(true);
   });
 
-  test("over a volume with options is not taken for the volume's own mount", async () => {
+  test("over a volume with options is not mistaken for the volume's own mount", async () => {
     await node.docker("volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "scratch");
     const path = inRoot("volumes/scratch/_data");
     await node.inside("mount", "-t", "ramfs", "disk", path);
@@ -140,7 +141,7 @@ describe("a disk that the operator mounted", () => {
   });
 });
 
-test("a volume that is a link loses only the link", async () => {
+test("removing a volume that is a symlink removes only the link", async () => {
   await node.docker("volume", "create", "linked");
   const target = join(node.folder, "big-disk");
   await rename(inRoot("volumes/linked"), target);
@@ -160,7 +161,7 @@ test("a file at the path of the API socket is not replaced", async () => {
   await node.start();
 });
 
-test("containers outlive a start on an empty data root, and work after the data root has moved", async () => {
+test("containers survive a start on an empty data root, and work after the data root has moved", async () => {
   await node.docker("run", "-d", ...isolated, "--name", "live", "busybox", "sleep", "3d");
   const script = ["busybox", "sh", "-c", "echo run >>/d/runs; wc -l </d/runs"];
   await node.docker("run", ...isolated, "--name", "ended", "-v", "moved:/d", ...script);

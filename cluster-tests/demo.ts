@@ -1,4 +1,7 @@
-/** The main job, told as a story with times: a web application on five machines, visited while it is updated and while machines die. */
+/**
+ * A timed demo of the main use case: a web application on five nodes serves requests while it is
+ * updated and while nodes fail.
+ */
 import { join } from "node:path";
 import { checkout, must, until } from "./lib/command.ts";
 import { holdings, leaked } from "./lib/leaks.ts";
@@ -12,7 +15,7 @@ let stepStarted = started;
 function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
-/** Ends a step of the story: what happened, and how long it took. */
+/** Prints a completed step of the demo and its duration. */
 function step(text: string): void {
   const now = Date.now();
   print(
@@ -21,7 +24,7 @@ function step(text: string): void {
   stepStarted = now;
 }
 
-/** Where the stack's page is published on every node. */
+/** The port on which the stack's page is published on every node. */
 const port = 8080;
 const visitorCount = 8;
 const visitorPauseMs = 20;
@@ -34,7 +37,7 @@ async function deploy(swarm: Swarm, manager: string, release: number): Promise<v
   print((await must("docker", args, { env })).replaceAll(/^/gm, "         "));
 }
 
-/** Waits until the page of every address is of this release. */
+/** Waits until every address serves the page of this release. */
 async function served(addresses: readonly string[], release: number): Promise<string> {
   let last = "";
   for (const address of addresses) {
@@ -83,7 +86,10 @@ async function story(swarm: Swarm): Promise<void> {
   }
 }
 
-/** Updates and power cuts while the page is visited; `without` names the addresses of all machines but some. */
+/**
+ * Runs updates and power failures while clients request the page. `without` returns the addresses
+ * of all nodes except the given ones.
+ */
 async function failures(
   swarm: Swarm,
   visitors: Visitors,

@@ -1,4 +1,8 @@
-/** Goal: the unmodified docker command drives services, networks and nodes. How: docker-commands.sh, every command with its output and exit code asserted, on a manager and a worker, once with each docker command that this machine has. */
+/**
+ * Verifies that the unmodified Docker CLI manages services, networks and nodes. Runs
+ * docker-commands.sh, which asserts the output and exit code of every command, on a manager and a
+ * worker with each installed Docker CLI.
+ */
 import { existsSync, realpathSync } from "node:fs";
 import { copyFile, mkdir, rename } from "node:fs/promises";
 import { delimiter, join } from "node:path";
@@ -8,12 +12,12 @@ import { dockerArchive } from "./lib/images.ts";
 import { type Holdings, holdings, leaked } from "./lib/leaks.ts";
 import { busyboxTar, Swarm } from "./lib/swarm.ts";
 
-/** Longest that the commands may take together, in milliseconds. */
+/** The timeout for the whole script, in milliseconds. */
 const scriptMaxMs = 120_000;
-/** Fewest commands that count as the whole script. */
+/** The minimum number of commands that a complete run of the script executes. */
 const commandsMin = 300;
 
-/** Debian's docker and the one that a user would get, where they differ. */
+/** Returns Debian's Docker CLI and the user's default one, if they differ. */
 function clients(): readonly string[] {
   const inPath = (process.env["PATH"] ?? "")
     .split(delimiter)
@@ -41,7 +45,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(async () => {
   if (found.length === 0) return;
-  // Read before the end: asking for them makes the storage folder anew.
+  // Read these before the cleanup, because accessing them recreates the storage directory.
   const { marks, storage } = swarm;
   await swarm.destroy();
   expect(leaked(before, await holdings(), marks)).toEqual([]);
@@ -49,12 +53,12 @@ afterAll(async () => {
 }, 120_000);
 
 test.skipIf(found.length > 0)(
-  "SKIPPED: no docker command on this machine; `apt-get install docker.io` gives Debian's",
+  "SKIPPED: the Docker CLI is not installed; install it with `apt-get install docker.io`",
   (context) => context.skip(),
 );
 
 test.each(found)(
-  "%s: at least 300 commands, each with its output and exit code",
+  "%s: at least 300 commands have the expected output and exit code",
   async (client) => {
     const [manager = ""] = swarm.managers;
     const [worker = ""] = swarm.workers;

@@ -1,7 +1,7 @@
 /**
- * Goal: what containers of an encrypted network say to each other can be read nowhere between their nodes, and on a plain network it can.
- * How: two virtual machines, whose kernel has ESP; QEMU writes down every packet of the first one. `script/test vm` runs it; with VM_KEEP=1 the machines stay
- * for the next run.
+ * Verifies that traffic between nodes is unreadable on an encrypted network and readable on a plain
+ * one. Uses two virtual machines whose kernel supports ESP, and QEMU captures all packets of the
+ * first. Run it with `script/test vm`. Set VM_KEEP=1 to keep the machines for the next run.
  */
 import { mkdir, readFile, rm } from "node:fs/promises";
 import { connect } from "node:net";
@@ -14,7 +14,7 @@ import { machine, makePackage, stepMs, storage } from "./lib/virtual-machines.ts
 
 const text = "nobody on the way may read this";
 
-/** The docker command against a machine, as `shoal machine config` says. */
+/** Runs the Docker CLI against a machine, with the flags from `shoal machine config`. */
 async function docker(name: string, ...args: readonly string[]): Promise<string> {
   const words = (await machine("config", name)).split("\n").map((word) => word.replaceAll('"', ""));
   const env = { DOCKER_CONFIG: join(storage, "docker-config") };
@@ -70,7 +70,7 @@ test.each([
 );
 
 test(
-  "the native core's own test of it passes on this kernel",
+  "the native core's encryption test passes on this kernel",
   async () => {
     const build = ["test", "--profile", "tested", "--locked", "-p", "shoal-net"];
     const which = ["--test", "encryption", "--no-run", "--message-format", "json"];
@@ -85,7 +85,7 @@ test(
   2 * stepMs,
 );
 
-/** Has QEMU write the packets of the manager's card to a file, from now on. */
+/** Makes QEMU start capturing the packets of the manager's network interface to a file. */
 async function writeDown(id: string, file: string): Promise<void> {
   const socket = connect(join(storage, "machines/enc-m1/qemu.sock"));
   const commands = [

@@ -1,6 +1,6 @@
 /**
- * Goal: the options of networks and endpoints take effect on a real kernel, for containers and for tasks.
- * How: one node in a swarm, and containers that report what they see.
+ * Verifies that network and endpoint options take effect on a real kernel, for containers and
+ * tasks. Uses a single-node swarm and containers that report what they observe.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,7 +14,10 @@ const noIpv6 = "--sysctl net.ipv6.conf.all.disable_ipv6=1";
 const martians = (name: string) => `cat /proc/sys/net/ipv4/conf/${name}/log_martians`;
 
 let node: LoneNode;
-/** Runs the docker command with words separated by spaces, followed by `rest` as it is. */
+/**
+ * Runs the Docker CLI with the space-separated `words`, followed by the unsplit arguments in
+ * `rest`.
+ */
 const docker = (words: string, ...rest: string[]) => node.docker(...words.split(" "), ...rest);
 const sleeper = (name: string, options: string) =>
   docker(`run -d --name ${name} ${options} busybox sleep 1d`);
@@ -123,7 +126,7 @@ describe("endpoint options", () => {
 
 test("an IPv6 name server is queried", async () => {
   await node.inside("ip", "addr", "add", "fd00:53::1/128", "dev", "lo");
-  // Answers every question with the address 192.0.2.7.
+  // This server responds to every query with the address 192.0.2.7.
   const script = `const socket = require("dgram").createSocket("udp6");
     const record = Buffer.from("c00c00010001000000000004c0000207", "hex");
     socket.on("message", (query, from) => {
@@ -145,7 +148,7 @@ test("an IPv6 name server is queried", async () => {
   }
 });
 
-test("a MAC address that is passed on does not collide, and neighbours learn the new one", async () => {
+test("a reused MAC address does not collide, and neighbors learn the new one", async () => {
   const macOf = (name: string) => inspect(name, "{{.NetworkSettings.Networks.lan.MacAddress}}");
   const ping = (from: string, to: string) => exec(from, `busybox ping -c1 -W2 ${to}`);
   await sleeper("peer", "--network lan");
@@ -162,7 +165,7 @@ test("a MAC address that is passed on does not collide, and neighbours learn the
   expect(Config).toMatchObject({ MacAddress: mac });
 });
 
-test("a created container may name a network that comes later, and be connected again", async () => {
+test("a created container may reference a network that is created later, and can be reconnected", async () => {
   await docker("create --name early --network later busybox busybox nslookup -type=a second");
   expect(await refusal("start early")).toContain("network later not found");
   await docker("network create later");
@@ -223,7 +226,7 @@ test("line breaks in a service's hosts entries are refused", async () => {
   expect(answer).toMatchObject({ status: 400, message: expect.stringContaining("line break") });
 });
 
-test("a legacy link is a name of its target, and follows renames", async () => {
+test("a legacy link resolves to its target and follows renames", async () => {
   await sleeper("db", "--network bridge");
   await docker("create --name app --link db:store busybox grep store /etc/hosts");
   await docker("rename db db2");
@@ -262,13 +265,13 @@ test.each([
   [{ Options: { mtu: "1400" } }, 201, "mtu has no effect"],
   [{ Driver: "overlay", EnableIPv4: false }, 400, "IPv4 cannot be disabled"],
   [{ Name: "a\nb" }, 400, "control character"],
-])("network create with %j answers %i", async (fields, status, text) => {
+])("network create with %j returns %i", async (fields, status, text) => {
   const answer = await node.call("POST", "/networks/create", { Name: "tried", ...fields });
   expect(answer).toMatchObject({ status, text: expect.stringContaining(text) });
   if (status === 201) await docker("network rm tried");
 });
 
-test("a service is told why it cannot use a network of one node", async () => {
+test("a service on a node-local network is rejected with the reason", async () => {
   const TaskTemplate = { ContainerSpec: { Image: "busybox" }, Networks: [{ Target: "lan" }] };
   const answer = await node.call("POST", "/services/create", { Name: "local", TaskTemplate });
   expect(answer).toMatchObject({
@@ -277,7 +280,7 @@ test("a service is told why it cannot use a network of one node", async () => {
   });
 });
 
-test("a subnet can be used again at once after its network was removed under a stopping task", async () => {
+test("a subnet can be reused immediately after its network is removed while a task is stopping", async () => {
   const create = "network create -d overlay --subnet 10.44.0.0/24 shop";
   await docker(create);
   await docker(

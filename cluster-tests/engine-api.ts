@@ -1,4 +1,7 @@
-/** One machine's real engine behind the Engine API, for tests with the docker command. The swarm around it is made up. */
+/**
+ * Serves one real engine through the Engine API, for tests that use the Docker CLI. The swarm
+ * backend is fake.
+ */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
@@ -21,11 +24,16 @@ export interface Ran {
 }
 export interface EngineApi {
   readonly node: EngineNode;
-  /** Loads busybox:test, once, and runs a container of it; answers its id. */
+  /**
+   * Runs a container from busybox:test, loading the image on first use. Returns the container's ID.
+   */
   run(name: string, script: string, over?: Partial<ContainerSpec>): Promise<string>;
-  /** The docker command against it; `input` is its stdin. */
+  /** Runs the Docker CLI against this engine, with `input` as stdin. */
   docker(args: readonly string[], input?: string): Promise<Ran>;
-  /** The same at a terminal of 33 rows and 101 columns (script(1)); what is typed is written to its stdin. */
+  /**
+   * Runs the Docker CLI in a terminal with 33 rows and 101 columns, using script(1). Write to the
+   * process's stdin to type.
+   */
   atTerminal(args: readonly string[]): ChildProcess;
   close(): Promise<void>;
 }

@@ -1,4 +1,7 @@
-/** Health checks over the real native core: what a task waits for, and what ends it. Needs root and the built core. */
+/**
+ * Tests how health checks delay and stop tasks, using the real native core. Requires root and the
+ * built core.
+ */
 import { mkdtemp } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { HealthConfig } from "../src/model/task.ts";
@@ -48,7 +51,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
   }
   const forever = new AbortController().signal;
 
-  test("an image's own check decides: first not ready, then it works", async () => {
+  test("a task becomes ready only after the image's health check passes", async () => {
     const script = "trap 'exit 0' TERM; touch /ready; sleep 300 & wait";
     const executor = await started("good", script, null);
     expect(await executor.waitUntilHealthy("good", forever)).toBe(true);
@@ -58,7 +61,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
     expect(health?.results.at(-1)).toMatchObject({ exitCode: 0 });
   });
 
-  test("one that is unhealthy is stopped, and says so though it ends well", async () => {
+  test("an unhealthy task is stopped and reported as unhealthy, even if it exits with 0", async () => {
     const script = "trap 'exit 0' TERM; sleep 300 & wait";
     const executor = await started("bad", script, null);
     expect(await executor.waitUntilHealthy("bad", forever)).toBe(false);
@@ -68,7 +71,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
     });
   });
 
-  test("a check that hangs ends at its timeout", async () => {
+  test("a hanging check times out", async () => {
     const hangs = { ...quick, test: ["CMD-SHELL", "sleep 60"], timeoutNs: 100 * nsPerMs };
     const executor = await started("hangs", "sleep 300", hangs);
     expect(await executor.waitUntilHealthy("hangs", forever)).toBe(false);
@@ -80,7 +83,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
     });
   });
 
-  test("NONE checks nothing, whatever the image says", async () => {
+  test("NONE disables the image's health check", async () => {
     const executor = await started("none", "sleep 300", { ...quick, test: ["NONE"] });
     expect(await executor.waitUntilHealthy("none", forever)).toBe(true);
   });

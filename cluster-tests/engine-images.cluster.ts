@@ -1,4 +1,7 @@
-/** Image archives over the real native core: every compression that docker takes, and saving what is here only unpacked. Needs root and the built core. */
+/**
+ * Tests image archives with the real native core: every compression format that Docker accepts, and
+ * saving images that exist only as unpacked layers. Requires root and the built core.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -55,7 +58,7 @@ describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
       message: "",
       platform: null,
     });
-    // Also where the archive itself is not kept, what is saved is this very image.
+    // Saving produces the same image, even if the original archive was not kept.
     const saved = await save("root:1");
     await node.images.remove("root:1", options);
     await load(saved);
@@ -63,7 +66,7 @@ describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
     await node.images.remove("root:1", options);
   }
 
-  test("a lost unpacked layer is made again from its blob, a lost blob from the unpacked layer", async () => {
+  test("restores a missing unpacked layer from its blob, and a missing blob from the unpacked layer", async () => {
     await load(await busyboxArchive("lost:1"));
     const { root } = node;
     const [layer = ""] = await readdir(join(root, "data", "layers", "sha256"));

@@ -1,4 +1,7 @@
-/** Goal: what ordinary life brings harms no engine: clients that go away, many containers, long logs, runaway programs. How: the docker command against one real node. */
+/**
+ * Verifies that the engine handles disconnecting clients, many containers, large logs and runaway
+ * processes. Runs the Docker CLI against one real node.
+ */
 import { readFile } from "node:fs/promises";
 import { request } from "node:http";
 import { join } from "node:path";
@@ -8,10 +11,10 @@ import type { LoneNode } from "./lib/lone-node.ts";
 import { startEngine } from "./lib/node-leaks.ts";
 
 const needsRoot = process.getuid?.() !== 0;
-/** Requests under way at a time. */
+/** The number of concurrent requests. */
 const clients = 8;
 
-describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
+describe.skipIf(needsRoot)("engine robustness (needs root)", () => {
   let node: LoneNode;
   let nothingIsLeft: () => Promise<void>;
 
@@ -22,7 +25,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
     await node?.destroy();
   });
 
-  test("clients that go away in mid-stream leave nothing behind", async () => {
+  test("clients that disconnect mid-stream leak nothing", async () => {
     const prints = "while :; do echo line; sleep 0.05; done";
     await node.docker("run", "-di", "--name", "talks", "busybox", "sh", "-c", prints);
     await node.docker("run", "--name", "done", "busybox", "true");
@@ -44,7 +47,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
       ["POST", "/images/load", { "Content-Type": "application/x-tar" }, tar],
     ];
     for (let round = 0; round < 3; round++) await Promise.all(streams.map((one) => cut(...one)));
-    // A few stay open for whoever comes next.
+    // A few descriptors stay open for reuse by later requests.
     await until("daemon and core to have as many files open as before", async () => {
       const now = await openFiles();
       if (now <= opened + 5) return true;
@@ -55,7 +58,10 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
     await nothingIsLeft();
   });
 
-  /** Sends a request, half of its body if it has one, and breaks the connection at the first byte of the answer or soon. */
+  /**
+   * Sends a request with half of its body, if any. Drops the connection at the first response byte
+   * or after a short delay.
+   */
   async function cut(
     method: string,
     path: string,
@@ -82,7 +88,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
     });
   }
 
-  /** Number of files and sockets that daemon and core have open. */
+  /** Returns the number of files and sockets that the daemon and core have open. */
   async function openFiles(): Promise<number> {
     const { pid } = JSON.parse(await node.inside("cat", join(node.dataRoot, "lock")));
     const [core = ""] = await node.processes("[^ ]*shoal-core serve .*");
@@ -105,13 +111,13 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
       expect((await node.docker("ps", "-aq")).split("\n")).toHaveLength(1_000);
       times.push(performance.now() - began);
     }
-    // The quickest: a busy machine is none of its doing.
+    // Use the fastest time, to exclude noise from a busy host.
     expect(Math.min(...times)).toBeLessThan(500);
     await node.docker("container", "prune", "-f");
     await nothingIsLeft();
   });
 
-  test("the end of a log of gigabytes is there at once, and all of it passes through little memory", async () => {
+  test("tails a multi-gigabyte log immediately, and streams all of it with little memory", async () => {
     await node.docker("run", "--name", "chatty", "busybox", "seq", "1", "200000");
     const log = await node.docker("inspect", "-f", "{{.LogPath}}", "chatty");
     const { pid } = JSON.parse(await node.inside("cat", join(node.dataRoot, "lock")));
@@ -123,7 +129,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
     const before = await memory();
     const { out } = await node.dockerRun("logs", "chatty");
     expect(out.length).toBe(1_288_895);
-    // A hole of 4 GB, and the same lines behind it.
+    // Append a 4 GB hole, followed by the same lines again.
     const more = `cp ${log} ${log}.end; truncate -s 4G ${log}; echo >>${log}; cat ${log}.end >>${log}; rm ${log}.end`;
     await node.inside("sh", "-c", more);
     const began = performance.now();
@@ -134,7 +140,7 @@ describe.skipIf(needsRoot)("an engine's ordinary life (needs root)", () => {
     await node.docker("rm", "chatty");
   });
 
-  test("a program that forks without end stays below its limit, and harms nobody else", async () => {
+  test("a fork bomb stays within its process limit and does not affect other containers", async () => {
     const forks = `BEGIN { while (1) system("sleep 1d &") }`;
     const limits = ["--pids-limit", "60", "--cpus", "0.3"];
     await node.docker("run", "-d", "--name", "forks", ...limits, "busybox", "awk", forks);

@@ -1,6 +1,7 @@
 /**
- * Goal: containers of many clients at once come to exactly what was asked, also while daemon and core are killed, and leave nothing.
- * How: eight clients against one real node; ENGINE_KILLS kills at random moments, drawn from ENGINE_SEED.
+ * Verifies that concurrent container operations produce the requested state and leak nothing, even
+ * while the daemon and core are killed. Runs eight clients against one real node, with ENGINE_KILLS
+ * kills at random times seeded by ENGINE_SEED.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createRandom } from "../sim/random.ts";
@@ -13,7 +14,7 @@ const needsRoot = process.getuid?.() !== 0;
 const kills = Number(process.env["ENGINE_KILLS"] ?? 10);
 const seed = Number(process.env["ENGINE_SEED"] ?? testSeed);
 const clients = 8;
-/** Longest pause before a kill, in milliseconds; a kill falls anywhere in it. */
+/** The maximum random delay before a kill, in milliseconds. */
 const pauseMsMax = 2_000;
 
 describe.skipIf(needsRoot)("an engine under load (needs root)", () => {
@@ -27,7 +28,7 @@ describe.skipIf(needsRoot)("an engine under load (needs root)", () => {
     await node?.destroy();
   });
 
-  test("a hundred containers of eight clients leave nothing, and no address is given twice", async () => {
+  test("a hundred containers from eight clients leak nothing, and no address is allocated twice", async () => {
     const load = new ContainerLoad(node, "calm", createRandom(seed, "calm"));
     const wanted = () => load.made < 100;
     await Promise.all(Array.from({ length: clients }, () => load.client(wanted)));
@@ -49,7 +50,7 @@ describe.skipIf(needsRoot)("an engine under load (needs root)", () => {
         const victims = random.pick(["daemon", "core", "both"]);
         if (victims !== "daemon") {
           const [core = ""] = await node.processes("[^ ]*shoal-core serve .*");
-          // The one before may not have a successor yet.
+          // The previously killed core may not have been restarted yet.
           if (core !== "") await node.inside("kill", "-KILL", core);
         }
         if (victims === "core") continue;

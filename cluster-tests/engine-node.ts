@@ -1,4 +1,4 @@
-/** One machine's engine over the real native core, in a directory of its own, for tests. */
+/** A test fixture that runs one engine with the real native core in its own directory. */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
@@ -26,9 +26,9 @@ import type { Executor } from "../src/worker/executor.ts";
 const binary =
   process.env["SHOAL_CORE"] ??
   new URL("../native/target/release/shoal-core", import.meta.url).pathname;
-/** Own to each process: two tests may run at once. */
+/** The cgroup parent is unique to each process, because tests may run concurrently. */
 const cgroupParent = `/shoal-engine-test-${process.pid}`;
-/** The first thing that these tests need and that is not here; null when they can run. */
+/** The first missing prerequisite of these tests, or null if they can run. */
 export const missing: string | null =
   process.getuid?.() !== 0
     ? "root"
@@ -48,7 +48,10 @@ export interface EngineNode {
   readonly commit: ContainerBackend["commit"];
 }
 
-/** A program that runs the core in a network namespace of the machine's own: networks and ports are not made on this box. */
+/**
+ * Creates a wrapper that runs the core in its own network namespace, so that no networks or ports
+ * are created on the host.
+ */
 async function inOwnNetwork(root: string): Promise<string> {
   const program = join(root, "core-in-namespace");
   if (existsSync(program)) return program;
@@ -61,7 +64,7 @@ async function inOwnNetwork(root: string): Promise<string> {
   return program;
 }
 
-/** Opens the machine in `root`: the core is started unless it runs. */
+/** Opens the node in `root`, and starts the core unless it is already running. */
 export async function open(root: string): Promise<EngineNode> {
   const socketPath = join(root, "exec", "core.sock");
   const supervisor = await spawnCore({
@@ -119,7 +122,7 @@ export async function open(root: string): Promise<EngineNode> {
   return { root, supervisor, native, images, engine, files, commit };
 }
 
-/** Tasks run by this engine; they stop without looking who is connected. */
+/** Returns an executor for this engine. Its tasks stop without waiting for open connections. */
 export function executorOf({ engine }: EngineNode): Executor {
   return createEngineExecutor({
     engine,
@@ -129,14 +132,14 @@ export function executorOf({ engine }: EngineNode): Executor {
   });
 }
 
-/** Ends this process's part; the core and its containers go on. */
+/** Disconnects this process. The core and its containers keep running. */
 export function leave(node: EngineNode): void {
   node.engine.close();
   node.supervisor.close();
   node.native.close();
 }
 
-/** Removes every container, ends the core, and deletes all that it had. */
+/** Removes every container, stops the core, and deletes its data. */
 export async function destroy(node: EngineNode): Promise<void> {
   for (const container of await node.engine.list()) await node.engine.remove(container.id, true);
   node.supervisor.close();

@@ -1,4 +1,7 @@
-/** Volumes over the real native core: what containers find in them, who holds them, and when they go. Needs root and the built core. */
+/**
+ * Tests the contents, references and removal of volumes with the real native core. Requires root
+ * and the built core.
+ */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import {
@@ -33,7 +36,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
 
   beforeAll(async () => {
     root = await mkdtemp("/tmp/shoal-volumes-");
-    // Behind a link, as a data root on another disk often is.
+    // Put the data root behind a symlink, as is common when it is on another disk.
     await mkdir(join(root, "disk"));
     await symlink(join(root, "disk"), join(root, "data"));
     node = await open(root);
@@ -70,7 +73,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     });
     return id;
   }
-  /** Runs to its end, and answers what it printed. The container stays. */
+  /** Runs a container to completion and returns its output. The container is not removed. */
   async function run(name: string, script: string, mounts: readonly Mount[], image?: string) {
     const id = await create(name, script, mounts, image);
     await node.engine.start(id);
@@ -85,7 +88,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
   }
   const names = () => node.engine.volumes.list().map(({ name }) => name);
 
-  test("a new volume begins as the image's directory, keeps what is written, and is held while a container has it", async () => {
+  test("a new volume is populated from the image, keeps written data, and cannot be removed while in use", async () => {
     const data = aVolume("data", "/etc");
     expect(await run("first", "cat /etc/group; echo more > /etc/more", [data])).toContain(
       "web:x:34",
@@ -94,7 +97,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
       `remove data: volume is in use - [${taskContainerId("first")}]`,
     );
     await node.engine.remove(taskContainerId("first"), false);
-    // At another place, read-only, and after the daemon was restarted.
+    // Mount it again after a daemon restart, read-only and at a different path.
     leave(node);
     node = await open(root);
     const again = await run("second", "cat /d/more; ls /d; touch /d/x 2>&1", [
@@ -118,7 +121,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     expect(await readdir(join(root, "data", "volumes"))).toEqual([]);
   });
 
-  test("anonymous volumes, an image's own too, go with their container", async () => {
+  test("anonymous volumes, including those declared by the image, are removed with their container", async () => {
     const output = await run(
       "nameless",
       "cat /etc/group; touch /v/x",
@@ -134,7 +137,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     expect(names().toSorted()).toEqual(mounts.map(({ source }) => source).toSorted());
     await node.engine.remove(taskContainerId("nameless"), false);
     expect(names()).toEqual([]);
-    // An anonymous volume that was restored without its container stays.
+    // An anonymous volume that was restored without its container is kept.
     const store = createVolumeStore(join(root, "data"));
     const left = { name: "left", labels: {}, options: {}, createdAt: 0 as InstantMs };
     await store.save({ ...left, mountpoint: store.getMountpoint("left"), containerId: "gone" });
@@ -144,7 +147,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     await node.engine.volumes.remove("left", false);
   });
 
-  test("driver options are mounted for as long as a container has the volume", async () => {
+  test("a volume with driver options stays mounted while a container uses it", async () => {
     const outside = join(root, "outside");
     await mkdir(outside);
     await writeFile(join(outside, "f"), "bound\n");
@@ -189,7 +192,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     await node.engine.volumes.remove("bad", false);
   });
 
-  test("a bind's source is made where that is asked for", async () => {
+  test("a missing bind source is created on request", async () => {
     const source = join(root, "made", "here");
     const bind = aMount({ source, target: "/m", createSource: true });
     expect(await run("binder", "echo in > /m/f; cat /m/f", [bind])).toBe("in\n");
@@ -198,8 +201,8 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
   });
 });
 
-describe.skipIf(process.getuid?.() !== 0)("filling a volume (needs: root)", () => {
-  test("layers are seen as one: removed files are gone, owners and modes kept, links lead nowhere else", async () => {
+describe.skipIf(process.getuid?.() !== 0)("populating a volume (needs: root)", () => {
+  test("merges layers: removed files are absent, owners and modes are kept, and symlinks cannot escape", async () => {
     const root = await mkdtemp("/tmp/shoal-fill-");
     try {
       const [low, high] = [join(root, "a:b,c"), join(root, "high")];

@@ -1,4 +1,7 @@
-/** The engine over the real native core: containers as docker would make them, found again after every crash. Needs root and the built core. */
+/**
+ * Tests the engine with the real native core. Containers must match Docker's and be recovered after
+ * every crash. Requires root and the built core.
+ */
 import { mkdtemp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -74,7 +77,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     if (node !== undefined) await destroy(node);
   });
 
-  test("secrets are files with an owner and a mode, in memory alone, and go with the container", async () => {
+  test("secrets are in-memory files with an owner and mode, and are removed with the container", async () => {
     const content = Buffer.from("top secret");
     const made: ContainerRequest = {
       ...request("reader", {
@@ -110,13 +113,13 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     expect(await readdir(memory)).toEqual([]);
   });
 
-  test("engine and images are what the Engine API needs", () => {
+  test("the engine and image store implement the Engine API's backend", () => {
     const containers: Omit<ContainerBackend, "files" | "commit"> = node.engine;
     const images: ImageBackend = node.images;
     expect([containers, images]).toHaveLength(2);
   });
 
-  test("a container runs as docker would run it", async () => {
+  test("a container runs as it would under Docker", async () => {
     const script = `id; hostname; echo "$PATH|$HOME|$A"; cat /etc/hosts; grep CapEff /proc/self/status;
       touch /x && echo rw; cat /proc/1/comm; ls /proc/kcore >/dev/null; echo err >&2; exit 7`;
     const { exit, output } = await run(node, "plain", script, { env: ["A=1"] });
@@ -131,7 +134,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     expect(output).toContain("err\n");
   });
 
-  test("a named user gets its groups, a read-only root is one", async () => {
+  test("a named user gets its groups, and a read-only root rejects writes", async () => {
     const { output } = await run(node, "user", "id; touch /x 2>&1; true", {
       user: "web",
       readOnly: true,
@@ -140,7 +143,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     expect(output).toContain("Read-only file system");
   });
 
-  test("what cannot run is refused in docker's words", async () => {
+  test("a container that cannot run is rejected with Docker's message", async () => {
     const unknown = request("x", { image: "nothere" });
     await expect(node.engine.create(unknown)).rejects.toThrow("No such image: nothere");
     await expect(node.engine.create(request("y", { user: "bob" }))).rejects.toThrow(
@@ -158,7 +161,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     await node.engine.remove(noCommand.id, false);
   });
 
-  test("stop asks, then kills", async () => {
+  test("stop sends a signal and then kills", async () => {
     const polite = request("polite", {
       command: ["sh", "-c", "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.05; done"],
     });
@@ -184,7 +187,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     await expect(node.engine.get("deaf")).rejects.toThrow("No such container: deaf");
   });
 
-  test("memory limit kills, and says so", async () => {
+  test("exceeding the memory limit kills the container and is reported", async () => {
     const made = request("oom", { command: ["sh", "-c", "x=a; while :; do x=$x$x; done"] });
     await node.engine.create({
       ...made,
@@ -196,7 +199,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     await node.engine.remove(made.id, false);
   });
 
-  test("a restarted engine finds what runs, and the code of what ended meanwhile", async () => {
+  test("a restarted engine recovers running containers, and the exit codes of those that exited", async () => {
     const long = request("long", { command: ["sleep", "300"] });
     const short = request("short", { command: ["sh", "-c", "sleep 0.2; exit 5"] });
     for (const item of [long, short]) {
@@ -209,11 +212,11 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     expect(await node.engine.get("long")).toMatchObject({ state: "running", pid });
     const exit = await node.engine.wait(short.id, new AbortController().signal);
     expect(exit).toMatchObject({ exitCode: 5, known: true });
-    // The same request again makes nothing new.
+    // Repeating the request creates nothing new.
     await node.engine.create(long);
     expect((await node.engine.get("long")).pid).toBe(pid);
 
-    // And so after the core was killed.
+    // The same holds after the core is killed.
     const core = node.native.identity?.pid ?? 0;
     const again = new Promise<void>((resolve) => {
       node.native.onConnected(() => {
@@ -229,7 +232,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     await node.engine.remove(short.id, false);
   });
 
-  test("an image that is used stays; one that is not goes with its layers", async () => {
+  test("an image in use is kept, and an unused one is removed with its layers", async () => {
     const held = request("held", { command: ["sleep", "300"] });
     await node.engine.create(held);
     const options = { force: false, prune: true };
@@ -253,11 +256,11 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
       { untagged: "other:1" },
       { deleted: id },
     ]);
-    // The same layer is still the other image's.
+    // The other image still uses the same layer.
     expect(await readdir(join(root, "data", "layers", "sha256"))).toHaveLength(1);
   });
 
-  test("tasks on one network find each other by name", async () => {
+  test("tasks on one network resolve each other by name", async () => {
     const network = aNetwork("net1", { vni: 0xfff001 });
     const machine = createNodeNetworks({
       native: node.native,
@@ -351,7 +354,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     machine.stop();
   });
 
-  test("nothing is left of removed containers", async () => {
+  test("removed containers leave nothing behind", async () => {
     expect(await node.engine.list()).toEqual([]);
     expect((await node.native.call("list", {})).containers).toEqual([]);
     expect(await readdir(join(root, "data", "containers"))).toEqual([]);

@@ -1,4 +1,4 @@
-/** The docker command looks into a real container. Needs root, the built core and docker. */
+/** Tests `docker exec` with a real container. Requires root, the built core and the Docker CLI. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
 import { type EngineApi, openEngineApi } from "./engine-api.ts";
@@ -16,7 +16,7 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
     await api?.close();
   });
 
-  test("runs beside the container's program, with its environment, and tells its code", async () => {
+  test("runs in the container with its environment, and returns the exit code", async () => {
     const script = 'echo "$A $B|$HOME|$PWD"; cat /proc/1/comm; echo no >&2; ulimit -n; exit 7';
     expect(await run("-e", "B=2", "-w", "/tmp", "c", "sh", "-c", script)).toEqual({
       code: 7,
@@ -27,13 +27,13 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
     expect((await run("c", "hostname")).out).toBe(`${taskContainerId("c").slice(0, 12)}\n`);
   });
 
-  test("stdin arrives, and its end too", async () => {
+  test("forwards stdin, including EOF", async () => {
     const text = "line\n".repeat(100_000);
     expect((await api.docker(["exec", "-i", "c", "cat"], text)).out).toBe(text);
     expect((await api.docker(["exec", "-i", "c", "wc", "-c"], text)).out.trim()).toBe("500000");
   });
 
-  test("what cannot run says so with a shell's codes", async () => {
+  test("a command that cannot run fails with a shell's exit codes", async () => {
     expect(await run("c", "nosuch")).toMatchObject({
       code: 127,
       out: expect.stringContaining("executable file not found"),
@@ -46,12 +46,12 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
     expect((await run("nope", "id")).err).toContain("No such container: nope");
   });
 
-  test("detached it goes on by itself", async () => {
+  test("a detached exec keeps running", async () => {
     expect(await run("-d", "c", "sh", "-c", "echo x >/made")).toMatchObject({ code: 0, out: "" });
     await expect.poll(async () => (await run("c", "cat", "/made")).out).toBe("x\n");
   });
 
-  test("a terminal has a size, and its detach keys leave the program running", async () => {
+  test("a terminal has a size, and the detach keys leave the process running", async () => {
     const shell = api.atTerminal(["exec", "-it", "c", "sh"]);
     let shown = "";
     shell.stdout?.on("data", (chunk) => {

@@ -1,4 +1,7 @@
-/** Goal: a five-node swarm goes on without a worker, then without its leader. How: power cuts of netns machines with services running. */
+/**
+ * Verifies that a five-node swarm survives the loss of a worker and then of its leader. Powers off
+ * network-namespace nodes while services run.
+ */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -10,7 +13,7 @@ const swarm = testSwarm("fail", 3, 2);
 
 const create = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "200ms"];
 
-test("a worker's tasks move when it dies as was foretold, and it is taken back", async () => {
+test("a dead worker's tasks move as the simulation predicted, and the worker rejoins", async () => {
   const [m1 = ""] = swarm.managers;
   const [w1 = ""] = swarm.workers;
   await swarm.docker(m1, "network", "create", "-d", "overlay", "front");
@@ -47,7 +50,7 @@ test("a worker's tasks move when it dies as was foretold, and it is taken back",
   expect(new Set(addresses).size).toBe(8);
   await swarm.machine("start", w1);
   await swarm.allReady(m1);
-  // Its tasks were replaced while it was away: none of them may still run there.
+  // The worker's tasks were replaced while it was down, so none of them may still run there.
   await until("the worker to hold no task of web that is not its own", async () => {
     const all = await swarm.tasks(m1, "web");
     const wanted = all.filter((task) => task.DesiredState === "running");
@@ -58,7 +61,7 @@ test("a worker's tasks move when it dies as was foretold, and it is taken back",
   expect((await swarm.running(m1, "web")).length).toBe(8);
 });
 
-test("any manager looks into a task's container, wherever it runs", async () => {
+test("any manager can access a task's container on any node", async () => {
   const [, m2 = ""] = swarm.managers;
   const [, w2 = ""] = swarm.workers;
   const say = ["sh", "-c", "echo hello; exec sleep 1d"];
@@ -86,7 +89,7 @@ test("any manager looks into a task's container, wherever it runs", async () => 
   await swarm.docker(m2, "service", "rm", "far");
 });
 
-test("a worker gets an image by a name that only a follower knows", async () => {
+test("a worker fetches an image whose name only a follower knows", async () => {
   const [m1 = ""] = swarm.managers;
   const [, w2 = ""] = swarm.workers;
   const leader = await until("a leader", () => swarm.leader(m1));
@@ -100,7 +103,7 @@ test("a worker gets an image by a name that only a follower knows", async () => 
   await swarm.docker(leader, "service", "rm", "rare");
 });
 
-test("the leader dies: another leads, writes go on, running tasks stay, and it comes back", async () => {
+test("after the leader dies, another is elected, writes succeed, tasks keep running, and the old leader rejoins", async () => {
   const [m1 = ""] = swarm.managers;
   const leader = await until("a leader", () => swarm.leader(m1));
   const [witness = "", other = ""] = swarm.managers.filter((machine) => machine !== leader);
@@ -124,7 +127,7 @@ test("the leader dies: another leads, writes go on, running tasks stay, and it c
   const now = await swarm.running(witness, "web");
   const nodes = await swarm.nodes(witness);
   const dead = nodes.find((node) => node.Description.Hostname === leader)?.ID;
-  // A task on a node that lived is the same one: nothing was restarted that did not have to be.
+  // Tasks on the surviving nodes were not restarted.
   const kept = now.filter((task) => before.has(task.ID) && task.NodeID !== dead).length;
   expect(kept).toBeGreaterThanOrEqual(6);
   await swarm.machine("start", leader);
@@ -139,7 +142,7 @@ test("the leader dies: another leads, writes go on, running tasks stay, and it c
   });
 });
 
-test("promotion makes a manager that can lead, demotion takes it back", async () => {
+test("a promoted node can become the leader, and demotion makes it a worker again", async () => {
   const [m1 = ""] = swarm.managers;
   const [w2 = ""] = swarm.workers.slice(1);
   await swarm.docker(m1, "node", "promote", w2);
@@ -168,7 +171,7 @@ test("promotion makes a manager that can lead, demotion takes it back", async ()
   expect((await swarm.running(m1, "web")).length).toBe(8);
 });
 
-test("a worker leaves: its tasks move, its row goes down and can be removed", async () => {
+test("a worker that leaves has its tasks moved, is marked down, and can be removed", async () => {
   const [m1 = ""] = swarm.managers;
   const [w1 = ""] = swarm.workers;
   expect(await swarm.docker(w1, "swarm", "leave")).toContain("Node left the swarm.");
@@ -179,7 +182,7 @@ test("a worker leaves: its tasks move, its row goes down and can be removed", as
   expect(await swarm.api<unknown[]>(w1, "/containers/json?all=true")).toEqual([]);
 });
 
-test("two of three managers are lost: the third goes on alone, and who comes back finds it", async () => {
+test("after two of three managers are lost, the third continues alone and returning nodes find it", async () => {
   const [m1 = "", m2 = "", m3 = ""] = swarm.managers;
   const [, w2 = ""] = swarm.workers;
   await swarm.docker(m1, "secret", "create", "kept", "/etc/hostname");
@@ -213,10 +216,10 @@ test("two of three managers are lost: the third goes on alone, and who comes bac
   expect(await swarm.docker(m1, "secret", "ls", "--format", "{{.Name}}")).toBe("kept");
   expect(await swarm.docker(m1, "swarm", "join-token", "-q", "worker")).toBe(token);
   const web = await swarm.converged(m1, "web", 8, { notOn: [m2, m3] });
-  // Containers went on where their nodes did.
+  // Containers on the surviving nodes kept running.
   expect(web.map(({ ID }) => ID)).toEqual(expect.arrayContaining(kept.map(({ ID }) => ID)));
 
-  // One after the other: two of them together would be the old swarm's majority.
+  // Start them one at a time, because together they would form a majority of the old swarm.
   for (const lost of [m2, m3]) {
     await swarm.machine("start", lost);
     await until("a lost manager to be a worker of the new cluster", async () => {

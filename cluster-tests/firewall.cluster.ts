@@ -1,6 +1,7 @@
 /**
- * Goal: containers and published ports work beside the host's firewall, and a node does not route for other machines.
- * How: one node with the real iptables and nft, two machines on its bridge, and one behind a second interface.
+ * Verifies that containers and published ports work with the host's firewall, and that a node does
+ * not route traffic for other hosts. Uses one node with real iptables and nft, two hosts on its
+ * bridge, and one behind a second interface.
  */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -81,7 +82,7 @@ afterAll(async () => {
 
 const works = async () => (await answers(8080)) && (await answers(8081)) && (await connectsOut());
 
-test("drops routed traffic by policy, but not that of containers or of another bridge", async () => {
+test("drops routed traffic by policy, except traffic of containers or of another bridge", async () => {
   expect(await sh("iptables -S FORWARD")).toMatch(
     /^-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j SHOAL-FORWARD\n/,
   );
@@ -109,7 +110,7 @@ test("the first packet of a new IPv4 and IPv6 network passes", async () => {
   await node.docker("run", "--rm", "--network", "dual", "busybox", "sh", "-c", pingBoth);
   await node.docker("run", "-d", "--network", "dual", "-p", "8082:80", ...web);
   expect(await sh("ip6tables -S FORWARD")).toContain("-P FORWARD DROP");
-  // The host must go on accepting router advertisements.
+  // The host must continue to accept router advertisements.
   expect(await sh("cat /proc/sys/net/ipv6/conf/lone0/accept_ra")).toBe("2");
   await eventually("the port to answer over IPv6", () => answers(8082, "[fd99::1]"));
 });
@@ -202,7 +203,7 @@ describe("settings", () => {
     expect((await info()).IPv4Forwarding).toBe(true);
   });
 
-  test("a host without iptables runs containers, and is warned that it routes", async () => {
+  test("a host without iptables runs containers, with a warning that it routes traffic", async () => {
     await node.stop();
     await sh(`echo 0 >/proc/sys/net/ipv4/ip_forward; rm ${node.execRoot}/firewall.json -f
       nft delete table ip filter; nft delete table ip6 filter

@@ -1,6 +1,7 @@
 /**
- * Goal: a full disk refuses new work clearly, keeps running tasks, and loses nothing that was acknowledged.
- * How: a manager and a worker whose data roots are small file systems in memory of their own; each is filled and freed.
+ * Verifies that a node with a full disk rejects new work with a clear error, keeps running tasks,
+ * and loses no acknowledged write. The data roots of a manager and a worker are small in-memory
+ * file systems, which the tests fill and free.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,7 +10,10 @@ import { must, until } from "./lib/command.ts";
 import { dockerArchive } from "./lib/images.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
-/** A manager keeps 32 MiB free for its log; two segments, the image and the records need as much again. */
+/**
+ * A manager reserves 32 MiB for its log. Two segments, the image and the records need about the
+ * same again.
+ */
 const dataBytes = 160 * 1024 * 1024;
 const create = [
   ...["service", "create", "-d", "--no-resolve-image"],
@@ -38,7 +42,7 @@ afterAll(async () => {
   for (const node of [worker, manager]) await node?.destroy();
 }, 60_000);
 
-/** Leaves `bytes` free on the node's data root. */
+/** Fills the node's data root until only `bytes` are free. */
 async function fill(node: LoneNode, bytes = 0): Promise<void> {
   const path = join(node.dataRoot, "filler");
   const script = `free=$(($(stat -f -c '%a*%S' ${node.dataRoot}) - ${bytes})); [ $free -le 0 ] || head -c $free /dev/zero > ${path} || true`;
@@ -48,7 +52,7 @@ async function free(node: LoneNode): Promise<void> {
   await node.inside("rm", "-f", join(node.dataRoot, "filler"));
 }
 
-test("a manager whose disk is full refuses new services, keeps what it has, and goes on when there is room", async () => {
+test("a manager with a full disk rejects new services, keeps existing ones, and recovers when space is freed", async () => {
   const services = await manager.docker("service", "ls", "--format", "{{.Name}} {{.Replicas}}");
   const pids = await manager.processes("sleep 7d");
   await fill(manager);
@@ -72,7 +76,7 @@ test("a manager whose disk is full refuses new services, keeps what it has, and 
   expect(accepted.length).toBeLessThan(60);
   expect(await manager.processes("sleep 7d")).toEqual(pids);
   expect(manager.exitCode).toBe(null);
-  // Reads go on, and the nodes stay ready while it is full.
+  // Reads still work and the nodes stay ready while the disk is full.
   expect(
     await manager.docker(
       "service",
@@ -108,7 +112,7 @@ test("a manager whose disk is full refuses new services, keeps what it has, and 
   }
 });
 
-test("a manager that dies on a full disk starts on it again, with all that it acknowledged", async () => {
+test("a manager that dies on a full disk restarts with all acknowledged writes", async () => {
   await manager.docker(
     "service",
     "create",
@@ -140,7 +144,8 @@ test("a manager that dies on a full disk starts on it again, with all that it ac
 });
 
 test("a worker whose disk is full rejects new tasks with the reason, and keeps the running ones", async () => {
-  // The earlier tests' services are removed; the worker hears of the last of them from a manager that was just restarted.
+  // Wait for the earlier tests' services to be removed. The worker learns of the last one from a
+  // manager that has just restarted.
   await until("the worker to hold one container", async () => {
     const held = await worker.get<{ Names: string[]; Status: string }[]>("/containers/json?all=1");
     if (held.length === 1) return true;
@@ -174,7 +179,7 @@ test("a worker whose disk is full rejects new tasks with the reason, and keeps t
   await manager.docker("service", "rm", "more");
 });
 
-test("an image that does not fit is refused and leaves nothing", async () => {
+test("an image that does not fit is rejected and leaves nothing behind", async () => {
   const archive = join(worker.folder, "big.tar");
   await must("sh", [
     "-c",
@@ -212,7 +217,7 @@ test("an image that does not fit is refused and leaves nothing", async () => {
   expect([code, out.includes("Loaded image: big:1")]).toEqual([0, true]);
 });
 
-test("docker run, commit and their like on a full disk: refused with the reason, nothing half made, and what runs can be ended", async () => {
+test("on a full disk, docker run and commit fail with the reason and no partial results, and containers can be stopped", async () => {
   const files = async () =>
     await worker.inside("sh", "-c", `cd ${worker.dataRoot} && find . ! -name filler | sort`);
   const prints = "while :; do echo line; sleep 0.02; done";
@@ -232,7 +237,7 @@ test("docker run, commit and their like on a full disk: refused with the reason,
     ["network", "create", "net"],
   ];
   for (const args of refused) {
-    // Room that the node has freed meanwhile is taken, too.
+    // Also fill any space that the node has freed in the meantime.
     const rest = `head -c 1000000 /dev/zero >>${worker.dataRoot}/filler || true`;
     await worker.inside("sh", "-c", rest);
     const { code, err } = await worker.dockerRun(...args);
@@ -242,10 +247,11 @@ test("docker run, commit and their like on a full disk: refused with the reason,
       expect.stringMatching(/ .+: no space left on device/),
     ]);
   }
-  // Its swarm may be writing a file at any moment.
+  // Poll, because the swarm may be writing a file at any moment.
   await until("nothing to be left", async () => ((await files()) === before ? true : null));
   expect(worker.output).not.toContain("request failed unexpectedly");
-  // A log that does not fit has a gap; its program goes on, and can be asked, stopped and removed.
+  // A log that does not fit has a gap. The container keeps running, and exec, stop and remove still
+  // work.
   expect(await worker.docker("exec", "talks", "echo", "on")).toBe("on");
   await worker.docker("stop", "-t", "0", "talks");
   await worker.docker("rm", "-f", "talks");

@@ -1,4 +1,7 @@
-/** Goal: `shoal doctor` finds real problems of a host, and its commands solve them. How: one node, before and after its daemon starts. */
+/**
+ * Verifies that `shoal doctor` finds real host problems and that its suggested commands fix them.
+ * Runs on one node, before and after its daemon starts.
+ */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { programs } from "./lib/command.ts";

@@ -1,6 +1,6 @@
 /**
- * Goal: a node reports what its host lacks, and runs containers without the limits that it cannot enforce.
- * How: the memory controller is hidden in the private mount namespace of one node.
+ * Verifies that a node reports missing host features, and runs containers without the limits that
+ * it cannot enforce. The memory controller is hidden in one node's private mount namespace.
  */
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -74,7 +74,7 @@ test("a task with a memory limit runs, and the daemon logs the discarded limit",
   expect(node.output).toContain(discarded);
 });
 
-test("a data root that cannot hold overlays is named in docker info", async () => {
+test("docker info reports a data root that does not support overlayfs", async () => {
   const other = await LoneNode.create("nested");
   try {
     const [lower, upper, work] = ["lower", "upper", "work"].map((name) => join(other.folder, name));

@@ -1,10 +1,13 @@
-/** Goal: a node's networks are laid out as on dockerd. The host has the bridges and gateways, and has no route to an overlay network. */
+/**
+ * Verifies that a node's network layout matches dockerd's. The host has the bridges and gateways,
+ * but no route to an overlay network.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 let node: LoneNode;
-/** The node's router. It has no daemon, and stands for everything outside the node. */
+/** The node's router. It runs no daemon and represents the external network. */
 let router: LoneNode;
 
 const nodeAddress = "10.199.0.2";
@@ -162,7 +165,7 @@ test.each(["web", "mesh", "guest"])(
   },
 );
 
-test("the host has Docker's bridges and routes, and none to an overlay network", async () => {
+test("the host has Docker's bridges and routes, but no route to an overlay network", async () => {
   expect((await sh(node, "ip -o link show type bridge | cut -d' ' -f2")).split("\n")).toEqual(
     expect.arrayContaining(["docker0:", "docker_gwbridge:", `${await bridgeOf("app")}:`]),
   );

@@ -1,6 +1,7 @@
 /**
- * Goal: a reboot fails no request through another node, and gives each container its stop signal.
- * How: three managers, which run `shoald --host-shutdown` as the init system does and are then restarted.
+ * Verifies that a reboot fails no requests through other nodes, and sends each container its stop
+ * signal. Three managers run `shoald --host-shutdown`, as the init system does, and are then
+ * restarted.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { programs, until } from "./lib/command.ts";
@@ -16,7 +17,10 @@ beforeAll(async () => {
 });
 afterAll(() => swarm.destroy());
 
-/** The flags and the command of a program that needs time for a clean exit, and prints how its earlier runs ended. */
+/**
+ * Returns the flags and command of a process that needs time to exit cleanly, and that prints how
+ * its earlier runs ended.
+ */
 function database(volume: string): { flags: string[]; command: string[] } {
   const script =
     'echo "earlier: $(cat /data/log | xargs)."; trap "sleep 0.5; echo clean >> /data/log; exit 3" USR1; ' +
@@ -41,7 +45,7 @@ function shutDown(machine: string): Promise<string> {
   return swarm.machine("ssh", machine, `${programs}/shoald`, "--host-shutdown");
 }
 
-test("the leader hands over its tasks and its leadership, and takes its data back after the boot", async () => {
+test("the leader hands over its tasks and leadership, and reuses its data after the reboot", async () => {
   const home = (await swarm.leader(swarm.managers[0] ?? "")) ?? "";
   const others = swarm.managers.filter((name) => name !== home);
   const services = new Services(swarm, others[0]);

@@ -1,4 +1,7 @@
-/** The parts of a machine without kernel or disk: containers start at once and run until they are stopped. */
+/**
+ * Stubs for a machine without a kernel or disk. Containers start immediately and run until they are
+ * stopped.
+ */
 
 import { taskContainerId } from "../../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
@@ -10,7 +13,7 @@ import type { WorkerDb } from "../../src/worker/worker-db.ts";
 const done = (): Promise<void> => Promise.resolve();
 const ignore = (): void => {};
 
-/** An executor that only notes the ids of the tasks that it starts. */
+/** Returns an executor that only records the IDs of the tasks that it starts. */
 export function emptyExecutor(started: Set<string>): Executor {
   return {
     fetch: done,

@@ -1,4 +1,7 @@
-/** A process that holds many agents, each with its own certificate and session. It ends with its parent. */
+/**
+ * A process that runs many agents, each with its own certificate and session. It exits with its
+ * parent.
+ */
 
 import { setImmediate } from "node:timers/promises";
 import { computeCertificateDigests, createNodeKey } from "../../src/io/cluster/certificates.ts";
@@ -17,24 +20,28 @@ import type { Counts, Order } from "./hosts.ts";
 
 const joinsAtOnceMax = 4;
 const reportMs = 200;
-/** The address that agents advertise: loopback, so that a manager that dials one stays in its own namespace. */
+/**
+ * Agents advertise the loopback address, so that a manager that dials one stays in its own
+ * namespace.
+ */
 const ownHost = "127.0.0.1";
 const clusterAddress = `${ownHost}:9`;
 
-/** One key for all: making it is work of the joining machine, not of a manager. */
+/** All agents share one key. Key generation is a cost of the joining machine, not of a manager. */
 const { csrPem, keyPem } = await createNodeKey();
 const dialTurns = new Semaphore(1);
 const started = new Set<string>();
-/** The agents that a leader has put on record since the count began. */
+/** The agents that a leader has registered since the count was last reset. */
 const registered = new Set<Agent>();
-/** The digests of root and key, which are the same for all. */
+/** The digests of the root certificate and the key, which all agents share. */
 let certificate: CertificateDigests | undefined;
 let sessions = 0;
 let dials = 0;
 
 /**
- * An agent's way to dial. The process begins one handshake in a turn of its event loop, however many are under way:
- * thousands in one turn would stop the heartbeats of the other agents, which machines of their own would not suffer.
+ * Returns an agent's dial function. The process starts only one handshake per event loop iteration.
+ * Thousands in one iteration would delay the other agents' heartbeats, which would not happen on
+ * separate machines.
  */
 function dialler(identity: TlsIdentity): AgentOptions["connect"] {
   let opened = 0;
@@ -49,7 +56,7 @@ function dialler(identity: TlsIdentity): AgentOptions["connect"] {
   };
 }
 
-/** Resolves when the node is ready in the managers' rows, as `docker swarm join` does. */
+/** Resolves when the node is Ready in the managers' store, as `docker swarm join` does. */
 async function join(
   hostname: string,
   manager: string,

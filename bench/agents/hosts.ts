@@ -1,4 +1,4 @@
-/** The processes that hold the agents, as the bench sees them. */
+/** Controls the processes that run the benchmark's agents. */
 import { type ChildProcess, fork } from "node:child_process";
 
 export type Order =
@@ -11,9 +11,9 @@ export type Order =
   | { readonly kind: "count-anew" };
 
 export interface Counts {
-  /** Agents with a session that began since the last `countAnew`. */
+  /** The number of agents whose session began after the last `countAnew` call. */
   readonly connected: number;
-  /** Sessions, connection attempts and containers since the start. */
+  /** The total numbers of sessions, connection attempts and containers since the start. */
   readonly sessions: number;
   readonly dials: number;
   readonly started: number;
@@ -39,7 +39,7 @@ export class Hosts {
     for (const child of this.#counts.keys()) child.send({ kind: "count-anew" } satisfies Order);
   }
 
-  /** The sum over all processes. Throws when one has ended. */
+  /** Returns the sum over all processes. Throws if one of them has exited. */
   count(name: keyof Counts): number {
     let sum = 0;
     for (const [child, counts] of this.#counts) {

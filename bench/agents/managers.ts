@@ -1,4 +1,4 @@
-/** The three managers: their API, their events and the cost of their processes. */
+/** Runs the three managers, and provides access to their API, events and resource usage. */
 import { readFile } from "node:fs/promises";
 import { type IncomingMessage, request } from "node:http";
 import { createInterface } from "node:readline";
@@ -9,14 +9,17 @@ import { type ApiNode, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { processCpuSeconds } from "../../src/machine/netns/boot.ts";
 
 const answerMsMax = 30_000;
-/** A subnet apart from those of the tests and the other benches, so that they can run meanwhile. */
+/**
+ * This subnet differs from those of the tests and other benchmarks, so that they can run
+ * concurrently.
+ */
 const subnet = "10.77.250.0/24";
-/** An image with a digest, of a registry on loopback: no manager has anything to look up. */
+/** The image has a digest and a loopback registry, so managers do not need to resolve it. */
 const image = `127.0.0.1:9/empty@sha256:${"0".repeat(64)}`;
 
 export class Managers {
   readonly swarm: Swarm = new Swarm("agents", 3, 0);
-  /** Names of the nodes that were ever declared down. */
+  /** The names of the nodes that have ever been marked down. */
   readonly declaredDown: Set<string> = new Set();
   #alive: readonly string[] = this.swarm.managers;
 
@@ -32,7 +35,7 @@ export class Managers {
     return { addresses: hosts.map((host) => `${host}:2377`), token: JoinTokens.Worker };
   }
 
-  /** Resolves when the service is written; throws when that is not known. */
+  /** Resolves when the service is stored. Throws if that cannot be confirmed. */
   async createService(name: string, replicas: number): Promise<void> {
     const spec = {
       Name: name,
@@ -44,13 +47,13 @@ export class Managers {
     };
     const response = await this.#send(this.#any, "/services/create", spec);
     const answer = await text(response);
-    // A conflict means that an earlier attempt was written.
+    // A conflict means that an earlier attempt succeeded.
     if (response.statusCode !== 201 && response.statusCode !== 409) {
       throw new Error(`creating service ${name}: ${response.statusCode} ${answer}`);
     }
   }
 
-  /** The tasks that run by the managers' rows. */
+  /** Returns the number of running tasks according to the managers' store. */
   async running(): Promise<number> {
     const services =
       await this.#get<{ ServiceStatus: { RunningTasks: number } }[]>("/services?status=true");
@@ -64,7 +67,10 @@ export class Managers {
     return leader.Description.Hostname;
   }
 
-  /** Kills the daemon, then its machine, which would start it again. Answers the time of the first. */
+  /**
+   * Kills the daemon, and then its machine, which would otherwise restart it. Returns the time of
+   * the daemon's kill.
+   */
   async kill(machine: string): Promise<number> {
     kill([await this.#pidOf(machine)]);
     const at = Date.now();
@@ -73,7 +79,10 @@ export class Managers {
     return at;
   }
 
-  /** Each daemon's memory, and its share of one processor over the next `ms`, as name and text. */
+  /**
+   * Returns each daemon's memory use and its CPU share over the next `ms`, as label and value
+   * pairs.
+   */
   async costs(ms: number): Promise<readonly (readonly [string, string])[]> {
     const leader = await this.leader();
     return await Promise.all(
@@ -99,7 +108,7 @@ export class Managers {
     return pid;
   }
 
-  /** Follows events, since a list would miss a node that is ready again. */
+  /** Follows node events, because polling would miss a node that has already become ready again. */
   async #followNodes(machine: string): Promise<void> {
     const events = await this.#send(machine, `/events?${filter("type", "node")}`);
     events.setTimeout(0);
@@ -109,7 +118,7 @@ export class Managers {
         const { name = "", "state.new": state } = Actor.Attributes;
         if (state === "down") this.declaredDown.add(name);
       })
-      // The stream breaks with its machine; the others tell the same.
+      // The stream fails when its machine dies. The other managers report the same events.
       .on("error", () => events.destroy());
   }
 

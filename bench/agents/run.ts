@@ -1,4 +1,7 @@
-/** Thousands of real agents without containers on three real managers: they join, run tasks and lose their leader. */
+/**
+ * Benchmarks three real managers with thousands of real agents that run no containers. The agents
+ * join, run tasks and go through a leader failover.
+ */
 import { availableParallelism, loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -9,10 +12,10 @@ import { Managers } from "./managers.ts";
 
 const lookMs = 250;
 const progressMs = 5_000;
-/** The pause before an idle manager is measured, and the length of that measurement. */
+/** The delay before measuring an idle manager, and the duration of that measurement. */
 const settleMs = 5_000;
 const idleMs = 10_000;
-/** Replicas of the service that is created after the leader's death. */
+/** The number of replicas of the service that is created after the leader is killed. */
 const laterTasks = 100;
 
 interface Size {
@@ -55,7 +58,7 @@ function since(begun: number): string {
   return `${((Date.now() - begun) / 1000).toFixed(1)} s`;
 }
 
-/** Waits until `count` has reached `goal`, and shows the progress. */
+/** Waits until `count` reaches `goal`, and prints the progress. */
 async function reach(
   what: string,
   goal: number,
@@ -80,7 +83,7 @@ async function createService(name: string, replicas: number): Promise<void> {
   await until(`service ${name} to be written`, () => managers.createService(name, replicas));
 }
 
-/** Asks the agents first, because a manager reads every task to count them. */
+/** Checks the agents first, because a manager has to read every task to count them. */
 async function allRun(tasks: number): Promise<void> {
   await reach("tasks started", tasks, () => hosts.count("started"));
   await reach("tasks on record", tasks, () => until("a count of tasks", () => managers.running()));
@@ -91,7 +94,7 @@ async function printCosts(): Promise<void> {
   for (const [name, cost] of await managers.costs(idleMs)) print(name, cost);
 }
 
-/** Answers whether all went on: no living node declared down, no task replaced. */
+/** Returns true if no live node was marked down and no task was replaced. */
 async function measure({ agents, tasks, replicas }: Size): Promise<boolean> {
   const { addresses, token } = await managers.make();
   const joinedFrom = Date.now();
@@ -125,7 +128,7 @@ async function measure({ agents, tasks, replicas }: Size): Promise<boolean> {
   await allRun(tasks + laterTasks);
   print(`a new service's ${laterTasks} tasks run`, since(laterFrom));
   await printCosts();
-  // The dead leader must be among them, or the events prove nothing.
+  // The dead leader must be reported as down. Otherwise the events prove nothing.
   await reach("dead leader declared down", 1, () => Number(managers.declaredDown.has(leader)));
   const wronglyDown = managers.declaredDown.size - 1;
   const replaced = hosts.count("started") - tasks - laterTasks;

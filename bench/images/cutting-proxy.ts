@@ -1,4 +1,7 @@
-/** A TCP proxy on loopback that cuts a connection each time some more bytes have passed: PORT TARGET_PORT BYTES CUTS. It ends with its input. */
+/**
+ * A TCP proxy on loopback that drops the connection after every BYTES bytes. Its arguments are PORT
+ * TARGET_PORT BYTES CUTS. It exits when its stdin closes.
+ */
 import { connect, createServer } from "node:net";
 
 const [port = 0, target = 0, everyBytes = 0, cutsMax = 0] = process.argv.slice(2).map(Number);

@@ -1,4 +1,7 @@
-/** The two engines of the bench, each alone in its namespaces with Debian's docker-registry over the same files, and what they build. */
+/**
+ * Sets up the two engines of the image benchmark and their build inputs. Each engine runs in its
+ * own namespaces, with a Debian docker-registry that serves the same files.
+ */
 import { randomBytes } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,17 +18,17 @@ export const commandMsMax = 1_200_000;
 export interface Bench {
   readonly ours: LoneNode;
   readonly dockerd: LoneNode;
-  /** Holds the contexts `big`, `cached` and `context`. */
+  /** The directory with the build contexts `big`, `cached` and `context`. */
   readonly folder: string;
   readonly megabytes: number;
   readonly rounds: number;
-  /** The rate at which each node of a swarm may send, as tc(8) reads it. */
+  /** The egress rate limit of each swarm node, in tc(8) syntax. */
   readonly linkRate: string;
-  /** Prints a figure, its goal, and whether that is met. */
+  /** Prints a result, its goal, and whether the goal is met. */
   goal(figure: string, goal: string, isMet: boolean): void;
 }
 
-/** Half of it does not compress, as in usual images. */
+/** Writes test data of which half is incompressible, as in typical images. */
 async function writeData(path: string, size: number): Promise<void> {
   const half = Math.round((size * 1024 * 1024) / 2);
   await writeFile(path, Buffer.concat([randomBytes(half), Buffer.alloc(half, "usual text\n")]));
@@ -47,7 +50,7 @@ export async function writeContexts(folder: string, megabytes: number): Promise<
   await write("context", ["FROM busybox", "COPY small /"]);
 }
 
-/** A docker command that may take long, with the classic builder, which both engines have. */
+/** Runs a long-running Docker CLI command with the classic builder, which both engines support. */
 export async function docker(node: LoneNode, ...args: readonly string[]): Promise<string> {
   const env = {
     DOCKER_HOST: `unix://${node.socket}`,
@@ -63,7 +66,7 @@ export async function secondsOf(work: () => Promise<unknown>): Promise<number> {
   return (performance.now() - started) / 1_000;
 }
 
-/** Registries of one port have the same files on every node. */
+/** Starts a registry. Registries on the same port serve the same files on every node. */
 export async function startRegistry(node: LoneNode, folder: string, port: number): Promise<void> {
   const path = join(node.folder, `registry-${port}.yml`);
   const settings = [
@@ -84,12 +87,12 @@ export async function bytesBelow(folder: string): Promise<number> {
   return Number.parseInt(await must("du", ["-sbx", folder]), 10);
 }
 
-/** Bytes of the large image as its registry has it. */
+/** Returns the compressed size of the large image in its registry, in bytes. */
 export async function packedBytes({ folder }: Bench): Promise<number> {
   return await bytesBelow(join(folder, `registry-${registryPort}`));
 }
 
-/** The daemon's number in its node. */
+/** Returns the daemon's PID inside its node. */
 export async function daemonPid(node: LoneNode): Promise<number> {
   return (JSON.parse(await readFile(join(node.dataRoot, "lock"), "utf8")) as { pid: number }).pid;
 }

@@ -1,4 +1,7 @@
-/** An image keeps its digest through registries, and its id and tags through dockerd's archives. */
+/**
+ * Checks that an image keeps its digest when it passes through registries, and its ID and tags when
+ * it passes through dockerd's archives.
+ */
 import { join } from "node:path";
 import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type Bench, docker, image, startRegistry } from "./engines.ts";

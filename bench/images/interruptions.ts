@@ -1,4 +1,7 @@
-/** Work on images that is interrupted: by a cut line, by its user, and by kill -9 of the daemon. */
+/**
+ * Checks image operations that are interrupted by a dropped connection, by the user, or by kill -9
+ * of the daemon.
+ */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as pass } from "node:timers/promises";
@@ -60,7 +63,10 @@ export async function kills(bench: Bench): Promise<void> {
       "--filter",
       "dangling=false",
     );
-  /** Kills the daemon when the command has written a tenth of the image below `target`, and starts it as if two days later. */
+  /**
+   * Kills the daemon after the command has written a tenth of the image under `target`, and
+   * restarts it as if two days had passed.
+   */
   const interrupt = async (target: string, ...command: string[]) => {
     await docker(ours, "builder", "prune", "--force", "--all");
     const [listed, used, written] = [
@@ -75,7 +81,7 @@ export async function kills(bench: Bench): Promise<void> {
     const isUnderWay = async () => (await bytesBelow(target)) > written + size / 10 || null;
     await until(`${command[0]} to be under way`, isUnderWay, commandMsMax);
     await ours.stop("KILL");
-    // The core goes on with the layers that it was given.
+    // The core continues to process the layers that it has already received.
     await until(
       "the core to finish",
       async () => {

@@ -1,11 +1,16 @@
-/** Images from node to node without a registry. Links are slowed, because else the two processors that all nodes share would be measured. */
+/**
+ * Measures image transfers between nodes without a registry. Links are rate-limited, because
+ * otherwise the two CPUs that all nodes share would be the bottleneck.
+ */
 import { join } from "node:path";
 import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type Bench, commandMsMax, docker, image, packedBytes, secondsOf } from "./engines.ts";
 
 const takers = 16;
 
-/** Limits what a node sends; answers the function that tells how many bytes that were. */
+/**
+ * Limits a node's egress rate. Returns a function that reports how many bytes the node has sent.
+ */
 async function slowLink(node: LoneNode, linkRate: string): Promise<() => Promise<number>> {
   const [, link = ""] = (
     await node.inside("ip", "-o", "address", "show", "to", node.address)
@@ -66,7 +71,7 @@ export async function nodes(bench: Bench): Promise<void> {
     await ours.nodesReady(workers.length + 1);
     const sent = await slowLink(ours, linkRate);
 
-    // Names lead to a port of each node's loopback where nothing listens.
+    // The image names refer to a loopback port on which nothing listens.
     const [built, big] = ["127.0.0.1:1/built", "127.0.0.1:1/big"];
     await docker(ours, "build", "--quiet", "--tag", built, join(folder, "cached"));
     await deploy("built", 5, "--replicas-max-per-node", "1", built);
@@ -83,7 +88,7 @@ export async function nodes(bench: Bench): Promise<void> {
     await docker(ours, "pull", "--quiet", image);
     await docker(ours, "tag", image, big);
     const one = await deploy("one", 1, "--constraint", "node.hostname==w0", big);
-    // The manager is to be the only holder again, and to know of no other.
+    // Reset the state so that only the manager has the images, and it knows of no other copy.
     await docker(ours, "service", "rm", "one", "built");
     await workers.shift()?.destroy();
     await ours.stop();

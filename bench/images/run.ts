@@ -1,4 +1,7 @@
-/** Images beside Debian's dockerd: every goal with its figure. The exit code is 1 when one is not met. */
+/**
+ * Compares image operations with Debian's dockerd, and prints each goal with its result. Exits with
+ * 1 if a goal is not met.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,7 @@
-/** Times of both engines in turns: pull, save, remove and load of the large image, a cached build, and a large context. */
+/**
+ * Times both engines alternately: pulling, saving, removing and loading the large image, a cached
+ * build, and a build with a large context.
+ */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
@@ -17,7 +20,7 @@ import {
 async function round(node: LoneNode, folder: string) {
   const timed = (...args: string[]) => secondsOf(() => docker(node, ...args));
   const archive = join(node.folder, "big.tar");
-  // Pages that the other engine left unwritten are not to be written in this one's time.
+  // Flush the other engine's dirty pages, so that they do not affect this measurement.
   await node.inside("sync", "-f", folder);
   const cached = await timed("build", "--quiet", join(folder, "cached"));
   const context = await timed("build", "--quiet", "--no-cache", join(folder, "context"));
@@ -31,7 +34,7 @@ async function round(node: LoneNode, folder: string) {
 }
 type Times = Awaited<ReturnType<typeof round>>;
 
-/** Megabytes by which a fresh daemon and its core grow at most during a pull. */
+/** Returns the peak memory growth of a fresh daemon and its core during a pull, in megabytes. */
 async function pullMemory(node: LoneNode): Promise<number> {
   await node.stop();
   await node.start();

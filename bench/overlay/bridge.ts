@@ -1,4 +1,7 @@
-/** Measures a bridge network and a published port beside Debian's dockerd. Each engine has a node, and the engines take turns. */
+/**
+ * Compares a bridge network and a published port with Debian's dockerd. Each engine has its own
+ * node, and measurements alternate between them.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { must, until } from "../../cluster-tests/lib/command.ts";
 import { compared, engines, heading, median, nodeScript, socketOf, sweep } from "../peer.ts";
@@ -81,7 +84,7 @@ export async function bridge({ rounds, seconds, threads }: BridgeOptions): Promi
     }
   } finally {
     for (const [at, engine] of engines.entries()) {
-      // A node that did not start has nothing to kill.
+      // Ignore errors, because the node may not have started.
       await nodeScript(folder, engine, "kill", `shbench${at + 1}`).catch(() => {});
     }
     await nodeScript(folder, first, "net-down", namespaces);

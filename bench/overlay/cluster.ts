@@ -1,13 +1,19 @@
-/** A small swarm whose containers hold the load program: servers, and a client that is told what to do by `docker exec`. */
+/**
+ * A small swarm whose containers include the load generator. They act as servers, and as a client
+ * that is driven by `docker exec`.
+ */
 import { copyFile, mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { checkout, must, run } from "../../cluster-tests/lib/command.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 
-/** Made by script/bench; linked statically, so that it runs in any container. */
+/**
+ * The load generator, built by script/bench. It is statically linked so that it runs in any
+ * container.
+ */
 export const traffic: string = join(checkout, "native/target/release/examples/traffic");
 export const port = 9000;
-/** Longer than any measurement. */
+/** A timeout that is longer than any measurement. */
 const loadTimeoutMs = 180_000;
 
 export interface Load {
@@ -18,7 +24,9 @@ export interface Load {
   readonly perSecond: number;
 }
 
-/** Writes an archive of busybox and the load program into `storage`, and returns its path. */
+/**
+ * Writes an image archive with busybox and the load generator into `storage`, and returns its path.
+ */
 export async function trafficImage(storage: string): Promise<string> {
   const tar = await busyboxTar(storage);
   const folder = join(storage, "traffic");
@@ -49,7 +57,7 @@ export class LoadedSwarm {
     return loaded;
   }
 
-  /** The image `traffic` on every machine: busybox and the load program. */
+  /** Loads the `traffic` image, which has busybox and the load generator, on every node. */
   async #load(): Promise<void> {
     const { swarm } = this;
     const tar = await trafficImage(swarm.storage);
@@ -61,7 +69,7 @@ export class LoadedSwarm {
     await this.swarm.docker(this.manager, ...head, ...flags, "traffic:1", ...command);
   }
 
-  /** The virtual address of a service on its own network, not that on ingress. */
+  /** Returns the virtual IP of a service on its own network, not on the ingress network. */
   async virtualAddress(name: string, network: string): Promise<string> {
     const { Id } = await this.swarm.api<{ Id: string }>(this.manager, `/networks/${network}`);
     const service = await this.swarm.api<{
@@ -72,7 +80,10 @@ export class LoadedSwarm {
     return found.Addr.replace(/\/.*/, "");
   }
 
-  /** Runs the load program in the container of a service of one task on `machine`; answers what it printed. */
+  /**
+   * Runs the load generator in the container of a single-task service on `machine`, and returns its
+   * output.
+   */
   async inTask(machine: string, service: string, ...args: string[]): Promise<string> {
     const filter = `label=com.docker.swarm.service.name=${service}`;
     const container = await this.swarm.docker(machine, "ps", "-q", "--filter", filter);
@@ -82,7 +93,7 @@ export class LoadedSwarm {
     });
   }
 
-  /** Runs it on the machine itself. */
+  /** Runs the load generator directly on the node. */
   async onMachine(machine: string, ...args: string[]): Promise<string> {
     const words = ["machine", "ssh", machine, "--", traffic, ...args];
     return await must(join(checkout, "bin/shoal"), words, {
@@ -92,7 +103,7 @@ export class LoadedSwarm {
   }
 }
 
-/** Runs it outside of all machines. */
+/** Runs the load generator outside of all nodes. */
 export async function outside(...args: string[]): Promise<Load> {
   const { code, out, err } = await run(traffic, args, { timeoutMs: loadTimeoutMs });
   if (code !== 0) throw new Error(`traffic ${args.join(" ")}: exit ${code} ${err}`);

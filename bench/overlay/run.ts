@@ -1,6 +1,7 @@
 /**
- * Benchmark of the overlay network, interleaved in one run: containers beside their hosts, a virtual address beside its
- * task, 200 backends beside 2; and whether anybody loses a connection while a service is changed under load.
+ * Benchmarks the overlay network with interleaved comparisons: containers against their hosts, a
+ * virtual IP against its task, and 200 backends against 2. Also checks whether connections are lost
+ * while a service changes under load.
  */
 import { loadavg } from "node:os";
 import { join } from "node:path";
@@ -17,11 +18,14 @@ const { values } = parseArgs({
 });
 const rounds = Number(values.rounds);
 const only = values.only.split(",");
-/** Seconds of one measurement. */
+/** The duration of one measurement, in seconds. */
 const seconds = "2";
-/** Connections that a client has open at once. */
+/** The number of concurrent connections per client. */
 const threads = "16";
-/** New connections a second while services change, over both ways in. */
+/**
+ * The number of new connections per second while services change, from inside and outside the
+ * cluster.
+ */
 const rate = 2_000;
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -30,7 +34,9 @@ function median(numbers: readonly number[]): number {
   return [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] ?? Number.NaN;
 }
 
-/** Returns the Gbit/s between two namespaces through the kernel's VXLAN, without anything of Shoal. */
+/**
+ * Returns the throughput in Gbit/s between two namespaces over the kernel's VXLAN, without Shoal.
+ */
 async function kernelVxlan(): Promise<number> {
   const script = join(checkout, "bench/overlay/kernel-vxlan.sh");
   return Number(await must(script, [traffic, seconds]));
@@ -136,7 +142,10 @@ async function speed(): Promise<void> {
   }
 }
 
-/** Updates, scaling and a drain while a client in the cluster and one outside connect all the time. */
+/**
+ * Updates, scales and drains while one client inside the cluster and one outside connect
+ * continuously.
+ */
 async function changes(): Promise<void> {
   const loaded = await LoadedSwarm.create("changes", 3, 2);
   const { swarm, manager } = loaded;

@@ -1,4 +1,7 @@
-/** Three members of one engine on this machine, each with its own directory on one disk: started, asked, killed, removed. */
+/**
+ * Starts, queries, kills and removes a three-member cluster of one engine on this host. Each member
+ * has its own directory on the same disk.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
@@ -9,13 +12,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 export type EngineName = "shoal" | "etcd";
 const memberNames: readonly string[] = ["a", "b", "c"];
-/** Entries between two snapshots, and entries kept behind one for slow followers: what each is shipped with (etcd: --snapshot-count, fixed). */
+/**
+ * The number of entries between snapshots, and the number kept afterward for slow followers. These
+ * are each engine's defaults. For etcd, the first is --snapshot-count and the second is fixed.
+ */
 export const snapshots: Readonly<
   Record<EngineName, { readonly count: number; readonly keep: number }>
 > = { shoal: { count: 10_000, keep: 500 }, etcd: { count: 100_000, keep: 5_000 } };
 /**
- * As bin/shoald starts its Node: a young generation of 12 MiB, for what lives a few turns of the event loop, and a malloc
- * that gives back what large frames and snapshots took. Both cost a few hundredths of speed and save a third of memory.
+ * The memory settings of bin/shoald: a 12 MiB young generation for short-lived objects, and a
+ * malloc that releases the memory of large frames and snapshots. Together they cost a few percent
+ * of speed and save a third of the memory.
  */
 const memoryFlags: readonly string[] = ["--max-semi-space-size=4"];
 const memoryEnvironment: Readonly<Record<string, string>> = {
@@ -23,10 +30,13 @@ const memoryEnvironment: Readonly<Record<string, string>> = {
   MALLOC_TRIM_THRESHOLD_: "131072",
   MALLOC_MMAP_THRESHOLD_: "131072",
 };
-/** How long a cluster may take to have a leader that all follow. */
+/** The time limit for all members to agree on a leader. */
 const readyMsMax = 30_000;
 const lookEveryMs = 50;
-/** Ticks of the system's clock in a second (sysconf _SC_CLK_TCK), and bytes of a page, on Linux for x86-64 and arm64. */
+/**
+ * Clock ticks per second (sysconf _SC_CLK_TCK) and the page size in bytes, on Linux for x86-64 and
+ * arm64.
+ */
 const clockTicks = 100;
 const pageBytes = 4096;
 
@@ -40,7 +50,7 @@ interface Member {
 export interface MemberState {
   readonly leads: boolean;
   readonly leader: boolean;
-  /** Leaders this process has seen come, or terms it has been in. */
+  /** The number of leader changes or terms that this process has seen. */
   readonly changes: number;
 }
 
@@ -56,7 +66,9 @@ export class Cluster {
     this.#members = members;
   }
 
-  /** A new cluster in a new folder below `under`; resolves when all members follow one leader. */
+  /**
+   * Starts a cluster in a new subdirectory of `under`. Resolves when all members follow one leader.
+   */
   static async start(engine: EngineName, under: string): Promise<Cluster> {
     await mkdir(under, { recursive: true });
     const folder = await mkdtemp(join(under, `${engine}-`));
@@ -77,14 +89,15 @@ export class Cluster {
     return cluster;
   }
 
-  /** Ends every cluster that runs: for a run that is interrupted. */
+  /** Stops all running clusters. It is used when a run is interrupted. */
   static async stopAll(): Promise<void> {
     await Promise.all([...Cluster.#running].map((cluster) => cluster.stop()));
   }
 
   #spawn(member: Member): void {
     const [command, args] = this.engine === "etcd" ? this.#etcd(member) : this.#shoal(member);
-    // Its output goes to a file beside its data: on failure the end of it is shown.
+    // Write the member's output to a file next to its data. The end of that file is shown on
+    // failure.
     const said = openSync(this.#saidBy(member), "a");
     const env = this.engine === "etcd" ? process.env : { ...process.env, ...memoryEnvironment };
     const child = spawn(command, args, { stdio: ["ignore", said, said], env });
@@ -112,7 +125,7 @@ export class Cluster {
         ...["--initial-cluster", all.join(","), "--initial-cluster-state", "new"],
         ...["--heartbeat-interval", "100", "--election-timeout", "1000"],
         ...["--snapshot-count", String(snapshots.etcd.count)],
-        // Its quota of 2 GiB would end a long run of full load.
+        // The default quota of 2 GiB would end a long run under full load.
         ...["--quota-backend-bytes", String(8 * 2 ** 30)],
         ...["--logger", "zap", "--log-level", "fatal"],
       ],
@@ -156,7 +169,7 @@ export class Cluster {
     );
   }
 
-  /** Where the leader answers clients. */
+  /** Returns the leader's client address. */
   async leader(): Promise<string> {
     return `127.0.0.1:${(await this.#leader()).clientPort}`;
   }
@@ -167,7 +180,7 @@ export class Cluster {
     throw new Error(`bench: ${this.engine} lost its leader`);
   }
 
-  /** The sum of leader or term changes that the members have seen. */
+  /** Returns the total number of leader or term changes that the members have seen. */
   async changes(): Promise<number> {
     let sum = 0;
     for (const member of this.#members) sum += (await this.#state(member))?.changes ?? 0;
@@ -195,12 +208,15 @@ export class Cluster {
         changes: metric(text, "etcd_server_leader_changes_seen_total"),
       };
     } catch {
-      // Not up, or not answering: asked again, or counted as no answer, by the caller.
+      // The member is down or unresponsive. The caller retries or counts it as a missing response.
       return null;
     }
   }
 
-  /** kill -9 of the leader. Gives the time, in microseconds since the epoch, before which nothing of this can have been seen. */
+  /**
+   * Kills the leader with SIGKILL. Returns a lower bound for the time of the kill, in microseconds
+   * since the epoch.
+   */
   async killLeader(): Promise<number> {
     const member = await this.#leader();
     const child = member.child;
@@ -213,13 +229,13 @@ export class Cluster {
     return atUs;
   }
 
-  /** Starts the members that were killed again, on what they had on disk. */
+  /** Restarts the killed members with their existing data. */
   async restart(): Promise<void> {
     for (const member of this.#members) if (member.child === null) this.#spawn(member);
     await this.ready();
   }
 
-  /** CPU seconds that the living members have used, and their resident bytes. */
+  /** Returns the CPU seconds and resident memory of the running members. */
   async usage(): Promise<{ readonly cpuSeconds: number; readonly rssBytes: readonly number[] }> {
     let cpuSeconds = 0;
     const rssBytes: number[] = [];
@@ -233,7 +249,7 @@ export class Cluster {
     return { cpuSeconds, rssBytes };
   }
 
-  /** Ends the members and removes their folder, whatever state they are in. */
+  /** Stops the members and removes their directory, regardless of their state. */
   async stop(): Promise<void> {
     for (const member of this.#members) {
       const { child } = member;

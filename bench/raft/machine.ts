@@ -1,16 +1,21 @@
-/** The state machine of the bench: a map from keys to values, and the bytes of its entries and snapshots. */
+/** The benchmark's key-value state machine, and the encoding of its entries and snapshots. */
 
-/** At the head of an entry: the tag of the process that proposed it, and its number there. */
+/** The size of an entry's header: the proposing process's tag and its sequence number. */
 export const reservedBytes = 8;
-/** Key length (one byte) and value length (four) of a row. */
+/** The size of a row's key length (one byte) and value length (four bytes). */
 const rowHeadBytes = 1 + 4;
 
-/** Entries are tag, number, key length (one byte), key, value. */
+/**
+ * An entry consists of a tag, a sequence number, the key length (one byte), the key and the value.
+ */
 export class KeyValueMachine {
-  /** Rows as they stand in a snapshot, so that one is made by copying: key length, key, value length, value. */
+  /**
+   * Rows are stored in snapshot format (key length, key, value length, value), so that taking a
+   * snapshot is a plain copy.
+   */
   readonly #rows: Map<string, Buffer> = new Map();
 
-  /** Writes what the entry says; its number if it carries `ownTag`, else null. */
+  /** Applies an entry. Returns its sequence number if it has `ownTag`, and otherwise null. */
   apply(data: Uint8Array, ownTag: number): number | null {
     const entry = asBuffer(data);
     const keyBytes = entry.readUInt8(reservedBytes);
@@ -18,7 +23,8 @@ export class KeyValueMachine {
     const from = reservedBytes + 1 + keyBytes;
     const rowBytes = rowHeadBytes + keyBytes + entry.length - from;
     let row = this.#rows.get(key);
-    // In place where it fits: the entry's own buffer is much more than the value, and would be held by it.
+    // Copy the value, in place if it fits. A reference would keep the entry's much larger buffer
+    // alive.
     if (row === undefined || row.length !== rowBytes) {
       row = Buffer.allocUnsafeSlow(rowBytes);
       entry.copy(row, 0, reservedBytes, from);

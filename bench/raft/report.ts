@@ -1,4 +1,7 @@
-/** The rounds of two engines in numbers: medians, the medians of the rounds' ratios, and the bars they are held to. */
+/**
+ * Summarizes the rounds of both engines: median results, median per-round ratios, and the targets
+ * that they must meet.
+ */
 import type { EngineName } from "./cluster.ts";
 
 export interface Row {
@@ -14,7 +17,7 @@ interface Bar {
   readonly holds: (ratio: number, ours: number) => boolean;
 }
 
-/** Of ours to etcd's, or of ours alone. */
+/** The targets. Each applies either to the ratio of Shoal to etcd, or to Shoal's result alone. */
 const bars: readonly Bar[] = [
   { what: /^writes \d+$/, says: "at least 1.5", holds: (ratio) => ratio >= 1.5 },
   { what: /^writes 256 p99$/, says: "at most 0.5", holds: (ratio) => ratio <= 0.5 },
@@ -37,7 +40,10 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? upper) + upper) / 2;
 }
 
-/** The table, as lines. Ratios are of the n-th value of ours to the n-th of etcd's: of one round. */
+/**
+ * Returns the lines of the table. Each ratio compares Shoal's and etcd's values from the same
+ * round.
+ */
 export function report(rows: readonly Row[]): string[] {
   const whats = [...new Set(rows.map((row) => row.what))];
   const lines = [

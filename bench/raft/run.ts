@@ -1,6 +1,7 @@
 /**
- * script/bench raft: our Raft against Debian's etcd-server in one run. Rounds of the two alternate, each on a new
- * cluster of three members on one disk; what is compared is the median of the rounds' ratios.
+ * Implements script/bench raft, which compares Shoal's Raft with Debian's etcd-server. Rounds
+ * alternate between the two, each on a new three-member cluster on one disk. The result is the
+ * median of the per-round ratios.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -19,19 +20,22 @@ const keys = 10_000;
 const valueBytes = 256;
 const levels = [1, 32, 256, 1000];
 const readsInFlight = 256;
-/** Writes before anything is measured: they fill the keys. */
+/** The number of writes that populate the keys before measuring. */
 const fillKeysWrites = 20_000;
 /**
- * And so many seconds with so few in flight that each member takes thousands of turns: members live for months, and a
- * just-in-time compiler that is still at work is not what anybody would measure.
+ * The warm-up time. It uses few concurrent requests, so that each member runs thousands of event
+ * loop iterations. Real members run for months, so measurements should exclude JIT compilation.
  */
 const warmSeconds = 8;
 const warmInFlight = 4;
 const fillWrites = 250_000;
 const fillInFlight = 256;
-/** How long one kill may take to be followed by an acknowledged write, in ms. */
+/** The time limit from a kill until the next acknowledged write, in ms. */
 const failoverMsMax = 20_000;
-/** Between the return of a killed member and the next kill, in ms: logs, connections and timers are as ever again. */
+/**
+ * The delay between restarting a member and the next kill, in ms. It lets logs, connections and
+ * timers return to normal.
+ */
 const calmMs = 1_500;
 
 const { values } = optionsOf(process.argv.slice(2));
@@ -52,7 +56,7 @@ function optionsOf(args: string[]) {
         seconds: { type: "string" },
         kills: { type: "string" },
         quick: { type: "boolean", default: false },
-        /** Parts: load, memory, failover. */
+        /** The parts to run: load, memory, failover. */
         only: { type: "string", default: "load,memory,failover" },
         levels: { type: "string" },
         engine: { type: "string" },
@@ -78,7 +82,10 @@ interface Load {
   readonly clientCpuSeconds: number;
 }
 
-/** Connections of the client for so many requests in flight: few enough that both sides can batch, the same for both. */
+/**
+ * Returns the number of client connections for a concurrency level. It is the same for both
+ * engines, and low enough to allow batching.
+ */
 function connectionsFor(inFlight: number): number {
   return Math.min(inFlight, 8);
 }
@@ -103,7 +110,10 @@ async function load(
 }
 
 const rows: Row[] = [];
-/** Load generators that run, and the folder of this run: what an interrupted run has to take with it. */
+/**
+ * The running load generators and this run's directory, which must be cleaned up if the run is
+ * interrupted.
+ */
 const generators = new Set<ChildProcess>();
 let folder: string | null = null;
 
@@ -161,7 +171,10 @@ async function measureMemory(engine: EngineName, under: string): Promise<void> {
   }
 }
 
-/** Kills the leader so many times; the time to the first acknowledged one of the writes that were sent after it. */
+/**
+ * Kills the leader `times` times. Each time, measures the delay until a write sent after the kill
+ * is acknowledged.
+ */
 async function measureFailover(engine: EngineName, under: string, times: number): Promise<void> {
   const cluster = await Cluster.start(engine, under);
   try {
@@ -196,7 +209,10 @@ async function measureFailover(engine: EngineName, under: string, times: number)
   }
 }
 
-/** Gives a function that waits for an acknowledged write for which `want` holds, and tells when it was answered. */
+/**
+ * Returns a function that waits for an acknowledged write that matches `want`, and returns the time
+ * of the acknowledgment.
+ */
 function readAcknowledgements(
   output: NodeJS.ReadableStream,
 ): (want: (sentUs: number) => boolean) => Promise<number> {
@@ -227,7 +243,7 @@ function readAcknowledgements(
     });
 }
 
-/** Full load for some minutes, and the elections nobody asked for. */
+/** Runs full load for several minutes, and counts unexpected elections. */
 async function soak(engine: EngineName, under: string, minutes: number): Promise<number> {
   const cluster = await Cluster.start(engine, under);
   try {
@@ -268,7 +284,7 @@ async function main(): Promise<void> {
       return;
     }
     for (let round = 0; round < rounds; round += 1) {
-      // The engines take turns to begin: neither always has the quieter or the busier disk.
+      // Alternate which engine goes first, so that neither always gets the less busy disk.
       const order = round % 2 === 0 ? chosen : [...chosen].reverse();
       say(`round ${round + 1} of ${rounds}, load average ${loadavg()[0]?.toFixed(2)}`);
       for (const engine of order) {
@@ -290,8 +306,8 @@ async function main(): Promise<void> {
   }
 }
 
-// Members are children: a run that is interrupted, or fails where nobody catches it, ends them and removes what they
-// wrote before it goes.
+// The members are child processes. On an interrupt or an uncaught error, stop them and remove their
+// data before exiting.
 function leave(code: number): void {
   const exit = (): never => process.exit(code);
   for (const child of generators) child.kill("SIGKILL");

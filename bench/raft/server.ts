@@ -1,6 +1,7 @@
 /**
- * One member of the key-value cluster that script/bench raft measures: production core, driver, log and transport under
- * a Map. Its clients' frames are those of load/shoal.go. Stopped by SIGTERM.
+ * One member of the key-value cluster that script/bench raft measures. It uses the production core,
+ * driver, log and transport, with a Map as the state machine. The client protocol matches
+ * load/shoal.go. SIGTERM stops it.
  */
 import { createServer } from "node:http";
 import { parseArgs } from "node:util";
@@ -32,9 +33,9 @@ const opPut = 1;
 const opGet = 2;
 const statusDone = 0;
 const statusRefused = 1;
-/** Writes that one member has under way for its clients. One more is refused. */
+/** The maximum number of in-flight client writes per member. Additional writes are rejected. */
 const writesMax = 16_384;
-/** Bytes of one frame of a client. */
+/** The maximum size of a client frame, in bytes. */
 const frameBytesMax = 64 * 1024 * 1024;
 
 const { values } = parseArgs({
@@ -43,7 +44,7 @@ const { values } = parseArgs({
     dir: { type: "string" },
     raft: { type: "string" },
     client: { type: "string" },
-    /** `a=host:port,b=host:port`: every member, this one too. */
+    /** All members including this one, as `a=host:port,b=host:port`. */
     peers: { type: "string" },
     "snapshot-count": { type: "string", default: "10000" },
     "snapshot-keep": { type: "string", default: "500" },
@@ -60,7 +61,7 @@ const snapshotKeep = Number(values["snapshot-keep"]);
 
 interface Client {
   readonly socket: WebSocket;
-  /** Flat, as in the frame: id, status, value. */
+  /** A flat list of (ID, status, value) triples, as in the frame. */
   answers: unknown[];
 }
 interface Asked {
@@ -88,7 +89,7 @@ const machine = new KeyValueMachine();
 const writes = new Map<number, Asked>();
 const reads = new Map<number, (Asked & { readonly key: string })[]>();
 const answering = new Set<Client>();
-/** Says which of the entries that are applied were proposed here, in this life. */
+/** A tag that identifies the entries that this process proposed since it started. */
 const ownTag = systemRandom.below(2 ** 32);
 let nextWrite = 0;
 let nextRead = systemRandom.below(2 ** 40);
@@ -141,7 +142,7 @@ const driver = createRaftDriver({
   },
 });
 
-/** A founder's state: all members are voters from the start. */
+/** Returns the initial state, in which all members are voters. */
 async function begun(): Promise<SavedState> {
   const loaded = await storage.load();
   if (loaded.hardState.term > 0) return loaded;
@@ -183,7 +184,8 @@ function turned(): void {
   }
   if (status.leader !== leader) {
     leader = status.leader;
-    // Requests that a leader before had in hand may be lost: their clients look for themselves.
+    // Requests sent to the previous leader may be lost. Reject them, and leave recovery to the
+    // clients.
     for (const asked of writes.values()) answer(asked, statusRefused, null);
     writes.clear();
     for (const round of reads.values())
@@ -204,7 +206,7 @@ function turned(): void {
   flush();
 }
 
-/** One frame a client and turn. */
+/** Sends one frame per client per event loop iteration. */
 function flush(): void {
   for (const client of answering) {
     client.socket.send(pack(client.answers));
@@ -239,7 +241,7 @@ function write(asked: Asked, payload: Buffer): void {
   else answer(asked, statusRefused, null);
 }
 
-/** Reads of one turn share one round. */
+/** Reads in the same event loop iteration share one confirmation round. */
 function read(asked: Asked, key: string): void {
   if (openRead === null) {
     openRead = [];
