@@ -1,6 +1,7 @@
 /**
- * Goal: who a node is decides what it may ask, and only its certificate says who it is.
- * How: probes of the cluster's port with a worker's certificate, another cluster's, a removed node's and none; tokens rotated; files taken away.
+ * Verifies that a node's certificate alone determines its identity and permissions. Probes the
+ * cluster port with no certificate, and with those of a worker, another cluster and a removed node.
+ * Also rotates tokens and removes files.
  */
 import { cp, mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -43,7 +44,7 @@ interface Pair {
   readonly keyPem: string;
 }
 
-/** A node's own certificate and key, as a thief of its disk would have them. */
+/** Reads a node's certificate and key from its disk. */
 async function pairOf(node: LoneNode): Promise<Pair> {
   const text = await readFile(join(node.dataRoot, "swarm/certificates/swarm-node.pem"), "utf8");
   const block = (kind: string): string =>
@@ -51,7 +52,7 @@ async function pairOf(node: LoneNode): Promise<Pair> {
   return { certificatePem: block("CERTIFICATE"), keyPem: block("PRIVATE KEY") };
 }
 
-/** Sends each probe; the manager's state must stay what it was. */
+/** Sends each probe, and checks that the manager's state is unchanged. */
 async function probes(
   cases: readonly (readonly [
     what: string,
@@ -71,7 +72,7 @@ async function probes(
   expect(await manager.everything()).toBe(before);
 }
 
-test("without a certificate only the root certificate and joining answer", async () => {
+test("without a certificate, only the root certificate and join endpoints respond", async () => {
   const needed = "a certificate of this cluster is needed";
   await probes([
     ["root certificate", { path: clusterPaths.ca }, 200, "BEGIN CERTIFICATE"],
@@ -90,7 +91,7 @@ test("without a certificate only the root certificate and joining answer", async
       "longer than",
     ],
   ]);
-  // Plain HTTP, and bytes that are nothing, get no answer.
+  // Plain HTTP and garbage bytes get no response.
   for (const bytes of ["GET /shoal/v1/ca HTTP/1.0\\r\\n\\r\\n", "hello\\n"]) {
     const plain = await worker.tryInside(
       "sh",
@@ -101,7 +102,7 @@ test("without a certificate only the root certificate and joining answer", async
   }
 });
 
-test("a worker's certificate is no manager's, whatever it asks", async () => {
+test("a worker's certificate grants no manager access", async () => {
   const pair = await pairOf(worker);
   const needs = "this needs a manager's certificate";
   await probes([
@@ -114,7 +115,7 @@ test("a worker's certificate is no manager's, whatever it asks", async () => {
       needs,
     ],
   ]);
-  // A request that names itself a manager gets a worker's certificate again.
+  // A request that claims the manager role still gets a worker certificate.
   const { csrPem } = await createNodeKey();
   const renewed = await sendProbe(worker, {
     address,
@@ -134,7 +135,7 @@ test("a worker's certificate is no manager's, whatever it asks", async () => {
   ]).toEqual([503, true]);
 });
 
-test("another cluster's certificate is refused, also a manager's", async () => {
+test("certificates from another cluster are rejected, including a manager's", async () => {
   const pair = await pairOf(stranger);
   const needed = "a certificate of this cluster is needed";
   await probes([
@@ -148,7 +149,7 @@ test("another cluster's certificate is refused, also a manager's", async () => {
     ["raft", { path: clusterPaths.raft, upgrade: true, ...pair }, 401, needed],
     ["logs", { path: clusterPaths.logs, ...pair }, 401, needed],
   ]);
-  // All names are known to the writer of this certificate, but not the root's key.
+  // This certificate has all the right names, but is not signed with the root's key.
   const { nodeId, clusterId } = parseIdentity((await pairOf(manager)).certificatePem) ?? {
     nodeId: "",
     clusterId: "",
@@ -170,7 +171,7 @@ test("another cluster's certificate is refused, also a manager's", async () => {
   ]);
 });
 
-test("tokens rotate: the old one is refused, the other role's stays, the new one joins", async () => {
+test("after token rotation, the old token is rejected, the new one works, and the other role's is unchanged", async () => {
   await stranger.docker("swarm", "leave", "--force");
   const old = await manager.docker("swarm", "join-token", "-q", "worker");
   const forManagers = await manager.docker("swarm", "join-token", "-q", "manager");
@@ -189,7 +190,7 @@ test("tokens rotate: the old one is refused, the other role's stays, the new one
   ).toContain("id-s Ready");
 });
 
-test("a removed node's certificate is refused, and the node says that it was removed", async () => {
+test("a removed node's certificate is rejected, and the node reports its removal", async () => {
   const pair = await pairOf(stranger);
   const { Swarm } = await stranger.get<{ Swarm: { NodeID: string } }>("/info");
   await manager.docker("node", "rm", "--force", "id-s");
@@ -211,7 +212,7 @@ test("a removed node's certificate is refused, and the node says that it was rem
   await stranger.docker("swarm", "join", "--token", token, address);
 });
 
-test("a restart with an unreadable or foreign certificate names the file; with the right one the node is back", async () => {
+test("a restart with an unreadable or foreign certificate names the file, and the correct one restores the node", async () => {
   await stranger.stop();
   const folder = join(stranger.dataRoot, "swarm/certificates");
   const path = join(folder, "swarm-node.pem");
@@ -243,7 +244,10 @@ test("a restart with an unreadable or foreign certificate names the file; with t
   });
 });
 
-/** Opens a Raft connection inside a namespace, sends one frame, and says how the first answer begins: its opcode and its text. */
+/**
+ * A script that opens a Raft connection inside a namespace, sends one frame, and prints the opcode
+ * and text of the first response.
+ */
 const greeter = `
 import { request } from "node:https";
 const { host, frame, cert, key } = JSON.parse(process.argv[2]);
@@ -263,7 +267,7 @@ outgoing.on("timeout", () => say(0, "timeout"));
 outgoing.end();
 `;
 
-test("a manager's certificate is good for its own Raft id only", async () => {
+test("a manager's certificate is valid only for its own Raft ID", async () => {
   await manager.docker("node", "promote", "id-w");
   const { certificatePem, keyPem } = await until("the promoted node's certificate", async () => {
     const pair = await pairOf(worker);
@@ -294,7 +298,7 @@ test("a manager's certificate is good for its own Raft id only", async () => {
     };
     return JSON.parse(await worker.inside(process.execPath, path, JSON.stringify(argument)));
   };
-  // The certificate comes first, the directory of its Raft peer a moment later.
+  // The Raft peer's directory is created shortly after the certificate.
   const own = await until(
     "the promoted node's Raft id",
     async () => (await raftIdOf(worker)) || null,
@@ -317,7 +321,7 @@ test("a manager's certificate is good for its own Raft id only", async () => {
   });
 });
 
-test("a locked manager keeps its containers, and takes nothing else until it is unlocked", async () => {
+test("a locked manager keeps its containers running, and rejects other work until it is unlocked", async () => {
   await manager.loadBusybox();
   const service = ["--no-resolve-image", "--constraint", "node.role==manager", "--name", "stays"];
   await manager.docker("service", "create", "-d", ...service, "busybox", "sleep", "1d");

@@ -1,6 +1,8 @@
 /**
- * Goal: a large or hostile input is refused with its limit or handled in proportionate time, while other clients are served.
- * How: one manager gets each input at its size and at ten times that, under pings. LARGE_INPUT_FILES sets the size of the archives.
+ * Verifies that large or hostile input is either rejected with its limit or handled in
+ * proportionate time, while other clients are still served. One manager receives each input at its
+ * base size and at ten times that size while it is pinged. LARGE_INPUT_FILES sets the size of the
+ * archives.
  */
 
 import { once } from "node:events";
@@ -152,7 +154,10 @@ const stepLimit = "at most 5000 instructions";
 const depthLimit = "more than 250 levels";
 const bodyLimit = "longer than 2097152 bytes";
 
-/** A text is a part of a refusal, and a pattern matches a success. The second outcome is that at ten times the size. */
+/**
+ * A string matches part of an error, and a regular expression matches a success. A case's second
+ * outcome applies at ten times the size.
+ */
 type Outcome = string | RegExp;
 const inputs: readonly (readonly [string, number, Input, Outcome, Outcome])[] = [
   ["copies of a doubled ENV", 300, classic(doubling), configLimit, configLimit],

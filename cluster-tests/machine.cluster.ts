@@ -1,4 +1,7 @@
-/** Real netns machines: the driver's suite, and the provisioner's promises seen from outside. Needs root; stand-ins for init and shoald. */
+/**
+ * Runs the driver test suite and black-box provisioner tests on real network-namespace machines,
+ * with stubs for init and shoald. Requires root.
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -30,7 +33,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-it.skipIf(!isRoot)("a namespace is removed also after the box's first `ip netns add`", async () => {
+it.skipIf(!isRoot)("a namespace can be removed after the host's first `ip netns add`", async () => {
   const unpin = `import("${checkout}/dist/src/machine/netns/network.js").then((one) => one.unpin("ours"))`;
   const script = `mount -t tmpfs none /run; mkdir /run/netns; touch /run/netns/ours
     unshare --net=/run/netns/ours true; ip netns add theirs; node -e '${unpin}'; ip netns exec theirs ls /run/netns`;
@@ -74,7 +77,7 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
     expect(await store.network()).toBeNull();
   });
 
-  it("two machines reach each other, run programs, take copies, and come back after a power cut", async () => {
+  it("two machines reach each other, run commands, receive files, and recover from a power loss", async () => {
     await machines.create(request("a"), quiet);
     await machines.create(
       { ...request("b"), address: "10.77.0.9", swarm: { kind: "init" } },
@@ -135,7 +138,7 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
     await expect(machines.stop("a")).rejects.toBeInstanceOf(AlreadyInState);
   });
 
-  it("faults cut, slow and freeze machines until they are healed, and end with them", async () => {
+  it("faults partition, slow and freeze machines until they are healed or the machines are removed", async () => {
     for (const name of ["a", "b", "c"]) await machines.create(request(name), quiet);
     const [a, b, c] = await Promise.all(["a", "b", "c"].map((name) => store.get(name)));
     if (a === undefined || b === undefined || c === undefined) throw new Error("three machines");
@@ -147,7 +150,7 @@ describe.skipIf(!isRoot)("machines (skipped without root)", () => {
       });
       await new Promise((resolve) => server.stdout?.once("data", resolve));
     }
-    /** Milliseconds that a connection took; -1 when none came about. */
+    /** Returns the time to connect in milliseconds, or -1 if the connection failed. */
     const connect = async (from: MachineRecord, to: MachineRecord): Promise<number> => {
       const script = `const t = performance.now(); const done = (ms) => { console.log(ms); process.exit(); };
 require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
@@ -180,7 +183,7 @@ require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
     expect(await machines.faults.list()).toEqual([]);
   });
 
-  it("a daemon that died is started again by provision", async () => {
+  it("provision restarts a dead daemon", async () => {
     await machines.create(request("a"), quiet);
     const driver = machines.driver("netns");
     const record = await store.get("a");
@@ -192,7 +195,7 @@ require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
     expect(await driver.daemonPid(record)).not.toBeNull();
   });
 
-  it("a create that failed says so, holds nothing that runs, and can be resumed", async () => {
+  it("a failed create reports the error, leaves nothing running, and can be resumed", async () => {
     const failing = { ...request("a"), daemonEnvironment: ["STAND_IN_FAILS=1"] };
     await expect(machines.create(failing, quiet)).rejects.toThrow("step ready");
     expect(await machines.state("a")).toBe("Error");
@@ -205,7 +208,7 @@ require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
     expect(await machines.state("a")).toBe("Running");
   });
 
-  it("a cluster is made, found again half made, listed and removed", async () => {
+  it("a cluster is created, resumed from a partial state, listed and removed", async () => {
     const lines: string[] = [];
     const wanted = {
       name: "c",
@@ -220,7 +223,7 @@ require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
     const options = { keepOnFailure: false, say: (line: string) => void lines.push(line) };
     await createCluster(machines, wanted, options);
     expect(lines).toHaveLength(6);
-    // All three together have the processor time of three.
+    // The cluster's CPU weight is three times that of one machine.
     expect(weight(store.hash)).toBe(3 * weight(`${store.hash}/c-w1`));
     await machines.remove("c-w1", false);
     await machines.kill("c-m2");
@@ -278,7 +281,9 @@ function record(name: string): MachineRecord {
   };
 }
 
-/** Everything on this box that names the storage path: mounts, pinned namespaces, cgroups, processes. */
+/**
+ * Lists the host's mounts, pinned namespaces, cgroups and processes that refer to the storage path.
+ */
 function traces(hash: string): string[] {
   const found: string[] = [];
   for (const line of readFileSync("/proc/self/mountinfo", "utf8").split("\n")) {
@@ -290,13 +295,13 @@ function traces(hash: string): string[] {
     if (list(path).includes(hash)) found.push(`cgroup ${path}/${hash}`);
   }
   for (const pid of list("/proc").filter((name) => /^\d+$/.test(name))) {
-    // A zombie has ended; the box's own init has yet to take its status.
+    // A zombie has exited, and the host's init has not reaped it yet.
     const isZombie = / Z /.test(read(`/proc/${pid}/stat`));
     if (!isZombie && read(`/proc/${pid}/cgroup`).includes(hash)) found.push(`process ${pid}`);
   }
   return found;
 }
-/** Weight of a group of machines among its neighbours, by either version of control groups. */
+/** Returns the CPU weight of a cgroup, on cgroup v1 or v2. */
 function weight(group: string): number {
   const path = `shoal-machines/${group}`;
   const text = read(`/sys/fs/cgroup/cpu/${path}/cpu.shares`);

@@ -1,5 +1,6 @@
 /**
- * Goal: bind mounts and volumes work in the forms that tutorials teach. How: one node, and containers that look at what was mounted.
+ * Verifies that bind mounts and volumes work in the forms that tutorials commonly use. Containers
+ * on one node inspect what was mounted.
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -12,7 +13,7 @@ const at = (name: string) => join(node.folder, name);
 
 beforeAll(async () => {
   node = await LoneNode.create("mounts");
-  // The node has neither the socket nor the data root of a dockerd that may be installed on this machine.
+  // Hide the socket and data root of any dockerd that is installed on this host.
   await node.inside("sh", "-c", "mount -t tmpfs run /run && mount -t tmpfs lib /var/lib");
   await node.inside("mount", "--make-rshared", "/");
   await node.start();
@@ -48,7 +49,7 @@ describe("-v", () => {
     expect(await node.inside("cat", at("file"))).toBe("hi\nmore");
   });
 
-  test("names a source that cannot be created", async () => {
+  test("reports a source that cannot be created", async () => {
     const { code, err } = await node.dockerRun(...run, "-v", `${at("file")}/x:/x`, "busybox", "ls");
     expect(code).toBeGreaterThan(0);
     expect(err).toMatch(/error while creating mount source path '.*file\/x': .*not a directory/);
@@ -93,7 +94,7 @@ describe("a volume", () => {
     expect(await seen(["-v", "scratch:/www", "-u", "1000"], "touch /www/x; ls /www")).toBe("x");
   });
 
-  test("is filled when a container is created, not when it starts again", async () => {
+  test("is populated when a container is created, but not when it restarts", async () => {
     const script = ["sh", "-c", "stat -c %u /www; chown 7 /www"];
     await node.docker(
       "run",
@@ -110,7 +111,7 @@ describe("a volume", () => {
     await node.docker("rm", "-v", "once");
   });
 
-  test("has an empty subpath filled from the image", async () => {
+  test("has an empty subpath populated from the image", async () => {
     expect(await seen(subpath("empty"), "ls /etc/passwd")).toBe("/etc/passwd");
   });
 
@@ -124,7 +125,7 @@ describe("a volume", () => {
     await node.docker("rm", id);
   });
 
-  test("refuses a subpath that leads out of it at the start", async () => {
+  test("rejects a subpath that escapes it when the container starts", async () => {
     expect(await seen(subpath("link", "/v"), "echo ok")).toBe("ok");
     const id = await node.docker("create", ...subpath("out", "/v"), "busybox", "true");
     expect((await node.dockerRun("start", id)).err).toContain("escapes the base directory");
@@ -147,7 +148,7 @@ test.each([
   expect(await node.inside("cat", "/proc/self/mountinfo")).toBe(before);
 });
 
-test("a bind of a parent of the data root follows the host, and refuses to be private", async () => {
+test("a bind of a parent of the data root follows host mounts, and cannot be private", async () => {
   expect(await seen(["-v", `${node.folder}:/h`], "grep ' /h ' /proc/self/mountinfo")).toContain(
     "master:",
   );

@@ -1,12 +1,13 @@
 /**
- * Goal: containers that users make are connected as docker connects them, on a node in no swarm and in one.
- * How: one node with a network of its own; web servers answer with their own name, and clients are containers, too.
+ * Verifies that standalone containers are networked as in Docker, both inside and outside a swarm.
+ * Uses one isolated node, on which client containers query web servers that respond with their own
+ * name.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
-/** How long a client waits for an answer that must not come, in seconds. */
+/** How long a client waits to confirm that there is no response, in seconds. */
 const silenceSeconds = "2";
 let node: LoneNode;
 
@@ -27,17 +28,17 @@ afterAll(async () => {
   await node?.destroy();
 }, 60_000);
 
-/** Runs a web server that answers with its name. */
+/** Runs a web server that responds with its name. */
 async function serve(name: string, ...flags: string[]): Promise<void> {
   const script = `echo ${name} > /www/index.html; exec httpd -f -p 80 -h /www`;
   await node.docker("run", "-d", "--name", name, ...flags, "busybox", "sh", "-c", script);
 }
-/** The answer that a container gets; empty: none. */
+/** Requests `host` from inside a container. Returns an empty string if there is no response. */
 async function askInside(container: string, host: string): Promise<string> {
   const client = ["timeout", silenceSeconds, "wget", "-qO-", `http://${host}/`];
   return (await node.dockerRun("exec", container, ...client)).out.trim();
 }
-/** Asks `host` from a container that has only this network. */
+/** Requests `host` from a container that is attached only to this network. */
 async function ask(network: string, host: string): Promise<string> {
   return await askInside(`on-${network}`, host);
 }
@@ -49,7 +50,7 @@ async function addressOf(container: string, network: string): Promise<string> {
   return await node.docker("inspect", "--format", format, container);
 }
 
-test("containers of one network find each other by name and alias, others do not reach them", async () => {
+test("containers on one network resolve each other by name and alias, and are unreachable from other networks", async () => {
   await serve("one", "--network", "front", "--network-alias", "uno");
   await serve("inner", "--network", "back");
   const address = await addressOf("one", "front");
@@ -62,7 +63,7 @@ test("containers of one network find each other by name and alias, others do not
   }
 }, 60_000);
 
-test("where a network asks for it, its containers do not reach each other", async () => {
+test("containers cannot reach each other if the network disables inter-container communication", async () => {
   const option = "com.docker.network.bridge.enable_icc=false";
   await node.docker("network", "create", "--opt", option, "apart");
   await serve("lonely", "--network", "apart", "-p", "8084:80");
@@ -81,7 +82,7 @@ test("where a network asks for it, its containers do not reach each other", asyn
   expect(await ask("apart", `${node.address}:8084`)).toBe("lonely");
 }, 60_000);
 
-test("published ports are reached from everywhere, one on localhost from this machine alone", async () => {
+test("published ports are reachable from anywhere, but a port on localhost only from the node", async () => {
   await serve("wide", "-p", "8080:80");
   await serve("narrow", "-p", "127.0.0.1:8081:80");
   expect(await askFromNode("127.0.0.1:8080")).toBe("wide");
@@ -94,7 +95,7 @@ test("published ports are reached from everywhere, one on localhost from this ma
   expect(err).toContain("Bind for 0.0.0.0:8080 failed: port is already allocated");
 }, 60_000);
 
-test("on a network with IPv6 a container has both addresses, is found by both, and its ports are open on both", async () => {
+test("on an IPv6 network, a container has both addresses, resolves to both, and publishes ports on both", async () => {
   await node.docker("network", "create", "--ipv6", "--subnet", "fd00::/64", "six");
   await serve("dual", "--network", "six", "--ip6", "fd00::9", "-p", "8085:80");
   await node.docker("run", "-d", "--name", "on-six", "--network", "six", "busybox", "sleep", "99");
@@ -145,8 +146,8 @@ test("containers reach each other at their link-local addresses", async () => {
   expect(err).toContain("invalid link-local IP address: 10.1.1.1");
 }, 60_000);
 
-test("containers stand beside an interface of the machine, which they need to start", async () => {
-  // The interface's other end is the network around the machine.
+test("containers attach to a parent interface of the host, and need it to start", async () => {
+  // The other end of the veth pair represents the external network.
   await node.inside("ip", "link", "add", "lan0", "type", "veth", "peer", "name", "wall0");
   await node.inside("ip", "address", "add", "10.7.0.1/24", "dev", "wall0");
   for (const end of ["lan0", "wall0"]) await node.inside("ip", "link", "set", end, "up");
@@ -175,7 +176,7 @@ test("containers stand beside an interface of the machine, which they need to st
   await node.docker("network", "rm", "lan");
 }, 60_000);
 
-test("a network has the bridge that its user names", async () => {
+test("a network uses the configured bridge name", async () => {
   const named = ["--opt", "com.docker.network.bridge.name=br-web"];
   await node.docker("network", "create", ...named, "named");
   await serve("behind", "--network", "named", "-p", "8088:80");
@@ -200,8 +201,9 @@ test("a running container joins a network and leaves another", async () => {
   expect(err).toMatch(/network front has active endpoints \(name:"[\w-]+" id:"\w{12}"/);
 }, 60_000);
 
-test("networks outlive their daemon, a swarm that the node joins, and its end", async () => {
-  // An overlay network may get the same addresses: nobody asks the node's own networks.
+test("networks survive a daemon restart, and joining and leaving a swarm", async () => {
+  // An overlay network may get the same addresses, because the allocator does not check node-local
+  // networks.
   await node.docker("network", "create", "--subnet", "10.0.1.0/24", "same");
   await serve("fixed", "--network", "same", "--ip", "10.0.1.2", "-p", "8082:80");
   const check = async () => {

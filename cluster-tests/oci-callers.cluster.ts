@@ -1,6 +1,7 @@
 /**
- * Goal: podman, containerd and dockerd run containers through shoal-core.
- * How: oci-callers.sh, every command with its output and exit code asserted, in namespaces of its own: what it started ends with it.
+ * Verifies that podman, containerd and dockerd can run containers with shoal-core. Runs
+ * oci-callers.sh, which asserts the output and exit code of every command. The script has its own
+ * namespaces, so its processes exit with it.
  */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
@@ -12,7 +13,7 @@ import { dockerArchive } from "./lib/images.ts";
 import { type Holdings, holdings, leaked } from "./lib/leaks.ts";
 import { busyboxTar } from "./lib/swarm.ts";
 
-/** Fewest commands that count as the whole script of each caller. */
+/** Each caller, with the minimum number of commands that a complete run of its script executes. */
 const callers = [
   { caller: "podman", program: "podman", commandsMin: 31 },
   { caller: "containerd", program: "containerd", commandsMin: 18 },
@@ -20,7 +21,7 @@ const callers = [
 ];
 const core = join(checkout, "native/target/release/shoal-core");
 const namespaces = ["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
-/** Longest that the commands of one caller may take together. */
+/** The timeout for all commands of one caller. */
 const scriptMaxMs = 120_000;
 
 let folder: string;
@@ -31,14 +32,17 @@ beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), "shoal-callers-"));
 });
 afterAll(async () => {
-  // A script that was cut off has left its groups, which are empty then. Deepest first.
+  // An interrupted script leaves empty cgroups behind. Remove the deepest first.
   const groups = ["/sys/fs/cgroup", "-depth", "-type", "d", "-path", `*/${basename(folder)}-*`];
   await run("find", [...groups, "-exec", "rmdir", "{}", ";"]);
   await rm(folder, { recursive: true, force: true });
   expect(leaked(before, await holdings(), ["shoal-callers-"])).toEqual([]);
 });
 
-/** Loudly skipped where Debian's package is not there: `script/test` installs it. */
+/**
+ * A caller is reported as skipped if its Debian package is missing. `script/test` installs the
+ * packages.
+ */
 for (const { caller, program, commandsMin } of callers) {
   const there = ["/usr/bin", "/usr/sbin"].some((path) => existsSync(join(path, program)));
   test.skipIf(!there)(

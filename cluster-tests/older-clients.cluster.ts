@@ -1,4 +1,7 @@
-/** Goal: a client gets the defaults of the API version that it speaks, and of the daemon's settings. How: raw requests to one node. */
+/**
+ * Verifies that a client gets the defaults of its API version and of the daemon's settings, using
+ * raw requests to one node.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type ApiAnswer, LoneNode } from "./lib/lone-node.ts";
 

@@ -1,4 +1,7 @@
-/** Goal: the Debian package for arm64 installs in an emulated guest, and runs containers and services there. */
+/**
+ * Verifies that the arm64 Debian package installs in an emulated guest, and runs containers and
+ * services there.
+ */
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
@@ -66,7 +69,7 @@ test.each([
   expect(await docker("run", "--rm", ...flags, "busybox", "sh", "-c", script)).toMatch(expected);
 });
 
-test("a service answers on its published port from outside the guest, and by its name", async () => {
+test("a service responds on its published port from outside the guest, and by its name", async () => {
   await docker("swarm", "init");
   await docker("network", "create", "-d", "overlay", "--attachable", "front");
   await docker(

@@ -1,6 +1,7 @@
 /**
- * Goal: the packages work on a machine that has no checkout. How: each is installed as a user does it, and makes a swarm in
- * a mount namespace where the checkout and its npm packages are hidden.
+ * Verifies that the packages work on a host without the checkout. Each is installed as a user would
+ * install it, and creates a swarm in a mount namespace that hides the checkout and its npm
+ * packages.
  */
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,7 +11,7 @@ import { DebianHost, enabledLink } from "./lib/debian-host.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 import { busyboxTar } from "./lib/swarm.ts";
 
-/** npm builds the packages of a git URL: on a slow machine that takes a while. */
+/** The installation timeout is long, because npm builds packages from a git URL. */
 const installMsMax = 400_000;
 
 const daemonPattern = "^/usr/lib/shoal/bin/node .*/shoald ";
@@ -43,14 +44,15 @@ test.each([
   expect(await readdir(packages)).not.toContain("refused");
 });
 
-test("the npm package's programs make a swarm and run a service", async () => {
+test("the npm package creates a swarm and runs a service", async () => {
   await onBareMachine("npm", async (node) => await npmInstall(node, fileOf(".tgz")));
 });
 
 test(
-  "so do those that npm makes from a git URL",
+  "an npm installation from a git URL creates a swarm and runs a service",
   async () => {
-    // To compile the core takes minutes, and `script/setup` did it by the same function.
+    // Reuse the core that `script/setup` built with the same function, because compiling it takes
+    // minutes.
     const env = isLong ? {} : { SHOAL_CORE: join(checkout, "native/target/release/shoal-core") };
     const url = `git+file://${checkout}`;
     await onBareMachine("git", async (node) => await npmInstall(node, url, env));
@@ -58,14 +60,14 @@ test(
   installMsMax,
 );
 
-test("so do those of the Debian package", async () => {
+test("the Debian package creates a swarm and runs a service", async () => {
   await onBareMachine("deb", async (node) => {
     await debianInstall(node);
     return "/usr/bin";
   });
 });
 
-test("its init script starts, restarts and stops the daemon, and containers go on", async () => {
+test("the init script starts, restarts and stops the daemon, and containers keep running", async () => {
   const node = await LoneNode.create("init");
   try {
     await debianInstall(node);
@@ -83,7 +85,7 @@ test("its init script starts, restarts and stops the daemon, and containers go o
   }
 });
 
-test("`shoal machine` installs it over ssh on a host whose key it pins, and upgrades it", async () => {
+test("`shoal machine` installs and upgrades the package over SSH, and pins the host key", async () => {
   const node = await LoneNode.create("ssh");
   try {
     await DebianHost.create(node);
@@ -271,7 +273,7 @@ test("the daemon notifies systemd, and containers do not inherit its OOM score",
   }
 });
 
-test("the npm package's command says so when there is no Node", async () => {
+test("the npm package's command reports that Node.js is missing", async () => {
   await must("tar", ["-C", packages, "-xf", fileOf(".tgz")]);
   const program = join(packages, "package/bin/shoal");
   expect(await must(program, ["--version"])).toMatch(/^Shoal version /);
@@ -282,7 +284,10 @@ test("the npm package's command says so when there is no Node", async () => {
   ]);
 });
 
-/** Installs and hides the checkout; then makes a swarm, runs a service, reads its log and removes it. */
+/**
+ * Installs a package and hides the checkout. Then creates a swarm, runs a service, reads its log
+ * and removes it.
+ */
 async function onBareMachine(
   name: string,
   install: (node: LoneNode) => Promise<string>,
@@ -327,7 +332,7 @@ async function debianInstall(node: LoneNode): Promise<void> {
   await host.dpkg("--install", fileOf(".deb"));
 }
 
-/** Answers the folder of the programs. */
+/** Installs the package with npm, and returns the directory of its executables. */
 async function npmInstall(
   node: LoneNode,
   what: string,

@@ -1,4 +1,8 @@
-/** Goal: clients reach a service by its virtual address and by its published port on every node, and an update costs none of them an answer. How: three netns machines, clients on a network outside them, in a task, and on the machines themselves. */
+/**
+ * Verifies that clients reach a service through its virtual IP and through its published port on
+ * every node, and that updates lose no requests. Uses three network-namespace nodes, with clients
+ * outside the cluster, in a task, and on the nodes.
+ */
 import { beforeAll, describe, expect, test } from "vitest";
 import { machineNetnsName, runInNamespace, switchName } from "../src/machine/netns/network.ts";
 import { MachineStore } from "../src/machine/store.ts";
@@ -8,7 +12,7 @@ import { Services } from "./lib/services.ts";
 import { webCommand } from "./lib/swarm.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
 
-/** The namespace that the machines' network is in, beside them. */
+/** The namespace that contains the machines' network, used for external clients. */
 let outside = "";
 interface Machine {
   readonly name: string;
@@ -29,7 +33,7 @@ beforeAll(async () => {
   await services.docker("network", "create", "-d", "overlay", "front");
 }, 120_000);
 
-/** A web server's answer to one client in the namespace; null when there is no answer. */
+/** Requests a page from inside the namespace. Returns null if there is no response. */
 async function ask(netns: string, host: string, port = 8080): Promise<string | null> {
   const client = ["busybox", "nc", "-w", "2", host, String(port)];
   const answer = await runInNamespace(netns, client, httpRequest);
@@ -45,7 +49,7 @@ describe("a service of two tasks", () => {
     await services.settled("web", 2);
   }, 60_000);
 
-  test("its name gives one address, which leads to both tasks from every node", async () => {
+  test("its name resolves to one address, which routes to both tasks from every node", async () => {
     const address = `nslookup -type=a web | grep '^Address: [0-9.]*$' | cut -d' ' -f2`;
     const once = `printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 2 $at 80 | tail -1`;
     const command = `at=$(${address}); for i in 1 2 3 4 5 6; do ${once}; done | sort | uniq > /tmp/got; echo "got $(wc -l < /tmp/got) at $(echo $at | wc -w)"; sleep 1d`;
@@ -54,7 +58,7 @@ describe("a service of two tasks", () => {
     await services.remove("asks");
   });
 
-  test("its port is open on every node: from outside, on the machine itself, and between machines", async () => {
+  test("its port is reachable on every node from outside, from the node itself, and from other nodes", async () => {
     for (const [index, { address, netns: machine }] of machines.entries()) {
       const neighbour = machines[(index + 1) % machines.length]?.netns;
       for (const [netns, asked] of [
@@ -84,13 +88,13 @@ describe("a service of two tasks", () => {
     await services.updated("web", "completed");
     const report = await stop();
     expect(report).toMatchObject({ failed: 0, failures: [] });
-    // A busy machine answers fewer than an idle one; some of them must meet the update.
+    // A busy host serves fewer requests, but enough must overlap with the update.
     expect(report.answered).toBeGreaterThan(20);
     expect(report.bodies.length).toBeGreaterThan(2);
   });
 });
 
-test("on a network with IPv6 a service's name gives an IPv6 address, too, which leads to its tasks from every node", async () => {
+test("on an IPv6 network, a service name also resolves to an IPv6 address that routes to its tasks from every node", async () => {
   await services.docker("network", "create", "-d", "overlay", "--ipv6", "dual");
   await services.create("six", ["--replicas", "2", "--network", "dual"], ...webCommand);
   await services.settled("six", 2);
@@ -102,10 +106,10 @@ test("on a network with IPv6 a service's name gives an IPv6 address, too, which 
   await services.remove("asks", "six");
 });
 
-describe("ports that show the client's address", () => {
+describe("ports that preserve the client's address", () => {
   const answer = "echo; echo; echo seen $REMOTE_ADDR by $(hostname)";
   const program = `mkdir -p /www/cgi-bin && cd /www/cgi-bin && echo '#!/bin/sh' > who && echo '${answer}' >> who && chmod +x who && exec httpd -f -p 80 -h /www`;
-  /** The address that a task saw, and the task. */
+  /** Returns the client address that a task saw, and the task that responded. */
   async function whoIs(netns: string, host: string): Promise<readonly [string, string] | null> {
     const client = ["busybox", "nc", "-w", "2", host, "8081"];
     const { stdout } = await runInNamespace(netns, client, "GET /cgi-bin/who HTTP/1.0\r\n\r\n");
@@ -118,7 +122,7 @@ describe("ports that show the client's address", () => {
     return /src ([0-9.]+)/.exec(stdout)?.[1] ?? "";
   }
 
-  test("a task sees who asks, whichever node is asked; the labels of a service that runs may change", async () => {
+  test("a task sees the client's address through any node, and the labels of a running service can change", async () => {
     const flags = ["--mode", "global", "--network", "front", "--publish", "8081:80"];
     await services.create("who", [...flags, "--label", "shoal.publish=keep"], "sh", "-c", program);
     const rows = await services.settled("who", machines.length);
@@ -163,7 +167,7 @@ describe("ports that show the client's address", () => {
     await services.remove("who");
   });
 
-  test("a label that means nothing is refused by name", async () => {
+  test("an invalid label is rejected, and the error names it", async () => {
     for (const [label, why] of [
       ["shoal.publish=always", "expected nat, keep or local"],
       ["shoal.publish.8082=keep", "the service does not publish port 8082 in ingress mode"],
@@ -174,14 +178,14 @@ describe("ports that show the client's address", () => {
   });
 });
 
-test("the doctor finds nothing, and then a firewall that drops what a machine should pass on", async () => {
+test("doctor reports no problems, and then detects a firewall that drops forwarded traffic", async () => {
   const examine = async () => {
     const path = "/shoal/v1/networks/doctor";
     const { Checks } = await swarm.api<{ Checks: Check[] }>(services.manager, path, 15_000);
     const failed = Checks.filter(({ Problem }) => Problem !== null);
     return { count: Checks.length, failed: failed.map(({ Check, Node }) => `${Node} ${Check}`) };
   };
-  // Six pairs with three checks, and three more of each machine.
+  // There are three checks for each of six node pairs, plus three for each node.
   expect(await examine()).toEqual({ count: 27, failed: [] });
   const [{ name, netns } = { name: "", netns: "" }] = machines;
   const rules = "table ip fw { chain f { type filter hook forward priority 10; policy drop; }; }";
@@ -195,8 +199,8 @@ interface Check {
   readonly Problem: string | null;
 }
 
-describe("ports of one node", () => {
-  test("a task's port leads to that task alone; a number is chosen where none is asked for", async () => {
+describe("host-mode ports", () => {
+  test("a task's port routes only to that task, and is assigned automatically if none is requested", async () => {
     const ports = [
       "--publish",
       "mode=host,target=80",
@@ -221,7 +225,7 @@ describe("ports of one node", () => {
     await services.remove("own");
   });
 
-  test("one that a process of the machine has fails the task, in docker's words", async () => {
+  test("a port that a host process uses fails the task with Docker's message", async () => {
     const [{ name, netns } = { name: "", netns: "" }] = machines;
     const held = runInNamespace(netns, ["timeout", "20", "busybox", "nc", "-l", "-p", "8091"]);
     const flags = ["--constraint", `node.hostname==${name}`, "--restart-condition", "none"];

@@ -1,7 +1,7 @@
 /**
- * Goal: what managers acknowledge is never lost or untrue, whatever befalls processes, disks and the network between them.
- * How: three and five real managers for some seconds with every kind of fault; what clients saw is checked (raft-faults/checker.ts).
- * The long runs are script/faults.
+ * Verifies that acknowledged results are never lost or wrong under process, disk and network
+ * faults. Runs three and five real managers for a few seconds with every kind of fault, and checks
+ * the client history with raft-faults/checker.ts. Use script/faults for long runs.
  */
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";

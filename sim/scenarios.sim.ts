@@ -19,8 +19,8 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
 test.each(scenarios.filter(({ name }) => name in does))("$name passes", async (scenario) => {
   for (const seed of [1, 2]) {
     const result = await runSeed(seed, scenario);
-    const again = `again: script/sim --scenario ${scenario.name} --from ${seed} --seeds 1`;
-    expect(result.violation, again).toBeNull();
+    const reproduceHint = `reproduce: script/sim --scenario ${scenario.name} --from ${seed} --seeds 1`;
+    expect(result.violation, reproduceHint).toBeNull();
     expect(does[scenario.name]?.(result)).toBeGreaterThan(0);
     expect(result.acknowledged).toBeGreaterThan(0);
   }

@@ -5,18 +5,21 @@ import { setTimeout as delay } from "node:timers/promises";
 import { shellQuote } from "../../src/machine/shell-quote.ts";
 import { must, type Outcome, programs, run } from "../lib/command.ts";
 
-/** Holds the guests, and caches their disk image and the container images between runs. */
+/**
+ * The directory that stores the guests, and caches their disk image and the container images
+ * between runs.
+ */
 export const storage: string = process.env["HOSTS_STORAGE"] ?? "/var/tmp/shoal-hosts";
 /** The address at which guests reach the machine that runs the tests. */
 export const testerAddress = "10.78.0.254";
-/** The limit for one command or wait. Emulated guests on a busy machine are very slow. */
+/** The timeout for one command or wait. Emulated guests on a busy host are very slow. */
 export const stepMs = 600_000;
 
 const subnet = "10.78.0.0/24";
 const system = process.env["HOSTS_OS"] ?? "debian-12";
-/** Reuses existing guests and leaves them running. */
+/** If true, existing guests are reused and left running. */
 const keepsGuests = process.env["HOSTS_KEEP"] === "1";
-/** Each attempt costs the guest CPU time, so attempts are rare. */
+/** The retry interval is long, because each attempt uses the guest's CPU. */
 const retryMs = 2_000;
 
 export class Guest {
@@ -89,7 +92,7 @@ export async function removeGuests(): Promise<void> {
   if (names.length > 0) await machine("rm", "-y", ...names);
 }
 
-/** Repeats `check` until it neither throws nor returns false. */
+/** Retries `check` until it neither throws nor returns false. */
 export async function eventually(what: string, check: () => Promise<unknown>): Promise<void> {
   const deadline = Date.now() + stepMs / 2;
   for (;;) {
@@ -104,7 +107,7 @@ export async function eventually(what: string, check: () => Promise<unknown>): P
   }
 }
 
-/** Returns a function that runs `prepare` at its first call and gives all callers the same result. */
+/** Returns a function that runs `prepare` on its first call and caches the result. */
 export function once<T>(prepare: () => Promise<T>): () => Promise<T> {
   let result: Promise<T> | undefined;
   return () => {

@@ -1,6 +1,7 @@
 /**
- * Shoal on two stock Debian servers with ufw enabled, from the installation to the removal of the package.
- * Each test prepares what it needs, so `script/test hosts PART` can run it alone. The part is the word before the colon.
+ * Tests Shoal on two stock Debian servers with ufw enabled, from package installation to removal.
+ * Each test prepares what it needs, so `script/test hosts PART` can run it alone. PART is the word
+ * before the colon in the test's title.
  */
 import { once as nextEvent } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
@@ -61,7 +62,7 @@ const manager = once(async () => {
   return guest;
 });
 
-/** The tester's address exists only while a guest does. */
+/** The test host's address exists only while a guest exists. */
 const serverUrl = once(async () => {
   await installed();
   await nextEvent(server.listen(0, testerAddress), "listening");
@@ -130,7 +131,7 @@ test("cloud-init: a second server installs the package and joins from user data"
   expect(await guest.sh("ls /etc/shoal")).toBe("daemon.json");
 });
 
-test("stack: PostgreSQL and a service that mounts the socket answer on both nodes", async () => {
+test("stack: PostgreSQL and a service that mounts the socket respond on both nodes", async () => {
   const [first, second] = await stack();
   const services = await first.sh("docker stack services --format '{{.Name}} {{.Replicas}}' shop");
   expect(services.split("\n").sort()).toEqual(["shop_agent 2/2", "shop_db 1/1", "shop_web 2/2"]);
@@ -174,7 +175,7 @@ test("neighbours: the thresholds of the neighbour table are raised", async () =>
   }
 });
 
-test("doctor: its findings agree with the host, and its remedy opens a blocked port", async () => {
+test("doctor: its findings match the host, and its suggested fix opens a blocked port", async () => {
   const guest = await manager();
   const healthy = await doctor(guest);
   expect(healthy.filter(({ Status }) => /failed|skipped/.test(Status))).toEqual([]);
@@ -221,7 +222,7 @@ test("reboot: no request to the other node fails, and PostgreSQL shuts down clea
   expect(await second.sh("systemctl --failed --plain --no-legend")).toBe("");
 });
 
-test("firewalld: ports work with firewalld in place of ufw, also after a reload", async () => {
+test("firewalld: ports work with firewalld instead of ufw, even after a reload", async () => {
   const guests = await stack();
   const [, guest] = guests;
   await guest.sh("ufw disable; systemctl enable --now firewalld");
@@ -287,7 +288,7 @@ async function expectEgress(guest: Guest): Promise<void> {
   expect(await guest.sh(`docker exec ${task} timeout 30 ${wget}`)).toBe(guest.address);
 }
 
-/** Returns whether the port accepts a connection from the tester. */
+/** Returns true if the port accepts a connection from the test host. */
 async function accepts(host: string, port: number): Promise<boolean> {
   const socket = connect({ host, port });
   const connected = nextEvent(socket, "connect", { signal: AbortSignal.timeout(5_000) });

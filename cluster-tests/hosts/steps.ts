@@ -8,7 +8,7 @@ import { eventually, type Guest } from "./guest.ts";
 export const webPort = 8080;
 const agentPort = 8081;
 
-/** The commands of docs/servers.md. Published ports get no rule, as with Docker. */
+/** The ufw commands from docs/servers.md. As with Docker, published ports need no rule. */
 export const ufwCommands: readonly string[] = [
   "ufw allow 22/tcp",
   "ufw allow 2377/tcp",
@@ -16,7 +16,7 @@ export const ufwCommands: readonly string[] = [
   "ufw --force enable",
 ];
 
-/** Copies the host's docker command, because Debian 12 packages it only together with dockerd. */
+/** Copies the host's Docker CLI, because Debian 12 packages it only together with dockerd. */
 export async function installDockerCommand(guest: Guest): Promise<void> {
   const docker = await must("sh", ["-c", "command -v docker"]);
   await guest.pipe(docker, "cat > /usr/local/bin/docker; chmod 755 /usr/local/bin/docker");
@@ -31,7 +31,7 @@ export async function loadAppImage(guest: Guest): Promise<void> {
   await guest.pipe(await appImage(), "docker load");
 }
 
-/** Deploys stack.yml as "shop" and waits until it answers on both nodes. */
+/** Deploys stack.yml as "shop" and waits until it responds on both nodes. */
 export async function deployStack(manager: Guest, worker: Guest): Promise<void> {
   const file = join(checkout, "cluster-tests/hosts/stack.yml");
   await manager.pipe(file, "docker stack deploy --detach --resolve-image never -c - shop");

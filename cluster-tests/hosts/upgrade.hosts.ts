@@ -60,11 +60,11 @@ test(`upgrade: no container restarts during an upgrade from ${previousRelease}`,
   expect(await get(worker.address, 8082, "/")).toBe("hello");
   expect(await Promise.all(guests.map(runningContainers))).toEqual(before);
 
-  // New containers work beside the old ones.
+  // New containers work alongside the old ones.
   await serve(worker, 8083);
   await eventually("a new container's port", () => get(worker.address, 8083, "/"));
 
-  // The first reboot after the upgrade stops the containers of the previous release in order.
+  // The first reboot after the upgrade gracefully stops the containers of the previous release.
   const database = await worker.sh("docker ps -q -f name=shop_db");
   await worker.reboot();
   await untilStackAnswers(guests);

@@ -7,7 +7,7 @@ import { freePort } from "../../src/dashboard/testing/serve.ts";
 import { debianSuite } from "../../src/machine/qemu/image-scripts.ts";
 import { must, until } from "./command.ts";
 
-/** The limit of one step on a busy host. */
+/** The timeout for one step on a busy host. */
 export const stepMs = 1_200_000;
 /** The guest's port that is forwarded from the host for a service. */
 export const publishedPort = 8080;
@@ -60,7 +60,10 @@ export async function extractRoot(root: string, more: readonly string[]): Promis
 }
 
 export class Arm64Guest {
-  /** The host's loopback ports that lead to the guest's Engine API and to its `publishedPort`. */
+  /**
+   * The host's loopback ports that are forwarded to the guest's Engine API and to its
+   * `publishedPort`.
+   */
   readonly ports: { readonly api: number; readonly published: number };
   readonly #qemu: ChildProcess;
   #console = "";
@@ -85,7 +88,7 @@ export class Arm64Guest {
     this.#qemu.stderr?.on("data", record);
   }
 
-  /** Boots a guest that installs `deb`. The initial RAM disk is written beside `root`. */
+  /** Boots a guest that installs `deb`. The initial RAM disk is written next to `root`. */
   static async boot(root: string, deb: string): Promise<Arm64Guest> {
     const [version = ""] = await readdir(join(root, "usr/lib/modules"));
     await must("depmod", ["--basedir", root, version], { timeoutMs: stepMs });
@@ -103,7 +106,7 @@ export class Arm64Guest {
     return this.#console;
   }
 
-  /** Resolves when the Engine API answers. Rejects if the guest stops first. */
+  /** Resolves when the Engine API responds. Rejects if the guest stops first. */
   async ready(): Promise<void> {
     const answers = async () => {
       if (this.#qemu.exitCode !== null) return false;

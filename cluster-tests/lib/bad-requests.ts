@@ -1,8 +1,8 @@
-/** Requests that must be refused: how they are written down, sent and compared. */
+/** Helpers for defining, sending and checking requests that must be rejected. */
 import { expect } from "vitest";
 import type { LoneNode } from "./lone-node.ts";
 
-/** A request, the status that it must get, and words of the answer. */
+/** A request, its expected status, and text that the response must contain. */
 export type Case = readonly [
   what: string,
   method: string,
@@ -12,7 +12,7 @@ export type Case = readonly [
   words: string,
 ];
 
-/** Sends each and compares; the node's state must stay what it was. */
+/** Sends each request, checks its response, and checks that the node's state is unchanged. */
 export async function refuse(node: LoneNode, cases: readonly Case[]): Promise<void> {
   const before = await node.everything();
   const wrong: string[] = [];
@@ -25,10 +25,10 @@ export async function refuse(node: LoneNode, cases: readonly Case[]): Promise<vo
   expect(await node.everything()).toBe(before);
 }
 
-/** How dockerd passes on a refusal of what a spec says. */
+/** The prefix that dockerd adds to spec validation errors. */
 export const invalid: string = "rpc error: code = InvalidArgument desc = ";
 
-/** The body of a `service create` that is right but for what is given. */
+/** Returns a valid `service create` body with the given overrides. */
 export function service(over: object = {}, container: object = {}, task: object = {}): object {
   return {
     Name: "bad",
@@ -42,7 +42,7 @@ export function create(what: string, body: unknown, status: number, words: strin
 export function network(what: string, body: unknown, status: number, words: string): Case {
   return [`network create: ${what}`, "POST", "/networks/create", body, status, words];
 }
-/** The body of a `network create`. */
+/** Returns a `network create` body. */
 export function overlay(
   subnet: string | null,
   gateway: string | null = null,

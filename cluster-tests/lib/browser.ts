@@ -1,4 +1,4 @@
-/** A headless Chromium for tests of the dashboard, spoken to by its debugging protocol. */
+/** A headless Chromium for dashboard tests, controlled through the DevTools protocol. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -14,7 +14,7 @@ interface Answer {
   readonly method?: string;
   readonly result?: Record<string, unknown>;
   readonly error?: { readonly message: string };
-  /** Of events that nobody asked for. */
+  /** The parameters of an event notification. */
   readonly params?: {
     readonly exceptionDetails?: { readonly exception?: { readonly description?: string } };
     readonly entry?: { readonly text: string };
@@ -26,7 +26,7 @@ export class Browser {
   readonly #folder: string;
   readonly #socket: WebSocket;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
-  /** Errors of the page, for the message of a test that fails. */
+  /** The page's errors, which are included in test failure messages. */
   readonly troubles: string[] = [];
   #onLoad: () => void = () => {};
   #session: string | undefined;
@@ -81,14 +81,14 @@ export class Browser {
     return browser;
   }
 
-  /** Processor time of all its processes since they started. */
+  /** Returns the total CPU time of all browser processes. */
   async processorMs(): Promise<number> {
     const { processInfo } = await this.#send("SystemInfo.getProcessInfo", {}, null);
     const processes = processInfo as readonly { readonly cpuTime: number }[];
     return 1000 * processes.reduce((total, { cpuTime }) => total + cpuTime, 0);
   }
 
-  /** Asks the page, or the browser itself where `session` is null. */
+  /** Sends a command to the page, or to the browser itself if `session` is null. */
   async #send(
     method: string,
     params: object = {},
@@ -110,7 +110,7 @@ export class Browser {
     return result ?? {};
   }
 
-  /** Resolves once the page and its scripts are there. */
+  /** Navigates to `url`, and resolves when the page and its scripts have loaded. */
   async goto(url: string): Promise<void> {
     const loaded = new Promise<void>((resolve) => {
       this.#onLoad = resolve;
@@ -127,7 +127,7 @@ export class Browser {
     await this.#send("Emulation.setEmulatedMedia", { features });
   }
 
-  /** The value of an expression in the page, which may be a promise. Throws what it throws. */
+  /** Evaluates an expression in the page and awaits its result. Rethrows any exception. */
   async evaluate<T>(expression: string): Promise<T> {
     const { result, exceptionDetails } = (await this.#send("Runtime.evaluate", {
       expression,
@@ -141,12 +141,15 @@ export class Browser {
     return result.value;
   }
 
-  /** Resolves once the page shows the text, also when another page comes first. */
+  /** Resolves when the page shows the text, even if a navigation happens first. */
   async untilShown(text: string, timeoutMs = 60_000): Promise<void> {
     await this.until(`document.body?.textContent.includes(${JSON.stringify(text)})`, timeoutMs);
   }
 
-  /** Resolves once the expression is true. It is asked again and again: a page that is left takes its watchers along. */
+  /**
+   * Resolves when the expression is true. It polls, because a navigation would discard observers in
+   * the page.
+   */
   async until(expression: string, timeoutMs = 60_000): Promise<void> {
     const end = Date.now() + timeoutMs;
     while ((await this.evaluate(expression).catch(() => false)) !== true) {

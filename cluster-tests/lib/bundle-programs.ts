@@ -1,4 +1,7 @@
-/** Before the cluster tests: bundles the programs as the packages have them. A daemon starts with a fifth of the work then. */
+/**
+ * Bundles the programs before the cluster tests, as the packages do. This cuts a daemon's startup
+ * work to a fifth.
+ */
 import { dirname, join } from "node:path";
 import type { TestProject } from "vitest/node";
 import { checkout, must } from "./command.ts";

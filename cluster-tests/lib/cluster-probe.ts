@@ -1,27 +1,33 @@
-/** One request to a node's cluster port from inside its network, with any certificate: what a stranger or a bad node could try. */
+/**
+ * Sends a request to a node's cluster port from inside its network, with any certificate. It
+ * simulates an untrusted client or a misbehaving node.
+ */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { LoneNode } from "./lone-node.ts";
 
 export interface Probe {
-  /** `host:port`. */
+  /** The target, as `host:port`. */
   readonly address: string;
   readonly path: string;
   readonly method?: string;
-  /** JSON. */
+  /** The request body, which is sent as JSON. */
   readonly body?: unknown;
   readonly certificatePem?: string;
   readonly keyPem?: string;
-  /** Ask for a websocket. */
+  /** If true, requests a WebSocket upgrade. */
   readonly upgrade?: boolean;
 }
 export interface ProbeAnswer {
-  /** 101 for a websocket that was opened; 0 when the connection was cut instead. */
+  /** The HTTP status. It is 101 if a WebSocket was opened, and 0 if the connection was dropped. */
   readonly status: number;
   readonly text: string;
 }
 
-/** Runs in a node process of its own inside the namespace; the probe is its argument. */
+/**
+ * This script runs in a separate Node.js process inside the namespace, with the probe as its
+ * argument.
+ */
 const script = `
 import { request } from "node:https";
 const probe = JSON.parse(process.argv[2]);
@@ -36,7 +42,7 @@ outgoing.on("response", (response) => { let text = ""; response.on("data", (chun
 outgoing.end(probe.body === undefined ? undefined : JSON.stringify(probe.body));
 `;
 
-/** Sends the probe from `from`'s network. */
+/** Sends the probe from the network namespace of `from`. */
 export async function sendProbe(from: LoneNode, probe: Probe): Promise<ProbeAnswer> {
   const path = join(from.folder, "probe.mjs");
   await writeFile(path, script);

@@ -1,22 +1,31 @@
-/** Runs commands as a person would, and tells what they said when they fail. */
+/** Runs commands for tests, and includes their output in the error when they fail. */
 import { spawn } from "node:child_process";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** The checkout: this file is in cluster-tests/lib, or in dist/cluster-tests/lib once compiled. */
+/**
+ * The root of the checkout. This file is in cluster-tests/lib, or in dist/cluster-tests/lib after
+ * compilation.
+ */
 export const checkout: string = ((): string => {
   const here = dirname(fileURLToPath(import.meta.url));
   const up = here.includes(join("dist", "cluster-tests")) ? "../../.." : "../..";
   return resolve(here, up);
 })();
 
-/** Folder of `shoal` and `shoald`: the tests' own bundle (bundle-programs.ts), else those of the checkout. */
+/**
+ * The directory that contains `shoal` and `shoald`. It is the test bundle (bundle-programs.ts) if
+ * there is one, and otherwise the checkout's.
+ */
 export const programs: string = process.env["SHOAL_PROGRAMS"] ?? join(checkout, "bin");
 
-/** Whether the tests may take long: `script/test --long`. */
+/** True if long-running tests are enabled with `script/test --long`. */
 export const isLong: boolean = process.env["SHOAL_LONG_TESTS"] === "1";
 
-/** The seed of randomized cluster tests. `script/test` sets it, so that a second try draws the same values. */
+/**
+ * The seed of randomized cluster tests. `script/test` sets it, so that a retry uses the same
+ * values.
+ */
 export const testSeed: number = Number(
   process.env["SHOAL_TEST_SEED"] ?? Math.floor(Math.random() * 1e9),
 );
@@ -27,7 +36,7 @@ export interface Outcome {
   readonly err: string;
 }
 
-/** Runs a command to its end. Never throws for an exit code. */
+/** Runs a command to completion. Does not throw on a non-zero exit code. */
 export async function run(
   command: string,
   args: readonly string[],
@@ -60,7 +69,7 @@ export async function run(
   });
 }
 
-/** Runs a command that must succeed; answers what it printed, trimmed. */
+/** Runs a command that must succeed, and returns its trimmed output. */
 export async function must(
   command: string,
   args: readonly string[],
@@ -73,10 +82,10 @@ export async function must(
   return out.trim();
 }
 
-/** How often a condition is looked at. */
+/** The polling interval. */
 const lookEveryMs = 50;
 
-/** Waits until `look` answers something other than null; tells what it waited for when it gives up. */
+/** Polls `look` until it returns a non-null value. The timeout error describes what was awaited. */
 export async function until<T>(
   what: string,
   look: () => Promise<T | null>,

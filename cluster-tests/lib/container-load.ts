@@ -1,19 +1,23 @@
 /**
- * Clients that make, run and remove containers without a pause, and know what each must have come to. A client whose answer
- * is lost looks at what there is and goes on from there, as a person or a supervisor of containers does.
+ * Clients that continuously create, run and remove containers, and check the final state of each.
+ * If a response is lost, the client inspects the current state and continues from there, as a
+ * container supervisor would.
  */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { SimRandom } from "../../sim/random.ts";
 import type { ApiAnswer, LoneNode } from "./lone-node.ts";
 
-/** How long one step of a client may take, with all kills that fall into it, in milliseconds. */
+/** The timeout for one client step, including any kills during it, in milliseconds. */
 const stepMsMax = 60_000;
-/** A program has a directory by the name of its address for as long as it runs: who finds it there has another one's address. */
+/**
+ * Each container holds a directory named after its address while it runs. If that directory already
+ * exists, the address is a duplicate.
+ */
 const takeAddress =
   "a=/runs/at-$(ip -4 -o addr show eth0 | sed 's/.*inet //; s|/.*||'); mkdir $a || echo $a >>/runs/doubled";
 const leaveAddress = "rmdir $a";
-/** Between two looks at a container, in milliseconds. */
+/** The interval for polling a container, in milliseconds. */
 const lookEveryMs = 50;
 
 interface Inspected {
@@ -29,7 +33,10 @@ interface Inspected {
 interface Kind {
   readonly script: string;
   readonly host: Readonly<Record<string, unknown>>;
-  /** Status, exit code and number of runs that it comes to; null: it is gone by itself. */
+  /**
+   * The expected final status, exit code and number of runs. Null means that the container removes
+   * itself.
+   */
   readonly comesTo: {
     readonly status: string;
     readonly code: number;
@@ -41,13 +48,16 @@ export class ContainerLoad {
   readonly #node: LoneNode;
   readonly #name: string;
   readonly #random: SimRandom;
-  /** Each run of a container adds a line to the file of its name here. */
+  /**
+   * The directory in which each run of a container appends a line to a file named after the
+   * container.
+   */
   readonly #runs: string;
   #made = 0;
-  /** Containers that are to run until the end, by name. */
+  /** The containers that must keep running until the end, by name. */
   readonly lasting: Map<string, string> = new Map();
 
-  /** Its containers are called NAME1, NAME2 and so on. */
+  /** The containers are named NAME1, NAME2 and so on. */
   constructor(node: LoneNode, name: string, random: SimRandom) {
     this.#node = node;
     this.#name = name;
@@ -59,12 +69,12 @@ export class ContainerLoad {
     return this.#made;
   }
 
-  /** Addresses that two programs had at one time. */
+  /** Returns the addresses that two containers held at the same time. */
   async doubled(): Promise<string> {
     return await readFile(join(this.#runs, "doubled"), "utf8").catch(() => "");
   }
 
-  /** Lives of containers one after the other, for as long as `isWanted`. */
+  /** Runs one container lifecycle after another while `isWanted` returns true. */
   async client(isWanted: () => boolean): Promise<void> {
     await mkdir(this.#runs, { recursive: true });
     while (isWanted()) await this.#life(`${this.#name}${++this.#made}`);
@@ -111,7 +121,7 @@ export class ContainerLoad {
         comesTo: { status: "exited", code, runs: 3 },
       },
     ];
-    // A few that stay are enough to see that they do.
+    // A few long-running containers are enough to verify that they survive.
     if (this.lasting.size < 5 && this.#random.below(4) === 0) {
       const host = { RestartPolicy: { Name: this.#random.below(2) === 0 ? "always" : "no" } };
       return { script: "exec sleep 1d", host, comesTo: { status: "running", code: 0, runs: 1 } };
@@ -128,7 +138,7 @@ export class ContainerLoad {
     let id = "";
     await settled(`${name} to be created`, async () => {
       const answer = await this.#call("POST", `/containers/create?name=${name}`, body);
-      // Taken by itself: a request whose answer was lost has made it.
+      // A name conflict means that an earlier request succeeded, but its response was lost.
       if (answer?.status === 409) id = (await this.#inspect(name))?.Id ?? "";
       else if (answer?.status === 201) id = (JSON.parse(answer.text) as { Id: string }).Id;
       else return refused(answer);
@@ -137,7 +147,7 @@ export class ContainerLoad {
     return id;
   }
 
-  /** Asks until it has been started, and never for a second time. */
+  /** Retries until the container has started, without ever starting it twice. */
   async #start(name: string): Promise<void> {
     await settled(`${name} to be started`, async () => {
       const answer = await this.#call("POST", `/containers/${name}/start`);
@@ -155,7 +165,7 @@ export class ContainerLoad {
     });
   }
 
-  /** Null: there is no such container. */
+  /** Inspects a container. Returns null if it does not exist. */
   async #inspect(name: string): Promise<Inspected | null> {
     let found: Inspected | null = null;
     await settled(`${name} to be inspected`, async () => {
@@ -168,7 +178,7 @@ export class ContainerLoad {
 
   async #expectRuns(name: string, wanted: number): Promise<void> {
     await settled(`${name} to have run ${wanted} times`, async () => {
-      // One that was just started may not have written yet.
+      // A container that has just started may not have written its line yet.
       const text = await readFile(join(this.#runs, name), "utf8").catch(() => "");
       const runs = text.split("\n").length - 1;
       if (runs > wanted) throw new Error(`${name} ran ${runs} times instead of ${wanted}`);
@@ -176,19 +186,25 @@ export class ContainerLoad {
     });
   }
 
-  /** Null: the daemon was not there, or died before it answered. */
+  /** Sends a request. Returns null if the daemon was down or died before responding. */
   async #call(method: string, path: string, body?: unknown): Promise<ApiAnswer | null> {
     return await this.#node.call(method, path, body).catch(() => null);
   }
 }
 
-/** Asking again is for a daemon that is away. Whatever else is refused is a fault, and ends the test: a core that dies costs nobody an answer. */
+/**
+ * Allows a retry only if the daemon is down. Any other error fails the test, because a core crash
+ * must not fail a request.
+ */
 function refused(answer: ApiAnswer | null): string {
   if (answer === null) return "no answer";
   throw new Error(`refused with ${answer.status}: ${answer.message}`);
 }
 
-/** Looks until it is true; anything else is what to tell when that takes too long. What `look` throws ends it at once. */
+/**
+ * Polls until `look` returns true. Any other result is reported on timeout, and an exception ends
+ * the wait immediately.
+ */
 async function settled(what: string, look: () => Promise<boolean | string>): Promise<void> {
   const started = Date.now();
   for (;;) {

@@ -1,4 +1,7 @@
-/** A disposable Debian system in a LoneNode: dpkg and the maintainer scripts change only overlays that the node alone sees. */
+/**
+ * A disposable Debian system in a LoneNode. dpkg and the maintainer scripts write only to overlays
+ * that are private to the node.
+ */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { LoneNode } from "./lone-node.ts";
@@ -24,7 +27,10 @@ export class DebianHost {
     this.#node = node;
   }
 
-  /** The host is in runlevel 2 without systemd, its policy allows every action, and the init script uses the node's paths. */
+  /**
+   * Creates a host in runlevel 2 without systemd. Its policy allows every action, and the init
+   * script uses the node's paths.
+   */
   static async create(node: LoneNode): Promise<DebianHost> {
     for (const folder of ["/usr", "/etc", "/root", "/var/lib", "/var/cache", "/var/log"]) {
       const changes = join(node.folder, "changes", folder);
@@ -71,7 +77,10 @@ export class DebianHost {
     await this.#write("/usr/bin/systemctl", systemctlMock);
   }
 
-  /** Repacks a package without its programs: as it is, and without maintainer scripts like earlier releases. */
+  /**
+   * Repacks a package without its programs in two variants: with its maintainer scripts, and
+   * without them as in earlier releases.
+   */
   async smallPackages(file: string): Promise<{ current: string; earlier: string }> {
     const tree = join(this.#node.folder, "repacked");
     const [current, earlier] = [`${tree}-current.deb`, `${tree}-earlier.deb`];

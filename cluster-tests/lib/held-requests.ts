@@ -34,7 +34,7 @@ export function hold(url: string, options: RequestOptions = {}): Promise<HeldReq
   });
 }
 
-/** The status of a request, whose connection is then closed. */
+/** Returns the response status of a request, and closes its connection. */
 export async function statusOf(url: string, options: RequestOptions = {}): Promise<number> {
   const held = await hold(url, options);
   held.close();

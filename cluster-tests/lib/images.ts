@@ -1,4 +1,7 @@
-/** Image archives for tests, made from a root file system tar: docker-archive and OCI layout. */
+/**
+ * Creates test image archives from a root file system tar, in docker-archive and OCI layout
+ * formats.
+ */
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -19,7 +22,7 @@ function config(diffId: string, architecture: string): string {
   });
 }
 
-/** A docker-archive (`docker save`'s form) of one layer, tagged; answers its path. */
+/** Writes a tagged single-layer archive in the `docker save` format, and returns its path. */
 export async function dockerArchive(
   folder: string,
   rootfsTar: string,
@@ -44,7 +47,10 @@ export async function dockerArchive(
   return path;
 }
 
-/** An OCI layout tar of one gzip layer; answers its path. `spoil` flips a byte of the layer blob. */
+/**
+ * Writes an OCI layout tar with one gzip layer, and returns its path. `spoil` corrupts a byte of
+ * the layer blob.
+ */
 export async function ociArchive(
   folder: string,
   rootfsTar: string,

@@ -3,7 +3,9 @@ import { readdir, readFile } from "node:fs/promises";
 
 export type Program = "shoald" | "core";
 
-/** Pids, as this box numbers them, of a machine's daemon or core. `storage` is the provisioner's folder. */
+/**
+ * Returns the host PIDs of a machine's daemon or core. `storage` is the provisioner's directory.
+ */
 export async function pidsOf(
   storage: string,
   machine: string,
@@ -21,7 +23,7 @@ export async function pidsOf(
   return found;
 }
 
-/** Kills them with SIGKILL; one that has ended already is fine. */
+/** Sends SIGKILL to the processes, ignoring those that have already exited. */
 export function kill(pids: readonly number[]): void {
   for (const pid of pids) {
     try {
@@ -32,7 +34,7 @@ export function kill(pids: readonly number[]): void {
   }
 }
 
-/** True when the process is in the machine's control group. */
+/** Returns true if the process is in the machine's cgroup. */
 async function isOf(pid: string, machine: string): Promise<boolean> {
   return (await textOf(pid, "cgroup")).includes(`/${machine}/`);
 }

@@ -1,4 +1,7 @@
-/** Things on this machine that a cluster could leave behind: namespaces, mounts, links, cgroups, processes. */
+/**
+ * Detects resources that a cluster can leak on this host: namespaces, mounts, links, cgroups and
+ * processes.
+ */
 import { readdir, readFile, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { must } from "./command.ts";
@@ -11,7 +14,7 @@ export interface Holdings {
   readonly processes: ReadonlySet<string>;
 }
 
-/** Everything of ours that is there now; of other clusters on this box too. */
+/** Lists all of Shoal's current resources on this host, including those of other clusters. */
 export async function holdings(): Promise<Holdings> {
   const netns = await readdir("/run/netns").catch(() => [] as string[]);
   const mounts = (await readFile("/proc/self/mountinfo", "utf8"))
@@ -52,8 +55,8 @@ export async function holdings(): Promise<Holdings> {
 }
 
 /**
- * Things in `now` that were not in `before`, in words; empty when nothing leaked. With marks, only what carries one of
- * them: other clusters may come and go on this box meanwhile.
+ * Describes the resources that are in `now` but not in `before`. If marks are given, only resources
+ * with one of them are reported, because other clusters may run on this host concurrently.
  */
 export function leaked(
   before: Holdings,

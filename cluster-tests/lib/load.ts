@@ -1,26 +1,32 @@
-/** A steady stream of HTTP requests from a network namespace, each on a connection of its own; every answer is counted. */
+/**
+ * Sends a steady stream of HTTP requests from a network namespace, each on a new connection, and
+ * counts the responses.
+ */
 import { spawn } from "node:child_process";
 import { netnsFile } from "../../src/machine/netns/network.ts";
 
 export interface LoadReport {
   readonly answered: number;
   readonly failed: number;
-  /** The first few, in words. */
+  /** Descriptions of the first few failures. */
   readonly failures: readonly string[];
-  /** Distinct bodies: our web tasks answer with their host name. */
+  /** The distinct response bodies. The test web tasks respond with their hostname. */
   readonly bodies: readonly string[];
 }
 
-/** Requests under way at a time. */
+/** The number of concurrent requests. */
 const lanes = 4;
-/** Between two requests of a lane. */
+/** The delay between two requests of one concurrent client. */
 const pauseMs = 5;
-/** One that takes longer has failed. */
+/** The timeout for one request. */
 const requestMs = 5_000;
-/** A forgotten load ends by itself. */
+/** The maximum duration, after which a load that was never stopped exits. */
 const longestMs = 120_000;
 
-/** Runs in the namespace, by its text: the urls are its arguments, the end of its input ends it. */
+/**
+ * The source of the load generator, which runs in the namespace. It takes the URLs as arguments and
+ * exits when its stdin closes.
+ */
 const program = `
   import { get } from "node:http";
   const urls = process.argv.slice(1);
@@ -48,7 +54,9 @@ const program = `
   console.log(JSON.stringify({ answered, failed, failures, bodies: [...bodies] }));
 `;
 
-/** Asks the urls in turn, from now until the returned function is called, which answers what came of it. */
+/**
+ * Requests the URLs in rotation. Returns a function that stops the load and returns the results.
+ */
 export async function startLoad(
   netns: string,
   urls: readonly string[],

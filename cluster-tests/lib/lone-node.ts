@@ -1,6 +1,7 @@
 /**
- * A `shoald` that a test starts, damages and starts again: its own network, mount and process namespaces, and no init that
- * would start it anew. When its keeper process ends, the kernel ends everything in it.
+ * A standalone `shoald` that a test can start, damage and restart. It has its own network, mount
+ * and PID namespaces, and no init system that would restart it. When its keeper process exits, the
+ * kernel kills everything in it.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
@@ -10,15 +11,15 @@ import { join } from "node:path";
 import { must, type Outcome, programs, run, until } from "./command.ts";
 import { busyboxTar } from "./swarm.ts";
 
-/** How long a daemon may take until its API answers, or until it says why not, in milliseconds. */
+/** The time limit for a daemon to start serving its API or report an error, in milliseconds. */
 const startMsMax = 60_000;
-/** Nodes of one test share a network; the first one has the bridge. */
+/** The nodes of a test share a network, whose bridge is on the first node. */
 const bridge = "lone0";
 
 export interface ApiAnswer {
   readonly status: number;
   readonly text: string;
-  /** docker's `message` of an error, or the text itself. */
+  /** The `message` field of a Docker error, or else the raw body. */
   readonly message: string;
 }
 interface Task {
@@ -31,18 +32,18 @@ interface Task {
 export class LoneNode {
   readonly name: string;
   readonly address: string;
-  /** On a real file system, because overlayfs needs one. */
+  /** The node's directory. It is on a disk-backed file system, which overlayfs requires. */
   readonly folder: string;
   dataRoot: string;
   readonly execRoot: string;
   readonly socket: string;
-  /** Path of the daemon's program. */
+  /** The path of the daemon's executable. */
   program: string = join(programs, "shoald");
   readonly #keeper: ChildProcess;
   #daemon: ChildProcess | null = null;
-  /** Output of the last daemon, its log included. */
+  /** The output of the most recent daemon, including its log. */
   output = "";
-  /** Exit code of the last daemon; null while it runs. */
+  /** The exit code of the most recent daemon, or null while it is running. */
   exitCode: number | null = null;
 
   private constructor(name: string, address: string, folder: string, keeper: ChildProcess) {
@@ -55,18 +56,21 @@ export class LoneNode {
     this.#keeper = keeper;
   }
 
-  /** Makes the namespaces; 10.199.0.NUMBER on the network of `first`, or on one of its own. No daemon yet. */
+  /**
+   * Creates the namespaces without starting a daemon. The node gets the address 10.199.0.NUMBER on
+   * the network of `first`, or on a new network.
+   */
   static async create(name: string, number = 1, first: LoneNode | null = null): Promise<LoneNode> {
     const folder = await mkdtemp(`/var/tmp/shoal-lone-${name}-`);
     const address = `10.199.0.${number}`;
-    // Ends when the test's process does, however it ends: its input is closed then.
+    // The keeper exits when its stdin closes, which happens however the test process exits.
     const keeper = spawn(
       "unshare",
       [
         ...["--mount", "--net", "--pid", "--uts", "--fork", "--kill-child", "--mount-proc"],
         ...["--propagation", "private", "sh", "-c"],
-        // A private /run keeps the daemon away from this machine's docker.sock.
-        // With SIGCHLD ignored the kernel reaps orphans, as a machine's init would.
+        // A private /run hides the host's docker.sock from the daemon. Ignoring SIGCHLD makes the
+        // kernel reap orphans, as an init process would.
         `hostname ${name}; mount -t tmpfs run /run; ip link set lo up; echo up; exec env --ignore-signal=CHLD cat`,
       ],
       { stdio: ["pipe", "pipe", "inherit"] },
@@ -99,14 +103,14 @@ export class LoneNode {
     return `/shoal-lone-${this.folder.slice(-6)}`;
   }
 
-  /** The process with number 1 of this node's process namespace, as this box numbers it. */
+  /** Returns the host PID of PID 1 in this node's namespace. */
   #initPid(): number {
     const path = `/proc/${this.#keeper.pid}/task/${this.#keeper.pid}/children`;
     const [child = ""] = readFileSync(path, "utf8").split(" ");
     return Number(child);
   }
 
-  /** Runs a program inside the node's namespaces, which must succeed; answers its trimmed output. */
+  /** Runs a command that must succeed in the node's namespaces, and returns its trimmed output. */
   async inside(program: string, ...args: string[]): Promise<string> {
     return await must("nsenter", this.enter(program, ...args));
   }
@@ -115,12 +119,15 @@ export class LoneNode {
     return await run("nsenter", this.enter(program, ...args));
   }
 
-  /** Arguments of nsenter(1) that run a command in the node's namespaces. */
+  /** Returns the nsenter(1) arguments that run a command in the node's namespaces. */
   enter(...command: string[]): string[] {
     return ["-t", String(this.#initPid()), "-m", "-n", "-p", "-u", "--", ...command];
   }
 
-  /** Starts a daemon. Resolves true when its API answers, false when it ended instead: see output and exitCode. */
+  /**
+   * Starts a daemon. Resolves to true when its API responds, or to false if it exits. In that case,
+   * see `output` and `exitCode`.
+   */
   async tryStart(...flags: string[]): Promise<boolean> {
     const child = spawn(
       "nsenter",
@@ -164,7 +171,7 @@ export class LoneNode {
       throw new Error(`shoald of ${this.name} ended with ${this.exitCode}: ${this.output}`);
   }
 
-  /** Ends the daemon with a signal and waits for its end; containers go on. */
+  /** Signals the daemon and waits for it to exit. Containers keep running. */
   async stop(signal = "TERM"): Promise<void> {
     const child = this.#daemon;
     if (child === null || this.exitCode !== null) return;
@@ -178,7 +185,7 @@ export class LoneNode {
     await rm(this.socket, { force: true });
   }
 
-  /** One request of the Engine API with a JSON body, or with bytes. */
+  /** Sends an Engine API request with a JSON or binary body. */
   async call(
     method: string,
     path: string,
@@ -226,7 +233,7 @@ export class LoneNode {
     return JSON.parse(text) as T;
   }
 
-  /** The docker command against this node. */
+  /** Runs the Docker CLI against this node. */
   async dockerRun(...args: string[]): Promise<Outcome> {
     const env = {
       DOCKER_HOST: `unix://${this.socket}`,
@@ -241,12 +248,15 @@ export class LoneNode {
     return out.trim();
   }
 
-  /** `swarm init` on this node's address. */
+  /** Runs `swarm init` with this node's address. */
   async init(...flags: string[]): Promise<void> {
     await this.docker("swarm", "init", "--advertise-addr", this.address, ...flags);
   }
 
-  /** Waits until the swarm of this manager has `count` nodes, each with its session: a join answers a moment before. */
+  /**
+   * Waits until this manager's swarm has `count` nodes with a session. A join returns slightly
+   * before the session starts.
+   */
   async nodesReady(count: number): Promise<void> {
     await until(`${count} nodes to be ready`, async () => {
       const nodes =
@@ -267,7 +277,7 @@ export class LoneNode {
     return await this.get(`/tasks?filters=${filters}`);
   }
 
-  /** Waits until exactly `count` tasks run. */
+  /** Waits until exactly `count` tasks are running. */
   async converged(service: string, count: number, timeoutMs = 20_000): Promise<void> {
     await until(
       `${count} tasks of ${service} running`,
@@ -282,20 +292,26 @@ export class LoneNode {
     );
   }
 
-  /** Everything that the API shows of the cluster and of this engine, but for what moves by itself. */
+  /**
+   * Returns the cluster and engine state that the API exposes, excluding values that change on
+   * their own.
+   */
   async everything(): Promise<string> {
     const paths = ["/swarm", "/nodes", "/services", "/networks", "/images/json?all=1"];
     const answers = await Promise.all(paths.map((path) => this.call("GET", path)));
     return answers.map(({ text }, at) => `${paths[at]} ${text}`).join("\n");
   }
 
-  /** Numbers, in this node, of the processes that run `command` as their first argument words. */
+  /**
+   * Returns the PIDs, in this node's namespace, of the processes whose command line starts with
+   * `command`.
+   */
   async processes(command: string): Promise<readonly string[]> {
     const { out } = await this.tryInside("pgrep", "-fx", command);
     return out.split("\n").filter(Boolean);
   }
 
-  /** Cgroups of containers that are there, on any hierarchy. */
+  /** Returns the existing container cgroups in all hierarchies. */
   cgroups(): readonly string[] {
     return this.#cgroupFolders().flatMap((path) =>
       readdirSync(path, { withFileTypes: true })
@@ -311,12 +327,12 @@ export class LoneNode {
       .filter((path) => existsSync(path));
   }
 
-  /** Overlay sandboxes that are there. */
+  /** Returns the existing overlay sandboxes. */
   async sandboxes(): Promise<readonly string[]> {
     return await readdir(join(this.execRoot, "netns")).catch(() => []);
   }
 
-  /** Ends everything in the namespaces and removes what is on the disk and in the cgroup file systems. */
+  /** Kills everything in the namespaces, and removes the node's files and cgroups. */
   async destroy(): Promise<void> {
     const ended = new Promise<void>((resolve) => this.#keeper.once("exit", () => resolve()));
     if (this.#keeper.exitCode === null) {
@@ -346,7 +362,7 @@ function messageIn(text: string): string {
     const body = JSON.parse(text) as { message?: unknown };
     return typeof body.message === "string" ? body.message : text;
   } catch (error) {
-    // Not every answer is JSON: streams of it are not.
+    // Some responses, such as JSON streams, are not a single JSON document.
     if (error instanceof SyntaxError) return text;
     throw error;
   }

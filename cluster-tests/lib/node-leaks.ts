@@ -1,11 +1,14 @@
-/** Things that containers have of a node: what is there besides after they went has leaked. */
+/** Detects node resources that remain after containers have been removed. */
 import { until } from "./command.ts";
 import { LoneNode } from "./lone-node.ts";
 
-/** Lines of a message that names what is left. */
+/** The maximum number of leaked resources to list in an error. */
 const toldMax = 20;
 
-/** Processes, mounts, links, rules, cgroups and files of a node, one a line; numbers that change by themselves are left out. */
+/**
+ * Lists a node's processes, mounts, links, rules, cgroups and files, one per line. Numbers that
+ * change on their own are omitted.
+ */
 export async function holdingsOf(node: LoneNode): Promise<readonly string[]> {
   const { dataRoot, execRoot } = node;
   const commands = [
@@ -23,7 +26,7 @@ export async function holdingsOf(node: LoneNode): Promise<readonly string[]> {
   return [...found, ...node.cgroups()];
 }
 
-/** Waits until the node has nothing that it had not `before`. */
+/** Waits until the node has no resources beyond those in `before`. */
 export async function nothingMore(
   before: readonly string[],
   look: () => Promise<readonly string[]>,
@@ -35,7 +38,10 @@ export async function nothingMore(
   });
 }
 
-/** An engine that has run a container, and a check that it has nothing more than after that one. */
+/**
+ * Starts an engine and runs one container to establish a baseline. Returns the engine and a leak
+ * check against that baseline.
+ */
 export async function startEngine(
   name: string,
 ): Promise<{ readonly node: LoneNode; readonly nothingIsLeft: () => Promise<void> }> {

@@ -27,7 +27,10 @@ export class PingWatch {
     this.#pid = pid;
   }
 
-  /** Runs `work` under pings. Time in which the daemon or this process waited for a CPU of a busy machine does not count. */
+  /**
+   * Runs `work` while pinging the daemon. Time that the daemon or this process spends waiting for a
+   * CPU is not counted.
+   */
   async during<T>(work: () => Promise<T>): Promise<Watched<T>> {
     let longestPingMs = 0;
     let isDone = false;
@@ -47,7 +50,7 @@ export class PingWatch {
     return { result, tookMs: Math.max(0, this.#now() - start), longestPingMs };
   }
 
-  /** The most memory that the daemon has had at once. */
+  /** Returns the daemon's peak memory use. */
   peakBytes(): number {
     return Number(/^VmHWM:\s+(\d+)/m.exec(readProcess(this.#pid, "status"))?.[1]) * 1024;
   }
@@ -59,7 +62,7 @@ export class PingWatch {
   }
 }
 
-/** Returns an empty text for a process that has ended. */
+/** Reads a /proc file. Returns an empty string if the process has exited. */
 function readProcess(pid: string, file: string): string {
   try {
     return readFileSync(`/proc/${pid}/${file}`, "utf8");

@@ -1,4 +1,7 @@
-/** Runs a program's `main`: its answer is the exit code, and a failure is told with exit code 2. */
+/**
+ * Runs a program's `main` and uses its result as the exit code. If it throws, prints the error and
+ * exits with 2.
+ */
 export function runMain(name: string, main: () => Promise<number>): void {
   main().then(
     (code) => {

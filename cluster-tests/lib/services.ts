@@ -1,4 +1,7 @@
-/** Helpers of the behaviour tests: busybox services on a manager, their task rows in order, what a task printed. */
+/**
+ * Helpers for the behavior tests. They create busybox services on a manager, and read their tasks
+ * and output.
+ */
 import { until } from "./command.ts";
 import type { ApiTask, Swarm } from "./swarm.ts";
 
@@ -23,12 +26,12 @@ export interface ContainerRow {
   readonly Labels: Readonly<Record<string, string>>;
 }
 
-/** One look at the tasks of a service. */
+/** A snapshot of a service's tasks. */
 export type Look = readonly TaskRow[];
 
 export class Services {
   readonly swarm: Swarm;
-  /** The machine that everything is asked of. */
+  /** The machine that receives all requests. */
   readonly manager: string;
 
   constructor(swarm: Swarm, manager: string = swarm.managers[0] ?? "") {
@@ -40,7 +43,10 @@ export class Services {
     return await this.swarm.docker(this.manager, ...args);
   }
 
-  /** Creates a service of busybox that stops at once, unless the flags say otherwise. */
+  /**
+   * Creates a busybox service whose tasks stop without a grace period, unless the flags override
+   * that.
+   */
   async create(name: string, flags: readonly string[], ...command: string[]): Promise<string> {
     const stops = flags.some((flag) => flag.startsWith("--stop-")) ? [] : ["--stop-signal", "KILL"];
     const head = ["service", "create", "-d", "--no-resolve-image", "--name", name, ...stops];
@@ -56,7 +62,7 @@ export class Services {
     await this.docker("service", "rm", ...names);
   }
 
-  /** All task rows, by slot, the youngest of a slot first. */
+  /** Returns all tasks, sorted by slot and then newest first. */
   async rows(name: string): Promise<Look> {
     const rows = (await this.swarm.tasks(this.manager, name)) as readonly TaskRow[];
     return [...rows].sort(
@@ -70,7 +76,7 @@ export class Services {
     return await this.swarm.api<ServiceRow>(this.manager, `/services/${name}`);
   }
 
-  /** Waits until the tasks that are to run are `count`, and all do. */
+  /** Waits until exactly `count` tasks are meant to run, and all of them are running. */
   async settled(name: string, count: number, timeoutMs = 20_000): Promise<Look> {
     return await this.until(
       name,
@@ -83,7 +89,7 @@ export class Services {
     );
   }
 
-  /** Waits until `look` finds something in the rows of a service. */
+  /** Waits until `look` finds a result in the tasks of a service. */
   async until<T>(
     name: string,
     what: string,
@@ -105,7 +111,7 @@ export class Services {
     }
   }
 
-  /** Waits until the update of a service is in `state`; answers its message. */
+  /** Waits until the update of a service reaches `state`, and returns its message. */
   async updated(name: string, state: string, timeoutMs = 30_000): Promise<string> {
     let last = "";
     try {
@@ -123,7 +129,10 @@ export class Services {
     }
   }
 
-  /** Looks at the tasks of a service again and again, until asked for what it saw. */
+  /**
+   * Starts polling the tasks of a service. Returns a function that stops polling and returns the
+   * snapshots.
+   */
   watch(name: string): () => Promise<readonly Look[]> {
     const looks: Look[] = [];
     let on = true;
@@ -137,13 +146,13 @@ export class Services {
     };
   }
 
-  /** Host names of nodes by id. */
+  /** Returns the hostname of each node, by ID. */
   async hosts(): Promise<ReadonlyMap<string, string>> {
     const nodes = await this.swarm.nodes(this.manager);
     return new Map(nodes.map((node) => [node.ID, node.Description.Hostname]));
   }
 
-  /** Sorted host names of the nodes that run a task of the service. */
+  /** Returns the sorted hostnames of the nodes that run a task of the service. */
   async runsOn(name: string): Promise<readonly string[]> {
     const hosts = await this.hosts();
     return (await this.rows(name))
@@ -152,7 +161,7 @@ export class Services {
       .sort();
   }
 
-  /** Waits until exactly these hosts run a task each, in any order. */
+  /** Waits until exactly these hosts each run a task, in any order. */
   async placedOn(name: string, hosts: readonly string[], timeoutMs = 20_000): Promise<void> {
     const wanted = [...hosts].sort().join(" ");
     await until(
@@ -162,7 +171,9 @@ export class Services {
     );
   }
 
-  /** Waits until the service has printed a line that matches; answers everything it printed, what went to stderr last. */
+  /**
+   * Waits until the service prints a matching line. Returns all of its output, with stderr last.
+   */
   async printed(name: string, pattern: RegExp, timeoutMs = 15_000): Promise<string> {
     let last = "";
     try {
@@ -185,12 +196,12 @@ export class Services {
     }
   }
 
-  /** The containers of a machine, stopped ones too. */
+  /** Returns the containers of a machine, including stopped ones. */
   async containers(machine: string): Promise<readonly ContainerRow[]> {
     return await this.swarm.api(machine, "/containers/json?all=true");
   }
 
-  /** Waits until no machine has a container of the service, not even a stopped one. */
+  /** Waits until no machine has a running or stopped container of the service. */
   async containersGone(
     name: string,
     machines: readonly string[] = this.swarm.machines,
@@ -219,18 +230,18 @@ export function isRunning(row: ApiTask): boolean {
   return row.Status.State === "running";
 }
 
-/** Milliseconds of an API time. */
+/** Parses an API timestamp into milliseconds. */
 export function at(time: string): number {
   return Date.parse(time);
 }
 
-/** A row in one line, for the text of a failure. */
+/** Formats a task on one line, for failure messages. */
 function inWords(row: TaskRow): string {
   const { Status } = row;
   return `${row.Slot ?? "-"} ${row.ID} ${row.NodeID ?? "-"} ${row.DesiredState} ${Status.State} ${Status.Timestamp} ${Status.Err ?? ""}`;
 }
 
-/** The addresses of a task, without prefix lengths. */
+/** Returns the addresses of a task, without prefix lengths. */
 export function addressesOf(row: ApiTask): readonly string[] {
   return (row.NetworksAttachments ?? []).flatMap(({ Addresses }) =>
     Addresses.map((address) => address.split("/")[0] ?? ""),

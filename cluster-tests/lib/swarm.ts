@@ -1,4 +1,7 @@
-/** A swarm of netns machines for one test: made by `shoal machine`, driven by the docker command and the API, removed whatever happens. */
+/**
+ * A test swarm of network-namespace machines. It is created with `shoal machine`, driven through
+ * the Docker CLI and the API, and always removed afterward.
+ */
 
 import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
@@ -33,21 +36,27 @@ export interface ApiNode {
   readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
 }
 
-/** Longest that a killed daemon may take to answer again on a busy machine, in milliseconds. */
+/** The time limit for a killed daemon to respond again on a busy host, in milliseconds. */
 const startMsMax = 60_000;
 
 export class Swarm {
   readonly name: string;
-  /** Folder of the machines' state; on a real file system, because overlayfs needs one. */
+  /**
+   * The directory with the machines' state. It is on a disk-backed file system, which overlayfs
+   * requires.
+   */
   readonly storage: string;
-  /** The marks in the names of this swarm's namespaces, cgroups and processes, once it is made. */
+  /**
+   * Strings that identify this swarm's namespaces, cgroups and processes. They are set when it is
+   * created.
+   */
   marks: readonly string[] = [];
-  /** This box has a route to the machines: test files that run at the same time each need another one. */
+  /** The host has a route to this subnet, so concurrent test files each need a different one. */
   readonly subnet: string = `10.77.${process.env["VITEST_POOL_ID"] ?? 0}.0/24`;
   readonly managers: readonly string[];
   readonly workers: readonly string[];
 
-  /** Says what the swarm is; `make` makes it. */
+  /** Describes the swarm. Call `make` to create it. */
   constructor(name: string, managers: number, workers: number) {
     this.name = name;
     this.storage = `/var/tmp/shoal-${name}-${randomBytes(3).toString("hex")}`;
@@ -63,7 +72,7 @@ export class Swarm {
     return swarm;
   }
 
-  /** Makes the machines and joins them; `more` are flags of `cluster create`. */
+  /** Creates the machines and joins them. `more` holds extra flags for `cluster create`. */
   async make(...more: readonly string[]): Promise<void> {
     await mkdir(this.storage, { recursive: true });
     this.marks = [this.storage, new MachineStore(this.storage).hash];
@@ -84,7 +93,7 @@ export class Swarm {
     return [...this.managers, ...this.workers];
   }
 
-  /** `shoal machine …`, which must succeed. */
+  /** Runs a `shoal machine` command that must succeed. */
   async machine(...args: string[]): Promise<string> {
     return await must(join(programs, "shoal"), ["machine", ...args], {
       env: { MACHINE_STORAGE_PATH: this.storage },
@@ -92,7 +101,10 @@ export class Swarm {
     });
   }
 
-  /** The machines' addresses, by name. Throws when this box has no link to them: requests must not go anywhere else. */
+  /**
+   * Returns the machines' addresses by name. Throws if this host has no link to them, so that
+   * requests cannot be routed elsewhere.
+   */
   async addresses(): Promise<ReadonlyMap<string, string>> {
     const found = new Map<string, string>();
     for (const machine of this.machines) {
@@ -110,7 +122,7 @@ export class Swarm {
     return join(this.storage, "machines", machine, "docker.sock");
   }
 
-  /** The environment in which the docker command speaks to a machine. */
+  /** Returns the environment that points the Docker CLI at a machine. */
   dockerEnvironment(machine: string): Record<string, string> {
     return {
       DOCKER_HOST: `unix://${this.socket(machine)}`,
@@ -118,13 +130,13 @@ export class Swarm {
     };
   }
 
-  /** The docker command against a machine's socket. */
+  /** Runs the Docker CLI against a machine's socket. */
   async dockerRun(machine: string, args: readonly string[], input?: string): Promise<Outcome> {
     const env = this.dockerEnvironment(machine);
     return await run("docker", args, { env, ...(input === undefined ? {} : { input }) });
   }
 
-  /** The docker command, which must succeed; answers its trimmed output. */
+  /** Runs a Docker CLI command that must succeed, and returns its trimmed output. */
   async docker(machine: string, ...args: string[]): Promise<string> {
     const { code, out, err } = await this.dockerRun(machine, args);
     if (code !== 0)
@@ -132,7 +144,7 @@ export class Swarm {
     return out.trim();
   }
 
-  /** The Engine API of a machine; the body as JSON. */
+  /** Calls a machine's Engine API and returns the parsed JSON body. */
   async api<T>(machine: string, path: string, timeoutMs = 3_000): Promise<T> {
     return await new Promise<T>((resolve, reject) => {
       const outgoing = request(
@@ -161,13 +173,13 @@ export class Swarm {
     return await this.api(machine, "/nodes");
   }
 
-  /** The machine that leads, as `machine` sees it; null while there is none. */
+  /** Returns the leader according to `machine`, or null if there is none. */
   async leader(machine: string): Promise<string | null> {
     const nodes = await this.nodes(machine);
     return nodes.find((node) => node.ManagerStatus?.Leader === true)?.Description.Hostname ?? null;
   }
 
-  /** Waits until a manager says of a node that it is up or down. */
+  /** Waits until a manager reports a node in the given state. */
   async nodeIs(manager: string, machine: string, state: "ready" | "down"): Promise<void> {
     await until(`${machine} to be ${state}`, async () => {
       const node = (await this.nodes(manager)).find((one) => one.Description.Hostname === machine);
@@ -175,7 +187,7 @@ export class Swarm {
     });
   }
 
-  /** Waits until every node is up, as a manager sees it. */
+  /** Waits until a manager reports every node as ready. */
   async allReady(manager: string): Promise<void> {
     await until("all nodes to be ready", async () => {
       const nodes = await this.nodes(manager);
@@ -183,7 +195,7 @@ export class Swarm {
     });
   }
 
-  /** Waits until a machine's daemon answers, and has its core. */
+  /** Waits until a machine's daemon responds and is connected to its core. */
   async answers(machine: string): Promise<void> {
     await until(
       `${machine} to answer, core included`,
@@ -203,7 +215,7 @@ export class Swarm {
     return await this.api(machine, `/tasks?filters=${filters}`);
   }
 
-  /** Tasks that are to run and do. */
+  /** Returns the tasks that are running and meant to run. */
   async running(machine: string, service: string): Promise<readonly ApiTask[]> {
     const tasks = await this.tasks(machine, service);
     return tasks.filter(
@@ -211,7 +223,7 @@ export class Swarm {
     );
   }
 
-  /** Waits until exactly `count` tasks run, none of them on the nodes named. */
+  /** Waits until exactly `count` tasks are running, and none is on an excluded node. */
   async converged(
     machine: string,
     service: string,
@@ -231,7 +243,9 @@ export class Swarm {
     );
   }
 
-  /** Imports a busybox image as `busybox:latest` on every machine; its web server answers with the task's host name. */
+  /**
+   * Imports `busybox:latest` on every machine. Its web server responds with the task's hostname.
+   */
   async loadBusybox(): Promise<void> {
     const tar = await busyboxTar(this.storage);
     await Promise.all(
@@ -239,7 +253,7 @@ export class Swarm {
     );
   }
 
-  /** The last lines of what the daemons and cores of all machines said: for whoever reads a failure. */
+  /** Returns the last log lines of every machine's daemon and core, for diagnosing failures. */
   async logs(lines = 25): Promise<string> {
     const files = this.machines.flatMap((machine) => [
       join(this.storage, "machines", machine, "*.log"),
@@ -249,7 +263,7 @@ export class Swarm {
     return out;
   }
 
-  /** Runs a part of a test; a failure carries the logs. */
+  /** Runs part of a test, and attaches the logs to any failure. */
   async explained<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
@@ -258,7 +272,7 @@ export class Swarm {
     }
   }
 
-  /** Removes everything, also after a failure; tells what it could not. */
+  /** Removes everything, even after a failure, and reports what it could not remove. */
   async destroy(): Promise<void> {
     const shoal = join(programs, "shoal");
     const env = { MACHINE_STORAGE_PATH: this.storage };
@@ -298,7 +312,7 @@ export async function busyboxTar(folder: string, program = "/bin/busybox"): Prom
   return tar;
 }
 
-/** The command of a task that answers HTTP on port 80 with its own host name. */
+/** The command of a task that serves its hostname over HTTP on port 80. */
 export const webCommand: readonly string[] = [
   "sh",
   "-c",

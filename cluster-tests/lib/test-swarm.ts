@@ -1,14 +1,14 @@
-/** The swarm of a test file. */
+/** Sets up one swarm for a test file. */
 import { afterAll, beforeAll, expect } from "vitest";
 import { type Holdings, holdings, leaked } from "./leaks.ts";
 import { Swarm } from "./swarm.ts";
 
-/** Longest that a swarm may take to be made or removed on a busy machine, in milliseconds. */
+/** The timeout for creating or removing a swarm on a busy host, in milliseconds. */
 const makeMsMax = 180_000;
 
 /**
- * A swarm that is made with a busybox image before the first test of the file, and removed after the last. Nothing of it
- * may be left then.
+ * Creates a swarm with a busybox image before the file's first test. After the last test, removes
+ * it and checks for leaks.
  */
 export function testSwarm(name: string, managers: number, workers: number): Swarm {
   const swarm = new Swarm(name, managers, workers);

@@ -1,16 +1,21 @@
-/** Virtual machines of the tests: where they are kept, the package that they get, and the command that makes them. */
+/**
+ * Helpers for test virtual machines: their storage, the package that they install, and the command
+ * that creates them.
+ */
 import { readdirSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { checkout, must, programs } from "./command.ts";
 
 export const storage: string = process.env["VM_STORAGE"] ?? "/var/tmp/shoal-virtual-machines";
-/** An emulated processor on a busy box: no step that goes on takes longer. */
+/** The timeout for one step, sized for an emulated CPU on a busy host. */
 export const stepMs = 1_800_000;
 
 let packageFile = "";
 
-/** Makes Shoal's Debian package from this checkout, for machines that are made from then on. */
+/**
+ * Builds Shoal's Debian package from this checkout. Machines that are created afterward install it.
+ */
 export async function makePackage(): Promise<void> {
   const folder = join(storage, "package");
   await rm(folder, { recursive: true, force: true });
@@ -20,7 +25,7 @@ export async function makePackage(): Promise<void> {
   packageFile = join(folder, readdirSync(folder).find((name) => name.endsWith(".deb")) ?? "");
 }
 
-/** `shoal machine` with these words, which must succeed. */
+/** Runs a `shoal machine` command that must succeed. */
 export async function machine(...args: readonly string[]): Promise<string> {
   return await must(join(programs, "shoal"), ["machine", ...args], {
     env: { MACHINE_STORAGE_PATH: storage, SHOAL_PACKAGE: packageFile },

@@ -1,18 +1,18 @@
-/** People who ask a page all the time, and count what they did not get. */
+/** Simulated visitors that continuously request a page and count the failures. */
 import { Agent, get } from "node:http";
 
-/** How long one request may take, in milliseconds: a browser waits longer. */
+/** The timeout for one request, in milliseconds. It is shorter than a browser's. */
 const requestTimeoutMs = 10_000;
 
 export interface Visits {
   readonly asked: number;
   readonly failed: number;
   readonly slowestMs: number;
-  /** The first failure, in words; null: none. */
+  /** A description of the first failure, or null if there was none. */
   readonly firstFailure: string | null;
 }
 
-/** Asks `http://ADDRESS:PORT/` once, on a connection of its own. Rejects when no page comes. */
+/** Requests `http://ADDRESS:PORT/` on a new connection. Rejects if no page is returned. */
 export async function page(address: string, port: number): Promise<string> {
   return await new Promise((resolve, reject) => {
     const agent = new Agent({ keepAlive: false });
@@ -36,7 +36,7 @@ export async function page(address: string, port: number): Promise<string> {
   });
 }
 
-/** Visitors of the given addresses, in turn. They begin at once. */
+/** Requests the given addresses in rotation, starting immediately. */
 export class Visitors {
   readonly #port: number;
   #addresses: readonly string[];
@@ -53,12 +53,12 @@ export class Visitors {
     this.#all = Array.from({ length: count }, (_, index) => this.#visit(index, pauseMs));
   }
 
-  /** Where they ask from now on: nobody asks a machine that is known to be off. */
+  /** Changes the target addresses, so that machines known to be off can be excluded. */
   visit(addresses: readonly string[]): void {
     this.#addresses = addresses;
   }
 
-  /** Ends them, and tells. */
+  /** Stops the visitors and returns their results. */
   async leave(): Promise<Visits> {
     this.#ended = true;
     await Promise.all(this.#all);

@@ -1,4 +1,7 @@
-/** `script/faults --machines`: a swarm of five machines under every fault of `shoal machine fault`, while clients write and ask. */
+/**
+ * Implements `script/faults --machines`, which injects every `shoal machine fault` into a
+ * five-machine swarm while clients write and read.
+ */
 import { parseArgs } from "node:util";
 import { runMain } from "../lib/run-main.ts";
 import { runMachineFaults } from "./run.ts";

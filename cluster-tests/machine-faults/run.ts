@@ -1,4 +1,6 @@
-/** One run: the swarm, its clients, the faults, and the checks behind them. */
+/**
+ * Performs one run: creates the swarm, starts its clients, injects faults, and checks the result.
+ */
 import { createRandom, type SimRandom } from "../../sim/random.ts";
 import { HttpEngineApi } from "../../src/cli/machine-api.ts";
 import { packageFile } from "../../src/cli/machine-package.ts";
@@ -14,7 +16,10 @@ import { page, Visitors } from "../lib/visitors.ts";
 import { makeVirtualMembers } from "./virtual-members.ts";
 import { Writers } from "./writers.ts";
 
-/** Words of `shoal machine fault`; those of `links` are between two machines. */
+/**
+ * The arguments of `shoal machine fault` for faults of one machine. Link faults affect a pair of
+ * machines.
+ */
 const ofMachines = [
   "partition",
   "one-way",
@@ -25,16 +30,19 @@ const ofMachines = [
   "full-disk",
   "failing-sync",
 ] as const;
-/** Faults that only virtual machines can have, and the one that they cannot. */
+/** The faults that only virtual machines support, followed by the one that they do not support. */
 const ofVirtualMachines = ["clock +10m", "clock -10m"] as const;
 const notOfVirtualMachines = "failing-sync";
 const ofLinks = ["partition", "one-way"] as const;
-/** How long a fault stays, and how long all is well before the next, in milliseconds. */
+/** The duration of a fault, and of the healthy period before the next one, in milliseconds. */
 const stayMs = { least: 2_000, most: 15_000 } as const;
 const calmMs = { least: 500, most: 5_000 } as const;
-/** Time after the last fault in which everything must be whole again. */
+/** The time limit for full recovery after the last fault. */
 const wholeMsMax = 60_000;
-/** Time for the first tasks: on an emulated processor the first container holds its daemon up for long. */
+/**
+ * The time limit for the first tasks. On an emulated CPU, the first container blocks its daemon for
+ * a long time.
+ */
 const firstStartMsMax = 600_000;
 const port = 8080;
 const replicas = 6;
@@ -44,19 +52,19 @@ export interface MachineFaultsOptions {
   readonly seed: number;
   readonly seconds: number;
   readonly keep: boolean;
-  /** The first manager and the first worker are virtual machines. */
+  /** If true, the first manager and the first worker are virtual machines. */
   readonly virtual: boolean;
   readonly say: (line: string) => void;
 }
 
-/** Answers what was violated, in words. */
+/** Runs the test and returns descriptions of the violations. */
 export async function runMachineFaults(options: MachineFaultsOptions): Promise<readonly string[]> {
   const { keep, say, seed } = options;
   const swarm = new Swarm("mf", 3, 2);
   let violations: readonly string[] | null = null;
   const machines = machinesOf(swarm, say);
   const virtual = options.virtual ? [swarm.managers[0] ?? "", swarm.workers[0] ?? ""] : [];
-  // A TLS handshake for each write would take all of an emulated processor.
+  // Avoid the virtual managers, because a TLS handshake per write would saturate an emulated CPU.
   const asked = swarm.managers.filter((name) => !virtual.includes(name));
   try {
     if (options.virtual) await makeVirtualMembers(swarm, machines, virtual);
@@ -101,7 +109,7 @@ function machinesOf(swarm: Swarm, say: (line: string) => void): Machines {
 interface Kind {
   readonly words: string;
   readonly isLink: boolean;
-  /** The machines that can have it. */
+  /** The machines that support this fault. */
   readonly among: readonly string[];
 }
 
@@ -120,7 +128,7 @@ function kindsOf(all: readonly string[], virtual: readonly string[]): Kind[] {
   ];
 }
 
-/** Every kind once in a drawn order, and again until the time is over. */
+/** Injects every kind of fault once in random order, and repeats until the time is up. */
 async function breakAndHeal(
   swarm: Swarm,
   { faults }: Machines,
@@ -134,7 +142,8 @@ async function breakAndHeal(
   for (let round = 0; round === 0 || !isOver(); round += 1) {
     const kinds = kindsOf(swarm.machines, virtual);
     while (kinds.length > 0 && (round === 0 || !isOver())) {
-      // The founder most likely still leads then, so the first jumps hit a leader's clock.
+      // The first manager is probably still the leader early in the run, so these clock jumps
+      // affect a leader.
       const isEarly = virtual.length > 0 && count < ofVirtualMachines.length;
       const [{ words, isLink, among }] = kinds.splice(
         isEarly ? 0 : random.below(kinds.length),
@@ -158,7 +167,10 @@ async function breakAndHeal(
   say(`${count} faults in ${((Date.now() - startedAt) / 1_000).toFixed(0)} s`);
 }
 
-/** Waits until every node is ready, every task runs and every machine answers; tells what did not come true in time. */
+/**
+ * Waits until every node is ready, every task is running and every machine responds. Returns the
+ * conditions that timed out.
+ */
 async function notWhole(swarm: Swarm, addresses: readonly string[]): Promise<readonly string[]> {
   const deadline = Date.now() + wholeMsMax;
   const left = (): number => Math.max(1, deadline - Date.now());

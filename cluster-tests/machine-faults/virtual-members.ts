@@ -1,4 +1,7 @@
-/** Virtual machines in a swarm of namespaces: only they have a clock of their own that a fault can set. */
+/**
+ * Adds virtual machines to a swarm of network-namespace machines. Only virtual machines have their
+ * own clock for a fault to change.
+ */
 import { readFileSync } from "node:fs";
 import { mkdir, symlink } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -10,13 +13,16 @@ import type { Machines } from "../../src/machine/provision.ts";
 import type { Swarm } from "../lib/swarm.ts";
 import { storage as sharedStorage } from "../lib/virtual-machines.ts";
 
-/** Makes these machines of the swarm with the qemu driver; `Swarm.make` then adds the others and joins all. */
+/**
+ * Creates these machines with the QEMU driver. `Swarm.make` then adds the others and joins all of
+ * them.
+ */
 export async function makeVirtualMembers(
   swarm: Swarm,
   machines: Machines,
   names: readonly string[],
 ): Promise<void> {
-  // The disk image takes minutes to make, so it is the one that `script/test vm` keeps.
+  // Reuse the disk image that `script/test vm` caches, because building one takes minutes.
   const cache = join(sharedStorage, "cache");
   await mkdir(cache, { recursive: true });
   await mkdir(swarm.storage, { recursive: true });
@@ -42,14 +48,17 @@ export async function makeVirtualMembers(
   });
 }
 
-/** Serves a machine's TLS API at the socket where a machine of namespaces has its own, until this process ends. */
+/**
+ * Forwards a machine's TLS API to the socket path that a network-namespace machine would have,
+ * until this process exits.
+ */
 function forward(socket: string, url: string, certificates: string): void {
   const { hostname: host, port } = new URL(url);
   const [ca, cert, key] = ["ca", "cert", "key"].map((name) =>
     readFileSync(join(certificates, `${name}.pem`)),
   );
   createServer({ allowHalfOpen: true }, (client) => {
-    // Either side notices a broken connection by itself.
+    // Ignore errors, because each side detects a broken connection on its own.
     pipeline(client, connect({ host, port: Number(port), ca, cert, key }), client, () => {});
   })
     .listen(socket)

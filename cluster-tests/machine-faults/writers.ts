@@ -1,4 +1,7 @@
-/** Clients that create services without tasks on any manager, and check in the end that none is lost that was acknowledged. */
+/**
+ * Clients that create services without tasks on random managers, and finally check that no
+ * acknowledged service was lost.
+ */
 import { Agent } from "node:http";
 import type { SimRandom } from "../../sim/random.ts";
 import type { Swarm } from "../lib/swarm.ts";
@@ -21,7 +24,7 @@ export class Writers {
   #isStopping = false;
   #ended: Promise<unknown> = Promise.resolve();
 
-  /** `asked` are the managers that get the writes. */
+  /** `asked` lists the managers that receive the writes. */
   constructor(swarm: Swarm, asked: readonly string[], random: SimRandom) {
     this.#swarm = swarm;
     this.#asked = asked;
@@ -43,7 +46,7 @@ export class Writers {
     return counts;
   }
 
-  /** Reads all services on every manager. Answers what is wrong, in words. */
+  /** Reads all services on every manager, and returns descriptions of any problems. */
   async check(): Promise<readonly string[]> {
     const wrong: string[] = [];
     if (this.counts().acknowledged === 0) wrong.push("no write was acknowledged at all");

@@ -1,4 +1,4 @@
-/** Mounts and devices, by their names in `HostConfig`. */
+/** Test cases for the mount and device fields of `HostConfig`. */
 import { type Fields, under } from "../../conformance/request-fields/fields.ts";
 import { hostDirectory, type Row, row, type Subject } from "./row.ts";
 

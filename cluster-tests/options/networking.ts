@@ -1,4 +1,7 @@
-/** Network settings of a container. The network `lan` has the container `peer`; `a-net` is empty. */
+/**
+ * Test cases for a container's network settings. The network `lan` has the container `peer`, and
+ * `a-net` is empty.
+ */
 import { type Fields, under } from "../../conformance/request-fields/fields.ts";
 import { type Row, row, type Subject } from "./row.ts";
 

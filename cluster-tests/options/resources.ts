@@ -1,18 +1,24 @@
-/** Resource limits and restart policies, as the container's cgroup shows them. */
+/**
+ * Test cases for restart policies, and for resource limits as they appear in the container's
+ * cgroup.
+ */
 import { under } from "../../conformance/request-fields/fields.ts";
 import { cgroup, type Row, row, type Subject } from "./row.ts";
 
 const mebibyte = 2 ** 20;
 const quota = cgroup("cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us", "cpu.max");
 
-/** Ends the main process with exit code 1 until the restart policy gives up, and returns the number of restarts. */
+/**
+ * Makes the main process exit with code 1 until the restart policy gives up, and returns the number
+ * of restarts.
+ */
 async function countRestarts({ sh, inspect }: Subject): Promise<string> {
   await sh("touch /fail");
   await inspect("State.Status", (status) => status === '"exited"');
   return await inspect("RestartCount");
 }
 
-/** The fields that both create and update apply, by their names in `HostConfig`. */
+/** Test cases for the `HostConfig` fields that both create and update apply. */
 export const changeableRows: readonly Row[] = [
   // cgroup v2 converts shares to a weight, whose default is 100.
   row({ CpuShares: 512 }, cgroup("cpu/cpu.shares", "cpu.weight"), /^(512|\d\d)$/),
@@ -65,7 +71,7 @@ const throttle = (name: string, v1: string, v2: string) =>
     { needs: "a loop device" },
   );
 
-/** The fields that only create applies, by their names in `HostConfig`. */
+/** Test cases for the `HostConfig` fields that only create applies. */
 export const fixedRows: readonly Row[] = [
   row({ MemorySwappiness: 7 }, cgroup("memory/memory.swappiness"), /^7$/, { needs: "cgroup v1" }),
   row({ OomKillDisable: true }, cgroup("memory/memory.oom_control"), /oom_kill_disable 1/, {

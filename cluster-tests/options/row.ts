@@ -1,4 +1,4 @@
-/** The form of a test of container options on the real kernel. */
+/** Types and helpers for test cases that check container options on the real kernel. */
 import type { Fields } from "../../conformance/request-fields/fields.ts";
 import type { LoneNode } from "../lib/lone-node.ts";
 
@@ -39,7 +39,7 @@ export interface Row {
   readonly noControl?: true;
 }
 
-/** The directory of the node that holds the files for bind mounts. */
+/** The directory on the node that contains the files for bind mounts. */
 export const hostDirectory = "/mnt";
 
 export function row(
@@ -51,7 +51,7 @@ export function row(
   return { set, observe, expect, ...more };
 }
 
-/** Returns a script that prints cgroup files. It takes the names of both cgroup versions. */
+/** Returns a script that prints cgroup files. Pass the file names for both cgroup versions. */
 export function cgroup(...files: string[]): string {
   return `cd /sys/fs/cgroup; cat ${files.join(" ")} 2>/dev/null`;
 }

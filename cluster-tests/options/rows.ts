@@ -1,6 +1,7 @@
 /**
- * A test on the real kernel for each container option, by the operation that takes it.
- * conformance/request-fields fails if an option has none; container-options.cluster.ts runs them.
+ * A real-kernel test case for each container option, grouped by API operation.
+ * container-options.cluster.ts runs them, and conformance/request-fields fails if an option has
+ * none.
  */
 import { under } from "../../conformance/request-fields/fields.ts";
 import { mountRows } from "./mounts.ts";
@@ -84,7 +85,8 @@ const configRows: readonly Row[] = [
     /"unhealthy".*exceeded timeout \(50ms\)/,
     { noControl: true },
   ),
-  // The first probes fail. Only the start period keeps them from counting, and only its interval repeats them in time.
+  // The first probes fail. The test passes only if the start period ignores those failures and the
+  // start interval retries soon enough.
   row(
     under("Healthcheck.", {
       StartPeriod: 3_600_000 * millisecond,

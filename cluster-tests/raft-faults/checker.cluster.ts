@@ -1,6 +1,7 @@
 /**
- * Goal: the checkers of script/faults find what they are there for, and nothing else.
- * How: a history that real managers under faults have left is accepted, and every way to spoil it is found.
+ * Verifies that the checkers of script/faults detect violations without false positives. They must
+ * accept a history recorded from real managers under faults, and reject every corrupted variant of
+ * it.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,18 +10,21 @@ import { checkout } from "../lib/command.ts";
 import { objections } from "./checker.ts";
 import { jepsenText, type RecordedOp } from "./history.ts";
 
-/** One register of five managers, from the first call to the last read of each manager. One operation a line. */
+/**
+ * The history of one register on five managers, from the first call to each manager's final read,
+ * with one operation per line.
+ */
 const file = join(checkout, "cluster-tests/raft-faults/recorded-history.jsonl");
 const recorded: readonly RecordedOp[] = readFileSync(file, "utf8")
   .trim()
   .split("\n")
   .map((line) => JSON.parse(line) as RecordedOp);
 
-/** The history with the operation at `at` changed. */
+/** Returns the history with the operation at index `at` changed. */
 function changed(at: number, change: Partial<RecordedOp>): RecordedOp[] {
   return recorded.map((op, index) => (index === at ? { ...op, ...change } : op));
 }
-/** Nobody looks at versions then: linearizability alone must find it. */
+/** Removes the versions, so that only the linearizability check can detect a violation. */
 function withoutVersions(ops: readonly RecordedOp[]): RecordedOp[] {
   return ops.map((op) => ({ ...op, version: null }));
 }
@@ -33,7 +37,7 @@ const isAcknowledgedWrite = (op: RecordedOp): boolean =>
 const writtenBy = ({ op }: RecordedOp): number =>
   op.kind === "cas" ? op.to : op.kind === "write" ? op.value : -1;
 
-test("the history has what it takes to check the checkers, and is accepted", () => {
+test("the recorded history covers the required cases and is accepted", () => {
   expect(indexes(isRead).length).toBeGreaterThan(50);
   expect(indexes(isAcknowledgedWrite).length).toBeGreaterThan(20);
   expect(indexes(({ outcome }) => outcome === "unknown").length).toBeGreaterThan(0);
@@ -42,7 +46,7 @@ test("the history has what it takes to check the checkers, and is accepted", () 
   expect(objections("recorded", withoutVersions(recorded))).toEqual([]);
 });
 
-test("a stale read is found wherever it is, by its version and without it", () => {
+test("detects a stale read at any position, with and without its version", () => {
   let made = 0;
   for (const at of indexes(isRead)) {
     const read = recorded[at];
@@ -58,8 +62,8 @@ test("a stale read is found wherever it is, by its version and without it", () =
   expect(made).toBeGreaterThan(30);
 });
 
-test("a client that mixes two registers is found", () => {
-  // Its other register stands where this one stood some operations ago.
+test("detects a client that confuses two registers", () => {
+  // The other register holds the value that this one had a few operations earlier.
   const mixed = recorded.map((op, index) => {
     const other = recorded.slice(0, Math.max(0, index - 40)).findLast(isRead);
     return isRead(op) && op.process % 3 === 0 && other !== undefined
@@ -70,7 +74,7 @@ test("a client that mixes two registers is found", () => {
   expect(objections("mixed", withoutVersions(mixed)).join()).toMatch(/not-linearizable/);
 });
 
-test("an acknowledged write that nobody finds afterwards is found", () => {
+test("detects a lost acknowledged write", () => {
   const last = indexes(isAcknowledgedWrite).at(-1) ?? -1;
   const write = recorded[last];
   const isAfter = (op: RecordedOp): boolean => op.call > (write?.return ?? 0) && isRead(op);
@@ -87,7 +91,7 @@ test("an acknowledged write that nobody finds afterwards is found", () => {
   expect(objections("lost", withoutVersions(lost)).join()).toMatch(/not-linearizable/);
 });
 
-test("a write that was refused and seen all the same is found", () => {
+test("detects a rejected write that was nevertheless observed", () => {
   const seen = new Set(recorded.filter(isRead).map(({ value }) => value));
   const writes = indexes((op) => isAcknowledgedWrite(op) && seen.has(writtenBy(op)));
   expect(writes.length).toBeGreaterThan(10);
@@ -97,7 +101,7 @@ test("a write that was refused and seen all the same is found", () => {
   }
 });
 
-test("a value that nobody wrote, and two values of one version, are found", () => {
+test("detects a value that was never written, and two values with one version", () => {
   const at = indexes(isRead).at(-1) ?? -1;
   expect(objections("made up", changed(at, { value: 1_000_000 })).join()).toMatch(
     /saw 1000000 .* which nobody wrote/,
@@ -108,7 +112,7 @@ test("a value that nobody wrote, and two values of one version, are found", () =
   );
 });
 
-test("writes whose outcome is unknown accuse nobody", () => {
+test("writes with an unknown outcome cause no violations", () => {
   for (const part of [1, 3]) {
     const vague = recorded.map((op) =>
       isAcknowledgedWrite(op) && writtenBy(op) % part === 0
@@ -119,7 +123,7 @@ test("writes whose outcome is unknown accuse nobody", () => {
   }
 });
 
-test("the file for script/check-history has every call once, and every answer that says something", () => {
+test("the file for script/check-history has every call once, and every definite response", () => {
   const lines = jepsenText(recorded).trim().split("\n");
   const checked = recorded.filter(({ outcome }) => outcome !== "refused");
   expect(lines).toHaveLength(checked.length * 2);

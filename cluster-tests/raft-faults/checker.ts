@@ -1,32 +1,34 @@
 /**
- * Whether what clients saw of a register can be true of one register: three checkers, each of which needs only the history.
+ * Checks whether the clients' history is consistent with a single register. There are three checks,
+ * and each needs only the history:
  *
- * 1. No ghost: what was refused is never seen.
- * 2. Versions: the version of a row stands for one value, and never goes back in time.
- * 3. Linearizability, by sim/history. Values are unique, so a write with an unknown outcome that somebody saw has taken effect
- *    before the first answer that shows it: that bound spares the search most of its work.
+ * 1. A rejected write is never observed.
+ * 2. Each row version has one value, and versions never decrease over time.
+ * 3. The history is linearizable (sim/history). Values are unique, so an observed write with an
+ *    unknown outcome took effect before the first response that shows it. That bound saves most of
+ *    the search.
  */
 import { checkHistory } from "../../sim/history/check.ts";
 import { type RegisterOp, type RegisterResult, register } from "../../sim/history/models.ts";
 import type { Operation } from "../../sim/history/types.ts";
 import { type RecordedOp, resultOf } from "./history.ts";
 
-/** Steps of the search before the checker gives up. */
+/** The number of search steps after which the checker gives up. */
 const stepsMax = 20_000_000;
 
-/** Everything that is wrong with a history, in words; empty when it is fine. */
+/** Returns a description of each violation in a history. */
 export function objections(name: string, ops: readonly RecordedOp[]): readonly string[] {
   return [...ghosts(ops), ...versionsThatGoBack(ops), ...notLinearizable(ops)].map(
     (text) => `${name}: ${text}`,
   );
 }
 
-/** The value that an operation leaves when it takes effect. */
+/** Returns the value that an operation writes if it takes effect. */
 function written(op: RecordedOp): number | null {
   if (op.op.kind === "read") return null;
   return op.op.kind === "write" ? op.op.value : op.op.to;
 }
-/** The value that an operation shows to have been there. */
+/** Returns the value that an operation observed. */
 function seen(op: RecordedOp): number | null {
   if (op.outcome !== "ok") return null;
   if (op.op.kind === "read") return op.value;
@@ -59,7 +61,8 @@ function ghosts(ops: readonly RecordedOp[]): string[] {
 function versionsThatGoBack(ops: readonly RecordedOp[]): string[] {
   const found: string[] = [];
   const values = new Map<number, number | null>();
-  // Versions that are known to be over once an operation has returned: its version, or the one that it replaced and one more.
+  // The minimum version after each operation has returned: the version that it read, or one more
+  // than the version that it replaced.
   const floors: { readonly at: number; readonly version: number }[] = [];
   for (const op of ops) {
     if (op.outcome !== "ok" || op.version === null || op.return === null) continue;
@@ -99,7 +102,10 @@ function notLinearizable(ops: readonly RecordedOp[]): string[] {
   ];
 }
 
-/** The history for the checker. A write without an answer that somebody saw gets the time of the first answer that shows it. */
+/**
+ * Converts the history for the checker. An unanswered write that was observed gets the time of the
+ * first response that shows it.
+ */
 function operationsOf(ops: readonly RecordedOp[]): Operation<RegisterOp, RegisterResult>[] {
   const firstSeen = new Map<number, number>();
   for (const op of ops) {
@@ -109,7 +115,7 @@ function operationsOf(ops: readonly RecordedOp[]): Operation<RegisterOp, Registe
   }
   return ops.flatMap((recorded): Operation<RegisterOp, RegisterResult>[] => {
     const { process, call, op, outcome } = recorded;
-    // It had no effect and shows nothing; nor does a read that was not answered before the clients stopped.
+    // Skip rejected operations and unanswered reads, which neither changed nor observed anything.
     if (outcome === "refused" || (outcome !== "ok" && op.kind === "read")) return [];
     const value = written(recorded);
     const shown = value === null || outcome === "stale" ? undefined : firstSeen.get(value);

@@ -1,14 +1,17 @@
-/** One request of the Engine API, with an answer that says what is known: answered, never sent, or perhaps done. */
+/** Sends an Engine API request and classifies its outcome as answered, never sent, or unknown. */
 import { type Agent, request } from "node:http";
 
 export type Answer =
   | { readonly kind: "answered"; readonly status: number; readonly text: string }
-  /** No byte of it reached the daemon. */
+  /** No part of the request reached the daemon. */
   | { readonly kind: "never-sent"; readonly why: string }
-  /** The daemon may have done it, may do it yet, or never. */
+  /** The daemon may have executed the request, may still execute it, or may never do so. */
   | { readonly kind: "unknown"; readonly why: string };
 
-/** A connection that was not made: nothing listens, the socket is not there, or its queue is full. */
+/**
+ * The error codes of a failed connection attempt: nothing is listening, the socket is missing, or
+ * its backlog is full.
+ */
 const neverConnected = new Set(["ECONNREFUSED", "ENOENT", "EAGAIN"]);
 
 export interface EngineRequest {
@@ -17,11 +20,11 @@ export interface EngineRequest {
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly body: unknown;
-  /** How long the caller waits, in milliseconds. */
+  /** The request timeout, in milliseconds. */
   readonly timeoutMs: number;
 }
 
-/** Sends it. Never rejects. */
+/** Sends the request. Never rejects. */
 export async function ask(wanted: EngineRequest): Promise<Answer> {
   const bytes = wanted.body === null ? null : JSON.stringify(wanted.body);
   return await new Promise<Answer>((resolve) => {
@@ -63,7 +66,10 @@ export async function ask(wanted: EngineRequest): Promise<Answer> {
   });
 }
 
-/** The body of an answer that must be there with this status. Throws with what came instead. */
+/**
+ * Returns the body of a response with the expected status. Otherwise throws an error that describes
+ * the outcome.
+ */
 export function bodyOf(answer: Answer, doing: string, status = 200): string {
   if (answer.kind !== "answered") throw new Error(`${doing}: ${answer.kind}: ${answer.why}`);
   if (answer.status !== status) throw new Error(`${doing}: ${answer.status} ${answer.text}`);

@@ -1,14 +1,20 @@
-/** Builds the library that makes a manager's syncs fail, and proves that Node's own sync goes through it. */
+/**
+ * Builds the library that makes a manager's syncs fail, and verifies that it intercepts Node's sync
+ * calls.
+ */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { checkout, must } from "../lib/command.ts";
 
-/** The environment of a daemon whose syncs fail while `control` is there. */
+/** Returns the environment for a daemon whose syncs fail while the file `control` exists. */
 export function failingSyncEnvironment(library: string, control: string): readonly string[] {
   return [`LD_PRELOAD=${library}`, `RAFT_FAULTS_CONTROL=${control}`];
 }
 
-/** Compiles the library into `folder`; answers its path. Throws when a sync of Node does not go through it. */
+/**
+ * Compiles the library into `folder` and returns its path. Throws if it does not intercept Node's
+ * sync calls.
+ */
 export async function buildFailingSync(folder: string): Promise<string> {
   const source = join(checkout, "cluster-tests/raft-faults/failing-sync.c");
   const library = join(folder, "failing-sync.so");

@@ -1,9 +1,9 @@
-/** The operations of one register's clients, in the order in which it happened, and as a file in the words of Jepsen's logs. */
+/** Records the client operations on one register in order, and formats them as a Jepsen log. */
 
 import { formatHistory } from "../../sim/history/jepsen.ts";
 import type { RegisterResult } from "../../sim/history/models.ts";
 
-/** A request to a register. Every written value is written once, so a value tells which write it came from. */
+/** A request to a register. Written values are unique, so a value identifies its write. */
 export type RegisterOp =
   | { readonly kind: "read" }
   | { readonly kind: "write"; readonly value: number }
@@ -11,29 +11,34 @@ export type RegisterOp =
 
 export type Outcome =
   | "ok"
-  /** Refused because the register held something else by then. */
+  /** The operation was rejected because the register held a different value. */
   | "stale"
-  /** It had no effect, which says nothing of the register. */
+  /** The operation had no effect, and reveals nothing about the register. */
   | "refused"
-  /** It may have taken effect, may do so yet, or never. */
+  /** The operation may have taken effect, may still take effect, or may never do so. */
   | "unknown";
 
 export interface RecordedOp {
   readonly process: number;
   readonly op: RegisterOp;
-  /** Position of the call among all calls and answers of the run. */
+  /** The position of the call among all calls and responses of the run. */
   readonly call: number;
-  /** Position of the answer; null while there is none, and for ever when the outcome is unknown. */
+  /**
+   * The position of the response. It is null while the operation is pending, and stays null if the
+   * outcome is unknown.
+   */
   return: number | null;
-  /** Null while it is under way: not known then either. */
+  /** Null while the operation is in flight, which also counts as unknown. */
   outcome: Outcome | null;
-  /** The value that a read saw; null: nothing was written yet. */
+  /** The value that a read returned, or null if nothing had been written. */
   value: number | null;
-  /** A read: the version of the row that it saw. A write: the version that it replaced, as far as it got. */
+  /**
+   * For a read, the row version that it saw. For a write, the version that it replaced, if known.
+   */
   version: number | null;
 }
 
-/** Orders the calls and answers of a whole run. */
+/** Assigns sequence numbers to the calls and responses of a run. */
 export class Order {
   #next = 0;
   take(): number {
@@ -54,7 +59,7 @@ export class History {
     this.#order = order;
   }
 
-  /** A value that nobody wrote to this register before. */
+  /** Returns a value that has never been written to this register. */
   freshValue(): number {
     this.#lastValue += 1;
     return this.#lastValue;
@@ -74,14 +79,14 @@ export class History {
     return recorded;
   }
 
-  /** The answer to an operation; an unknown outcome is none, whatever came. */
+  /** Records the outcome of an operation. An unknown outcome counts as no response. */
   answer(op: RecordedOp, outcome: Outcome): void {
     op.outcome = outcome;
     op.return = outcome === "unknown" ? null : this.#order.take();
   }
 }
 
-/** The answer of an operation that took effect, or is known not to have. */
+/** Returns the result of an operation whose outcome is known. */
 export function resultOf({ op, outcome, value }: RecordedOp): RegisterResult {
   switch (op.kind) {
     case "read":
@@ -95,7 +100,10 @@ export function resultOf({ op, outcome, value }: RecordedOp): RegisterResult {
   }
 }
 
-/** The history as etcd's Jepsen logs have it, for script/check-history. What was refused is left out. */
+/**
+ * Formats the history like etcd's Jepsen logs, for script/check-history. Rejected operations are
+ * omitted.
+ */
 export function jepsenText(ops: readonly RecordedOp[]): string {
   const told = ops.filter(({ outcome }) => outcome !== "refused");
   return formatHistory(

@@ -1,16 +1,19 @@
-/** The leader of each term, from the daemons' logs: for the nemesis, for counts, and to catch two leaders in one term. */
+/**
+ * Tracks the leader of each term from the daemons' logs. This is used to target faults, to collect
+ * statistics, and to detect two leaders in one term.
+ */
 import type { FaultyManager } from "./manager.ts";
 
-/** How often the logs are looked at, in milliseconds. */
+/** The interval for polling the logs, in milliseconds. */
 const lookMs = 100;
 
 export class Leadership {
   readonly #managers: readonly FaultyManager[];
   readonly #violation: (text: string) => void;
-  /** The managers that led in each term. */
+  /** The managers that were the leader in each term. */
   readonly #leaders: Map<number, Set<number>> = new Map();
   #leading: { readonly term: number; readonly index: number } | null = null;
-  /** Membership changes that a leader has proposed, by kind. */
+  /** The number of membership changes that leaders have proposed, by kind. */
   readonly #proposed: Map<string, number> = new Map();
   #timer: NodeJS.Timeout | null = null;
   #looking: Promise<void> = Promise.resolve();
@@ -26,20 +29,20 @@ export class Leadership {
     }, lookMs);
   }
 
-  /** Looks once more and stops. */
+  /** Reads the logs one last time and stops. */
   async stop(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
     await this.#looking;
     await this.#look();
   }
 
-  /** The manager that leads as far as its log says. */
+  /** Returns the current leader according to the logs. */
   current(): FaultyManager | null {
     const leader = this.#leading === null ? undefined : this.#managers[this.#leading.index];
     return leader?.runs === true ? leader : null;
   }
 
-  /** Terms that had a leader. */
+  /** The number of terms that had a leader. */
   get terms(): number {
     return this.#leaders.size;
   }

@@ -1,4 +1,7 @@
-/** `script/faults`: real managers under faults, seed by seed, and a table at the end. */
+/**
+ * Implements `script/faults`, which runs real managers under faults for each seed and prints a
+ * summary table.
+ */
 import { appendFileSync } from "node:fs";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -24,7 +27,9 @@ Prints a line a run. Exit code 1 when something was violated; the run's historie
 kept then, and where they are is printed.
 `;
 
-/** Violations of a run that are printed; all are in its folder. */
+/**
+ * The maximum number of violations to print per run. All of them are saved in the run's directory.
+ */
 const shownMax = 10;
 const shownCharactersMax = 600;
 
@@ -32,7 +37,7 @@ function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-/** A whole number of a flag. Throws with the flag's name. */
+/** Parses a flag's value as a positive integer. The error names the flag. */
 function whole(flag: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1)
@@ -49,7 +54,7 @@ interface Wanted {
   readonly verbose: boolean;
 }
 
-/** The run that the flags ask for; null: the help was printed. */
+/** Parses the flags. Returns null if the help was printed. */
 function wantedOf(args: readonly string[]): Wanted | null {
   const { values } = parseArgs({
     args: [...args],
@@ -102,12 +107,12 @@ async function main(): Promise<number> {
   }
   if (broken === 0 && !wanted.keep) await rm(root, { recursive: true, force: true });
   print(tableOf(reports));
-  // Processes of an interrupted run end with this one.
+  // The processes of an interrupted run exit together with this one.
   if (interruption.signal.aborted) process.exit(130);
   return broken === 0 ? 0 : 1;
 }
 
-/** One run, told; null when it could not be made. */
+/** Performs one run and prints its result. Returns null if the run could not be performed. */
 async function runOne(options: {
   readonly wanted: Wanted;
   readonly managers: 3 | 5;
@@ -160,7 +165,7 @@ function lineOf(report: RunReport): string {
   ].join(" ");
 }
 
-/** One row a cluster size, and their sum. */
+/** Formats a table with one row per cluster size, and the totals. */
 function tableOf(reports: readonly RunReport[]): string {
   const kinds = [...processFaults, ...networkFaults];
   const head = [

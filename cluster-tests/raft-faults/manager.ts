@@ -1,4 +1,7 @@
-/** One manager under faults: a real shoald on a disk and in a network of its own, which is killed, stopped, starved and lied to. */
+/**
+ * A real shoald manager with its own disk and network, for fault injection. It can be killed,
+ * paused, given a full disk, or made to fail syncs.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import {
   closeSync,
@@ -17,26 +20,29 @@ import { type Answer, ask } from "./engine-api.ts";
 import { failingSyncEnvironment } from "./failing-sync.ts";
 import { Namespaces, onlyChildOf } from "./namespaces.ts";
 
-/** Size of a manager's disk, in bytes: it keeps 64 MiB free for its log, and its log and records need as much again. */
+/**
+ * The size of a manager's disk, in bytes. A manager reserves 64 MiB for its log, and its log and
+ * records need about the same again.
+ */
 const diskBytes: number = 192 * 1024 * 1024;
-/** How long a daemon may take from its start to the answer of its API, in milliseconds, on a busy machine. */
+/** The time limit for a starting daemon's API to respond on a busy host, in milliseconds. */
 export const startMsMax = 30_000;
-/** How long an API may take to say that it is there, in milliseconds. */
+/** The timeout for an API ping, in milliseconds. */
 const pingMsMax = 1_000;
-/** Starts before it is given up. */
+/** The maximum number of start attempts. */
 const startsMax = 3;
-/** How long a daemon may take to end after it was told to, in milliseconds. */
+/** The time limit for a daemon to exit after a stop request, in milliseconds. */
 const endMsMax = 15_000;
 
-/** How a daemon ended. */
+/** How a daemon exited. */
 export interface End {
   readonly code: number | null;
   readonly signal: string | null;
-  /** Its output since it was started. */
+  /** The daemon's output since it started. */
   readonly said: string;
 }
 interface Daemon {
-  /** nsenter, which waits for the daemon, and stops when that is stopped. */
+  /** The nsenter process, which waits for the daemon and pauses when the daemon is paused. */
   readonly waiter: ChildProcess;
   readonly pid: number;
   readonly ended: Promise<End>;
@@ -54,13 +60,13 @@ export class FaultyManager {
   readonly #agent: Agent = new Agent({ keepAlive: true });
   readonly #cgroupParent: string;
   #daemon: Daemon | null = null;
-  /** How the last daemon ended, until another is started. */
+  /** How the last daemon exited. It is cleared when another one starts. */
   #lastEnd: End | null = null;
   #logRead = 0;
   #logRest = "";
-  /** Told when a daemon ended that nobody had told to. */
+  /** Called when a daemon exits without a stop request. */
   onEnd: (end: End) => void = () => {};
-  /** Whether an end of the daemon is what the present fault is about. */
+  /** True if the current fault is expected to make the daemon exit. */
   endExpected = false;
 
   private constructor(options: ManagerOptions, machine: Namespaces) {
@@ -75,7 +81,7 @@ export class FaultyManager {
     this.#cgroupParent = `/shoal-rf-${options.name}-${process.pid}`;
   }
 
-  /** Makes the machine with its disk. No daemon yet. */
+  /** Creates the machine and its disk, without starting a daemon. */
   static async create(options: ManagerOptions): Promise<FaultyManager> {
     const { folder } = options;
     await mkdir(join(folder, "data"), { recursive: true });
@@ -86,7 +92,7 @@ export class FaultyManager {
     const machine = await Namespaces.create(options.name);
     const manager = new FaultyManager(options, machine);
     try {
-      // The loop device goes with the last mount of it, and that with the machine.
+      // The loop device is released with its last mount, which disappears with the machine.
       await machine.inside("mount", "-o", "loop", image, manager.dataRoot);
     } catch (error) {
       await manager.destroy();
@@ -105,7 +111,10 @@ export class FaultyManager {
     return join(this.#folder, "sync-control");
   }
 
-  /** Starts the daemon and does not wait for its API. Nothing when it runs. `endExpected`: it may end at once. */
+  /**
+   * Starts the daemon unless it is running, without waiting for its API. Set `endExpected` if it
+   * may exit immediately.
+   */
   async start(endExpected = false): Promise<void> {
     if (this.#daemon !== null) return;
     this.endExpected = endExpected;
@@ -140,7 +149,10 @@ export class FaultyManager {
     if (!isOver) this.#daemon = { waiter, pid, ended };
   }
 
-  /** Starts it if need be, and resolves when the API answers. Throws with what the daemon said when it ends again and again. */
+  /**
+   * Starts the daemon if necessary, and resolves when its API responds. Throws with the daemon's
+   * output if it exits repeatedly.
+   */
   async answers(): Promise<void> {
     let starts = 0;
     const error = await until(
@@ -158,7 +170,7 @@ export class FaultyManager {
     if (error !== "") throw new Error(`starting shoald of ${this.name}: ${error}, see its log`);
   }
 
-  /** Resolves when a starting daemon either answers or has exited. */
+  /** Resolves when a starting daemon either responds or has exited. */
   async finishesStarting(): Promise<void> {
     await until(
       `shoald of ${this.name} to answer or exit (${this.logPath})`,
@@ -167,7 +179,7 @@ export class FaultyManager {
     );
   }
 
-  /** Whether its API answers now. */
+  /** Returns true if the daemon's API responds. */
   async isUp(): Promise<boolean> {
     const answer = await this.ask("GET", "/_ping", null, pingMsMax);
     return answer.kind === "answered" && answer.status === 200;
@@ -189,15 +201,15 @@ export class FaultyManager {
     });
   }
 
-  /** Kills the daemon without a word, also a stopped one; resolves when it has ended. */
+  /** Kills the daemon with SIGKILL, even if it is paused. Resolves when it has exited. */
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
   }
-  /** Ends the daemon in order. */
+  /** Stops the daemon gracefully. */
   async stop(): Promise<End | null> {
     return await this.#end("SIGTERM");
   }
-  /** Stops every thread of the daemon where it is. */
+  /** Pauses all threads of the daemon. */
   pause(): void {
     if (this.#daemon !== null) sendSignal(this.#daemon.pid, "SIGSTOP");
   }
@@ -216,7 +228,10 @@ export class FaultyManager {
     return await this.waitEnd(endMsMax);
   }
 
-  /** How the daemon ended, also when it has; null when it still runs after `ms`. */
+  /**
+   * Waits for the daemon to exit, and returns how it exited. Returns null if it is still running
+   * after `ms`.
+   */
   async waitEnd(ms: number): Promise<End | null> {
     if (this.#daemon === null) return this.#lastEnd;
     let timer: NodeJS.Timeout | undefined;
@@ -228,13 +243,13 @@ export class FaultyManager {
     return end;
   }
 
-  /** From now on every sync of the Raft log fails, or the next one only. */
+  /** Makes the next sync of the Raft log fail, or all further syncs. */
   async failSyncs(mode: "always" | "once"): Promise<void> {
     await rm(`${this.#control}.hits`, { force: true });
     await writeFile(`${this.#control}.new`, mode);
     await must("mv", [`${this.#control}.new`, this.#control]);
   }
-  /** Syncs work again; answers the files whose syncs have failed since failSyncs(). */
+  /** Makes syncs succeed again. Returns the files whose syncs have failed since failSyncs(). */
   async healSyncs(): Promise<readonly string[]> {
     await rm(this.#control, { force: true });
     return await this.failedSyncs();
@@ -245,7 +260,7 @@ export class FaultyManager {
     return text.split("\n").filter(Boolean);
   }
 
-  /** Leaves no byte free on the disk. */
+  /** Fills the disk completely. */
   async fillDisk(): Promise<void> {
     const filler = join(this.dataRoot, "filler");
     const script = `
@@ -259,7 +274,7 @@ export class FaultyManager {
     await this.machine.inside("rm", "-f", filler, `${filler}2`);
   }
 
-  /** The whole lines that the daemons have written since the last look. */
+  /** Returns the complete log lines that were written since the last call. */
   async newLines(): Promise<readonly string[]> {
     if (!existsSync(this.logPath)) return [];
     const file = await open(this.logPath, "r");
@@ -276,7 +291,10 @@ export class FaultyManager {
     }
   }
 
-  /** The directories of Raft logs on its disk, as paths of this box; while the machine lives. */
+  /**
+   * Returns the host paths of the manager's Raft log directories. They are valid while the machine
+   * exists.
+   */
   raftDirectories(): readonly string[] {
     const swarm = this.machine.outside(join(this.dataRoot, "swarm"));
     return readdirSync(swarm)
@@ -284,7 +302,7 @@ export class FaultyManager {
       .map((name) => join(swarm, name));
   }
 
-  /** Ends everything in the machine and takes its disk away; the log stays. */
+  /** Kills everything in the machine and removes its disk. The daemon's log file is kept. */
   async destroy(): Promise<void> {
     this.endExpected = true;
     this.#agent.destroy();
@@ -314,13 +332,16 @@ export interface ManagerOptions {
   readonly index: number;
   readonly name: string;
   readonly address: string;
-  /** Folder of its own, on a real file system. */
+  /** The manager's own directory, on a disk-backed file system. */
   readonly folder: string;
-  /** The library that buildFailingSync() made. */
+  /** The library that buildFailingSync() built. */
   readonly library: string;
 }
 
-/** Fine when the process has just ended: its waiter is about to tell. */
+/**
+ * Sends a signal. It is not an error if the process has just exited, because its waiter will report
+ * that.
+ */
 function sendSignal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);

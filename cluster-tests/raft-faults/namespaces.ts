@@ -1,4 +1,7 @@
-/** A machine of its own: mount, network, process and host-name namespaces that end with this process, however it ends. */
+/**
+ * An isolated machine with its own mount, network, PID and UTS namespaces. They are destroyed
+ * whenever this process exits.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { must, type Outcome, run } from "../lib/command.ts";
@@ -15,7 +18,8 @@ export class Namespaces {
   }
 
   static async create(name: string): Promise<Namespaces> {
-    // Its first process reads this process's pipe and ends when that closes; the kernel then ends all others in it.
+    // PID 1 reads a pipe from this process and exits when it closes. The kernel then kills all
+    // other processes in the namespace.
     const keeper = spawn(
       "unshare",
       [
@@ -33,17 +37,17 @@ export class Namespaces {
     return new Namespaces(name, keeper);
   }
 
-  /** Its first process, as this box numbers it. */
+  /** The host PID of the machine's PID 1. */
   get initPid(): number {
     return this.#initPid;
   }
 
-  /** Argv of `command` run inside. */
+  /** Returns the argv that runs `command` inside the machine. */
   entered(...command: readonly string[]): string[] {
     return ["nsenter", "-t", String(this.#initPid), "-m", "-n", "-p", "-u", "--", ...command];
   }
 
-  /** Runs a program inside, which must succeed; answers its trimmed output. */
+  /** Runs a command that must succeed inside the machine, and returns its trimmed output. */
   async inside(...command: readonly string[]): Promise<string> {
     const [program = "", ...rest] = this.entered(...command);
     return await must(program, rest);
@@ -54,17 +58,20 @@ export class Namespaces {
     return await run(program, rest);
   }
 
-  /** Runs a program of this box inside the network namespace alone, which must succeed; answers its trimmed output. */
+  /**
+   * Runs a host command that must succeed in only the machine's network namespace, and returns its
+   * trimmed output.
+   */
   async withNetwork(...command: readonly string[]): Promise<string> {
     return await must("nsenter", ["-t", String(this.#initPid), "-n", "--", ...command]);
   }
 
-  /** A file inside, as a path of this box; while the machine lives. */
+  /** Returns the host path of a file in the machine. It is valid while the machine exists. */
   outside(path: string): string {
     return `/proc/${this.#initPid}/root${path}`;
   }
 
-  /** Ends everything inside. Fine when it has ended. */
+  /** Kills everything in the machine. It is safe to call more than once. */
   async close(): Promise<void> {
     if (this.#keeper.exitCode !== null || this.#keeper.signalCode !== null) return;
     const ended = new Promise<void>((resolve) => this.#keeper.once("exit", () => resolve()));
@@ -73,7 +80,7 @@ export class Namespaces {
   }
 }
 
-/** The one child of a process; 0 when it has none. */
+/** Returns the PID of a process's only child, or 0 if it has none. */
 export function onlyChildOf(pid: number): number {
   const [child = ""] = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ");
   return Number(child);

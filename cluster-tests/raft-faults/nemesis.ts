@@ -1,6 +1,7 @@
 /**
- * Draws from a seed what goes wrong, and when. Two lanes at the same time: one for processes and disks, one for the network. Each
- * deals all of its faults in a random order before it deals them again, so that a run of any length has had every kind.
+ * Chooses faults and their timing from a seed. Two lanes run concurrently, one for process and disk
+ * faults and one for network faults. Each lane injects all of its faults in random order before
+ * repeating any, so that every run covers every kind.
  */
 
 import type { SimRandom } from "../../sim/random.ts";
@@ -9,27 +10,29 @@ import type { End, FaultyManager } from "./manager.ts";
 import type { Direction, FaultyNetwork } from "./network.ts";
 import { pause } from "./workload.ts";
 
-/** How long faults and the pauses between them last, in milliseconds. */
+/** The durations of faults and of the pauses between them, in milliseconds. */
 const stoppedMs = { least: 200, most: 6_000 } as const;
 const downMs = { least: 0, most: 1_000 } as const;
 const partedMs = { least: 500, most: 4_000 } as const;
 const fullMs = { least: 1_000, most: 3_000 } as const;
 const restMs = { least: 200, most: 1_000 } as const;
-/** Tries of one fault before it is left out. */
+/** The number of attempts to inject a fault before it is skipped. */
 const attemptsMax = 8;
-/** A short run has shorter faults: each lasts at most this part of it. */
+/**
+ * The maximum duration of a fault as a fraction of the run, so that short runs have shorter faults.
+ */
 const faultPart = 1 / 7;
-/** How soon a daemon must have ended after a sync of its Raft log failed, in milliseconds. */
+/** The time limit for a daemon to exit after a sync of its Raft log fails, in milliseconds. */
 const failStopMs = 5_000;
-/** How long a failing sync is waited for; a manager without a leader has nothing to sync. */
+/** How long to wait for a sync to fail. A manager without a leader has nothing to sync. */
 const syncWaitMs = 3_000;
-/** How long the next fault waits for daemons that start. */
+/** How long the next fault waits for starting daemons. */
 const settleMs = 8_000;
-/** How long a kill waits for a write to be acknowledged just before it. */
+/** How long a kill waits for a write to be acknowledged, so that it can strike right afterward. */
 const writeWaitMs = 1_500;
-/** Exit code of a manager whose log cannot be written any more (src/daemon/main.ts: EX_IOERR). */
+/** The exit code of a manager that can no longer write its log (EX_IOERR in src/daemon/main.ts). */
 const failStopCode = 74;
-/** Exit code of a daemon that found a bug in itself. */
+/** The exit code of a daemon that detected an internal bug. */
 const bugCode = 70;
 
 export const processFaults = ["kill", "kill-all", "stop", "disk-full", "sync-fails"] as const;
@@ -41,9 +44,9 @@ export interface NemesisOptions {
   readonly network: FaultyNetwork;
   readonly random: SimRandom;
   readonly seconds: number;
-  /** The manager that leads as far as its log says; null while none does. */
+  /** Returns the current leader according to the logs, or null if there is none. */
   readonly leader: () => FaultyManager | null;
-  /** Resolves when the next write is acknowledged, or after so many milliseconds. */
+  /** Resolves when the next write is acknowledged, or after `ms` milliseconds. */
   readonly nextAcknowledged: (ms: number) => Promise<void>;
   readonly say: (line: string) => void;
   readonly violation: (text: string) => void;
@@ -51,7 +54,7 @@ export interface NemesisOptions {
 
 export class Nemesis {
   readonly #options: NemesisOptions;
-  /** Faults by kind, as far as they took place. */
+  /** The number of injected faults, by kind. */
   readonly counts: Map<FaultKind, number> = new Map();
   readonly #deadline: number;
   #failed = false;
@@ -61,12 +64,15 @@ export class Nemesis {
     this.#deadline = performance.now() + options.seconds * 1_000;
   }
 
-  /** Resolves when the time is over and every kind of fault has been; then everything is healed. */
+  /**
+   * Injects faults until the time is up and every kind has occurred. All faults are healed when it
+   * resolves.
+   */
   async run(): Promise<void> {
     const { managers, random } = this.#options;
-    // A bridge needs two sides that are each a minority.
+    // A bridge partition needs two sides that are each a minority.
     const inNetwork = networkFaults.filter((kind) => kind !== "bridge" || managers.length >= 5);
-    // When one lane fails, the other ends its fault and stops.
+    // If one lane fails, the other heals its current fault and stops.
     const processes = random.fork("processes");
     const lanes = await Promise.allSettled([
       this.#lane(processFaults, processes, async () => await this.#settled(processes)),
@@ -76,14 +82,17 @@ export class Nemesis {
     await this.#heal();
   }
 
-  /** Most of the time a daemon that was started is there before the next one is hurt; sometimes it is hurt while it starts. */
+  /**
+   * Usually waits for restarted daemons to come up before the next fault. Sometimes it does not, so
+   * that faults also hit starting daemons.
+   */
   async #settled(random: SimRandom): Promise<void> {
     if (random.chance(300)) return;
     const areUp = async (): Promise<true | null> => {
       const up = await Promise.all(this.#options.managers.map((manager) => manager.isUp()));
       return up.every(Boolean) ? true : null;
     };
-    // A busy box may need longer: then the next fault comes all the same.
+    // A busy host may need longer. In that case, inject the next fault anyway.
     await until("all managers to be up", areUp, settleMs).catch(() => null);
   }
 
@@ -96,7 +105,7 @@ export class Nemesis {
       for (let deal = 0; deal === 0 || performance.now() < this.#deadline; deal += 1) {
         for (const kind of shuffled(kinds, random)) {
           if (this.#failed || (deal > 0 && performance.now() >= this.#deadline)) return;
-          // Most of the time somebody should be there to write to.
+          // Skip some of these faults, so that a manager is usually available for writes.
           if (kind === "kill-all" && deal > 0 && random.chance(600)) continue;
           await before();
           await this.#inflictOnce(kind, random);
@@ -108,7 +117,10 @@ export class Nemesis {
     }
   }
 
-  /** Tries until the fault has taken place: there is not always a connection to silence or a log to sync. */
+  /**
+   * Retries until the fault is injected, because there is not always a connection to drop or a log
+   * to sync.
+   */
   async #inflictOnce(kind: FaultKind, random: SimRandom): Promise<void> {
     for (let attempt = 1; attempt <= attemptsMax && !this.#failed; attempt += 1) {
       await pause(this.#between(restMs, random));
@@ -118,7 +130,7 @@ export class Nemesis {
     }
   }
 
-  /** One fault from beginning to end; false when there was nothing to do it to. */
+  /** Injects and heals one fault. Returns false if there was no suitable target. */
   async #inflict(kind: FaultKind, random: SimRandom): Promise<boolean> {
     switch (kind) {
       case "kill":
@@ -137,7 +149,7 @@ export class Nemesis {
   }
 
   async #kill(victims: readonly FaultyManager[], random: SimRandom): Promise<boolean> {
-    // A write that was just acknowledged is the one to lose.
+    // A write that was just acknowledged is the most likely to be lost.
     await this.#options.nextAcknowledged(writeWaitMs);
     this.#options.say(`kill -9 ${names(victims)}`);
     await Promise.all(victims.map((victim) => victim.kill()));
@@ -156,7 +168,10 @@ export class Nemesis {
     return true;
   }
 
-  /** A full disk, sometimes met by a restart. The manager may refuse and may stop in order; it must come back when there is room. */
+  /**
+   * Fills a manager's disk, and sometimes restarts it. The manager may reject writes or exit
+   * cleanly, but must recover when space is freed.
+   */
   async #fillDisk(random: SimRandom): Promise<boolean> {
     const victim = this.#victim(random);
     const restarts = random.chance(300);
@@ -166,7 +181,8 @@ export class Nemesis {
     if (restarts) {
       await victim.kill();
       await victim.start(true);
-      // A start that has found the disk full exits even if space is freed in the meantime.
+      // A starting daemon that has found the disk full exits even if space is freed in the
+      // meantime.
       await victim.finishesStarting();
     }
     const end = await victim.waitEnd(this.#between(fullMs, random));
@@ -183,7 +199,10 @@ export class Nemesis {
     return true;
   }
 
-  /** Syncs of a Raft log fail: the manager must end, say why and what to do, and come back with all that it acknowledged. */
+  /**
+   * Makes syncs of a Raft log fail. The manager must exit, report the cause and a remedy, and
+   * restart with all acknowledged writes.
+   */
   async #failSync(random: SimRandom): Promise<boolean> {
     const victim = this.#victim(random);
     const mode = random.chance(500) ? "always" : "once";
@@ -198,7 +217,7 @@ export class Nemesis {
     ).catch(() => false);
     let end = met ? await victim.waitEnd(failStopMs) : null;
     const failed = await victim.healSyncs();
-    // A sync can meet it at the last moment.
+    // A sync may have failed just before the fault was healed.
     if (!met && failed.length > 0) end = await victim.waitEnd(failStopMs);
     const segments = failed.filter((path) => path.includes("/segment-"));
     if (segments.length > 0 && end === null && victim.runs) {
@@ -242,7 +261,7 @@ export class Nemesis {
     return true;
   }
 
-  /** The leader half of the time, if there is one; any manager otherwise. */
+  /** Picks the leader half of the time if there is one, and otherwise a random manager. */
   #victim(random: SimRandom): FaultyManager {
     const leader = this.#options.leader();
     const any = random.pick(this.#options.managers);
@@ -273,7 +292,7 @@ export class Nemesis {
   }
 }
 
-/** Which directions a partition loses. */
+/** Returns the directions in which a partition drops packets. */
 function partition(
   kind: FaultKind,
   managers: readonly FaultyManager[],
@@ -286,7 +305,7 @@ function partition(
     return { what: `${victim.name} cut off`, lost: between([victim.index], others) };
   if (kind === "one-way") {
     const deaf = random.chance(500);
-    // Half of the time towards all others, half of the time towards one.
+    // Cut the links to all other managers half of the time, and otherwise to only one.
     const far = random.chance(500) ? others : [random.pick(others)];
     const lost = far.map((other) =>
       deaf ? { from: other, to: victim.index } : { from: victim.index, to: other },
@@ -309,7 +328,7 @@ function partition(
   return { what: `${numbers(left)} parted from ${numbers(right)}`, lost: between(left, right) };
 }
 
-/** Both directions between every one here and every one there. */
+/** Returns both directions of every link between the two groups. */
 function between(here: readonly number[], there: readonly number[]): Direction[] {
   return here.flatMap((one) =>
     there.flatMap((other) => [

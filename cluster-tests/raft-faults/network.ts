@@ -1,19 +1,22 @@
-/** The network between the managers: one switch, and what it loses. Packets are dropped where they arrive, so a sender never notices. */
+/**
+ * The network between the managers, which is one switch with configurable packet loss. Packets are
+ * dropped at the receiver, so senders get no error.
+ */
 import { must } from "../lib/command.ts";
 import { Namespaces } from "./namespaces.ts";
 
-/** One direction between two machines, by their indexes. */
+/** One direction of the link between two machines, which are identified by index. */
 export interface Direction {
   readonly from: number;
   readonly to: number;
 }
-/** A TCP connection, as its end at `to` sees it. */
+/** A TCP connection, as seen from the `to` end. */
 interface Connection extends Direction {
   readonly fromPort: number;
   readonly toPort: number;
 }
 
-/** Port of the managers' connections. */
+/** The port that managers connect to each other on. */
 const clusterPort = 2377;
 
 export class FaultyNetwork {
@@ -25,7 +28,7 @@ export class FaultyNetwork {
     this.#machines = machines;
   }
 
-  /** Address of the machine with this index. */
+  /** Returns the address of the machine with this index. */
   static address(index: number): string {
     return `10.198.0.${index + 1}`;
   }
@@ -55,14 +58,17 @@ export class FaultyNetwork {
     return new FaultyNetwork(bridge, machines);
   }
 
-  /** Loses everything in these directions, and nothing else, from now on. */
+  /** Drops all packets in these directions, replacing any earlier rules. */
   async lose(directions: readonly Direction[]): Promise<void> {
     await this.#install(
       directions.map(({ from, to }) => ({ to, match: `ip saddr ${FaultyNetwork.address(from)}` })),
     );
   }
 
-  /** Loses both directions of the connections that are open now between `one` and all others; new ones may be made. */
+  /**
+   * Drops all packets of the currently open connections between `one` and the other machines. New
+   * connections still work.
+   */
   async loseConnectionsOf(one: number): Promise<number> {
     const found: Connection[] = [];
     const machine = this.#machines[one];
@@ -94,7 +100,8 @@ export class FaultyNetwork {
     await Promise.all(
       this.#machines.map(async (machine, index) => {
         const own = rules.filter(({ to }) => to === index).map(({ match }) => `${match} drop`);
-        // One transaction: the table is there, then gone, then what it must be.
+        // Create, delete and redefine the table in one transaction, so that it is replaced
+        // atomically.
         const script = [
           "table inet raft_faults",
           "delete table inet raft_faults",

@@ -1,4 +1,7 @@
-/** Compares the Raft logs on the disks of all managers, offline: entries of one index and term are the same, and so is everything committed. */
+/**
+ * Compares the on-disk Raft logs of all managers offline. Entries with the same index and term must
+ * be identical, and so must all committed entries.
+ */
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import { nodeKeyFile } from "../../src/io/cluster/node-key-file.ts";
@@ -15,8 +18,8 @@ interface NamedLog {
 }
 
 /**
- * Errors of a log (as `shoal raft check` finds them) and differences between two, in words; empty when all is well.
- * The daemons must have ended, and the machines must still be there.
+ * Describes the errors that `shoal raft check` finds in each log, and the differences between logs.
+ * The daemons must have exited, and the machines must still exist.
  */
 export async function disagreements(managers: readonly FaultyManager[]): Promise<string[]> {
   const found: string[] = [];
@@ -64,7 +67,7 @@ function differences(logs: readonly NamedLog[]): string[] {
       if (first === undefined) known.set(index, { log, term, digest });
       else if (first.term === term && first.digest !== digest)
         found.push(`entry ${index} of term ${term} differs on ${first.log.name} and ${log.name}`);
-      // Beyond what both know to be committed, logs may differ.
+      // Logs may differ after the lower of their commit indexes.
       else if (first.term !== term && index <= Math.min(commitOf(first.log), commitOf(log)))
         found.push(
           `committed entry ${index} has term ${first.term} on ${first.log.name} and ${term} on ${log.name}`,

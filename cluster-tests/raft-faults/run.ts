@@ -1,4 +1,7 @@
-/** One run: managers that become a swarm, clients, faults from a seed, healing, and the verdict on all that was seen. */
+/**
+ * Performs one run: forms a swarm of managers, starts clients, injects faults from a seed, heals
+ * them, and checks the results.
+ */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createRandom, type SimRandom } from "../../sim/random.ts";
@@ -22,25 +25,31 @@ import {
 
 const registersCount = 6;
 const clientsPerManager = 2;
-/** Entries between snapshots and behind one: few, so that managers that were away need snapshots. */
+/**
+ * The number of entries between snapshots, and the number kept afterward. Both are small, so that
+ * managers that were down need snapshots.
+ */
 const snapshotInterval = 100;
 const entriesKept = 10;
-/** How long after the last fault every manager must answer a linearizable read, in milliseconds. */
+/**
+ * The time limit after the last fault for every manager to serve a linearizable read, in
+ * milliseconds.
+ */
 const recoveryMsMax = 30_000;
-/** How long the clients go on after the cluster has recovered, in milliseconds. */
+/** How long the clients continue after the cluster has recovered, in milliseconds. */
 const calmMs = 1_500;
 
 export interface RunOptions {
   readonly managers: 3 | 5;
   readonly seed: number;
   readonly seconds: number;
-  /** A new folder for histories, logs and disks. */
+  /** A new directory for histories, logs and disks. */
   readonly folder: string;
-  /** The library that buildFailingSync() made. */
+  /** The library that buildFailingSync() built. */
   readonly library: string;
-  /** Ends the run early, with an error. */
+  /** Aborts the run with an error. */
   readonly interruption: AbortSignal;
-  /** Told what is done to the cluster, one line each. */
+  /** Called with one line for each action on the cluster. */
   readonly say: (line: string) => void;
 }
 export interface RunReport {
@@ -49,19 +58,19 @@ export interface RunReport {
   readonly seconds: number;
   readonly operations: { readonly ok: number; readonly fail: number; readonly unknown: number };
   readonly faults: ReadonlyMap<FaultKind, number>;
-  /** Terms that had a leader. */
+  /** The number of terms that had a leader. */
   readonly elections: number;
   readonly registers: { readonly fine: number; readonly all: number };
   readonly ledger: { readonly acknowledged: number; readonly lost: number };
-  /** The longest time without an acknowledged write while faults went on, in milliseconds. */
+  /** The longest time without an acknowledged write during the fault phase, in milliseconds. */
   readonly longestGapMs: number;
-  /** From the end of the last fault until every manager answered, in milliseconds. */
+  /** The time from the end of the last fault until every manager responded, in milliseconds. */
   readonly recoveryMs: number;
-  /** Everything that must not be. */
+  /** The invariant violations that were found. */
   readonly violations: readonly string[];
 }
 
-/** Runs it, and takes away all but the folder's histories and logs, whatever happens. */
+/** Performs a run. Afterward, always removes everything except the histories and logs. */
 export async function runFaults(options: RunOptions): Promise<RunReport> {
   const run = new Run(options);
   const interrupted = new Promise<never>((_, reject) => {
@@ -141,7 +150,7 @@ class Run {
     };
   }
 
-  /** Ends everything and takes it away; tells all that it could not. */
+  /** Stops and removes everything, and reports what it could not remove. */
   async destroy(): Promise<void> {
     const failures: unknown[] = [];
     const steps = [
@@ -246,7 +255,10 @@ class Run {
     return nemesis.counts;
   }
 
-  /** Every manager must answer a linearizable read soon. Answers how long that took, in milliseconds. */
+  /**
+   * Waits until every manager serves a linearizable read, and returns how long that took, in
+   * milliseconds.
+   */
   async #recover(registers: readonly Register[]): Promise<number> {
     const from = performance.now();
     const [register] = registers;
@@ -281,7 +293,10 @@ class Run {
     }
   }
 
-  /** Every manager must have every service that was acknowledged, and none that was refused. Answers how many are lost. */
+  /**
+   * Checks that every manager has every acknowledged service and no rejected one. Returns the
+   * number of lost services.
+   */
   async #checkLedger(workload: Workload): Promise<number> {
     const lost = new Set<string>();
     for (const manager of this.#managers) {
@@ -300,7 +315,9 @@ class Run {
     return lost.size;
   }
 
-  /** Checks that the rows that users wrote are the same on all managers, down to the version of each row. */
+  /**
+   * Checks that the rows that users wrote are identical on all managers, including their versions.
+   */
   async #compareStates(): Promise<void> {
     for (const path of ["/services", "/swarm"]) {
       const seen = new Map<string, string[]>();
@@ -324,7 +341,7 @@ class Run {
       this.#managers.map(async (manager) => {
         const end = await manager.stop();
         if (manager.runs) this.#violate(`${manager.name} does not end when it is told to`);
-        // One that had ended before is known by now.
+        // A daemon that exited earlier has already been reported.
         if (end !== null && end.code !== 0)
           this.#violate(
             `${manager.name} did not end in order: ${end.code ?? end.signal} ${end.said.slice(-400)}`,
@@ -353,7 +370,9 @@ class Run {
     await writeFile(join(folder, "violations.txt"), `${this.#violations.join("\n")}\n`);
   }
 
-  /** A manager's answer when all is over; none is a violation, and null. */
+  /**
+   * Reads from a manager after the run. If the read fails, records a violation and returns null.
+   */
   async #seen<T>(look: () => Promise<T>): Promise<T | null> {
     try {
       return await look();
@@ -374,7 +393,7 @@ class Run {
   }
 }
 
-/** The longest time between two of `times` within [from, to], and when it began. */
+/** Returns the longest gap between consecutive `times` within [from, to], and its start. */
 function longestGap(
   times: readonly number[],
   from: number,

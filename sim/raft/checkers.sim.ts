@@ -39,7 +39,7 @@ function world() {
     checker.onReady(of, { ...empty, ...part }, () => membership);
   const save = (id: string, change: Partial<Pick<Ready, "hardState" | "entries">>): void => {
     const whole = { hardState: null, entries: [], snapshot: null, ...change };
-    durability.get(id)?.asked(whole);
+    durability.get(id)?.saveStarted(whole);
     durability.get(id)?.saveCompleted(whole);
   };
   return { checker, watch, ready, save };
@@ -237,7 +237,7 @@ test("detects the loss of a completed save, but accepts any prefix of the pendin
   ] as const) {
     const durability = new DurabilityModel();
     const changes = [1, 2, 3].map(change);
-    for (const each of changes) durability.asked(each);
+    for (const each of changes) durability.saveStarted(each);
     for (const each of changes.slice(0, 2)) expect(durability.saveCompleted(each)).toBe(true);
     expect(durability.checkLoaded(saved(loaded)) !== null).toBe(wrong);
   }

@@ -35,7 +35,7 @@ export class DurabilityModel {
     return this.term > term || (this.term === term && (vote === null || this.vote === vote));
   }
 
-  asked(change: SaveChange): void {
+  saveStarted(change: SaveChange): void {
     this.pending.push(change);
   }
 

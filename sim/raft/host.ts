@@ -174,7 +174,7 @@ export class Host implements Endpoint {
       entries: [],
       snapshot,
     };
-    this.durability.asked(change);
+    this.durability.saveStarted(change);
     await log.save(change);
     this.durability.saveCompleted(change);
     await log.close();
@@ -446,7 +446,7 @@ export class Host implements Endpoint {
           entries: change.entries,
           snapshot: change.snapshot,
         };
-        durability.asked(copy);
+        durability.saveStarted(copy);
         eventQueue.requestMicrotaskFlush();
         return log.save(copy).then(() => {
           if (this.disk.syncFailed)
@@ -456,7 +456,7 @@ export class Host implements Endpoint {
         });
       },
       saveNow: (change) => {
-        durability.asked(change);
+        durability.saveStarted(change);
         // After a power failure or a failed sync, the save stays pending, because it may or may not
         // be on disk.
         if (!(log.saveNow?.(change) ?? false)) {

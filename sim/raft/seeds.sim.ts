@@ -33,5 +33,5 @@ test.runIf(corpus.length > 0).each(corpus)("regression seed $seed: $what", async
 });
 
 function again(seed: number): string {
-  return `again: script/sim --from ${seed} --seeds 1`;
+  return `reproduce: script/sim --from ${seed} --seeds 1`;
 }
