@@ -102,10 +102,10 @@ function run(
           .trim()
           .split("\n")
           .find((line) => /Error/.test(line)) ?? errors.trim();
-      const why = timedOut
+      const exitReason = timedOut
         ? `timed out after ${Math.round(limitMs / 1_000)} s (${out.trim().split("\n").at(-1)})`
         : `${join(folder, args[0] ?? "")} exited with code ${code}: ${errorLine}`;
-      resolve({ code, out, exitReason: why });
+      resolve({ code, out, exitReason: exitReason });
     });
   });
 }

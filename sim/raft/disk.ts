@@ -414,9 +414,9 @@ function runIgnoringDiskErrors(work: () => void): void {
   }
 }
 
-function apply(names: Map<string, File>, { removed: gone, added: made }: NameChange): void {
-  if (gone !== null) names.delete(gone);
-  if (made !== null) names.set(made[0], made[1]);
+function apply(names: Map<string, File>, { removed: removed, added: added }: NameChange): void {
+  if (removed !== null) names.delete(removed);
+  if (added !== null) names.set(added[0], added[1]);
 }
 
 function affectedPages({ offset, old }: Undo, pageBytes: number): number[] {

@@ -107,9 +107,9 @@ class BlockParser {
         nodes.push({ kind: "text", text: token.text });
         continue;
       }
-      const word = /^\S*/.exec(token.action)?.[0] ?? "";
-      if (stops.includes(word)) return nodes;
-      nodes.push(withLocation(token, () => this.#action(token, word, depth)));
+      const name = /^\S*/.exec(token.action)?.[0] ?? "";
+      if (stops.includes(name)) return nodes;
+      nodes.push(withLocation(token, () => this.#action(token, name, depth)));
     }
     if (stops.length > 0) throw new TemplateError("unexpected EOF");
     return nodes;
@@ -208,10 +208,10 @@ class ExpressionParser {
     const firstWord = this.#words[this.#position];
     const terms: Expression[] = [];
     for (;;) {
-      const word = this.#words[this.#position];
-      if (word === undefined || word === "|" || word === ")") break;
+      const name = this.#words[this.#position];
+      if (name === undefined || name === "|" || name === ")") break;
       this.#position += 1;
-      terms.push(word === "(" ? this.#parenthesized(incrementDepth(depth)) : this.#term(word));
+      terms.push(name === "(" ? this.#parenthesized(incrementDepth(depth)) : this.#term(name));
     }
     const [first, ...args] = terms;
     if (first === undefined) throw new TemplateError("missing value for command");
@@ -229,21 +229,22 @@ class ExpressionParser {
     return { kind: "field", from: inner, path: field.slice(1).split(".") };
   }
 
-  #term(word: string): Expression {
-    if (word === ".") return { kind: "field", from: null, path: [] };
-    if (word.startsWith(".")) return { kind: "field", from: null, path: word.slice(1).split(".") };
-    if (word.startsWith("$")) {
-      const [name = "$", ...path] = word.split(".");
+  #term(value: string): Expression {
+    if (value === ".") return { kind: "field", from: null, path: [] };
+    if (value.startsWith("."))
+      return { kind: "field", from: null, path: value.slice(1).split(".") };
+    if (value.startsWith("$")) {
+      const [name = "$", ...path] = value.split(".");
       const variable: Expression = { kind: "variable", name };
       return path.length === 0 ? variable : { kind: "field", from: variable, path };
     }
-    if (word.startsWith('"')) return { kind: "value", value: unquote(word) };
-    if (word.startsWith("`")) return { kind: "value", value: word.slice(1, -1) };
-    if (/^-?\d+(\.\d+)?$/.test(word)) return { kind: "value", value: Number(word) };
-    if (word === "true" || word === "false") return { kind: "value", value: word === "true" };
-    if (word === "nil") return { kind: "value", value: null };
-    if (Object.hasOwn(this.#functions, word)) return { kind: "call", name: word, args: [] };
-    throw new TemplateError(`function ${JSON.stringify(abbreviate(word))} not defined`);
+    if (value.startsWith('"')) return { kind: "value", value: unquote(value) };
+    if (value.startsWith("`")) return { kind: "value", value: value.slice(1, -1) };
+    if (/^-?\d+(\.\d+)?$/.test(value)) return { kind: "value", value: Number(value) };
+    if (value === "true" || value === "false") return { kind: "value", value: value === "true" };
+    if (value === "nil") return { kind: "value", value: null };
+    if (Object.hasOwn(this.#functions, value)) return { kind: "call", name: value, args: [] };
+    throw new TemplateError(`function ${JSON.stringify(abbreviate(value))} not defined`);
   }
 }
 
@@ -267,12 +268,12 @@ function lex(text: string, steps: WorkBudget): string[] {
   const words: string[] = [];
   for (let at = 0; at < text.length; at = wordPattern.lastIndex) {
     wordPattern.lastIndex = at;
-    const word = wordPattern.exec(text)?.[0];
-    if (word === undefined)
+    const name = wordPattern.exec(text)?.[0];
+    if (name === undefined)
       throw new TemplateError(`unexpected ${JSON.stringify(text[at])} in operand`);
-    if (word.trim() === "") continue;
+    if (name.trim() === "") continue;
     steps.spend(1);
-    words.push(word);
+    words.push(name);
   }
   return words;
 }

@@ -42,20 +42,20 @@ const argumentsMax = 10_000;
 
 /** Parses a template. Parsing and running both throw the error that `createError` returns. */
 export function compileTemplate(text: string, dialect: Dialect): Template {
-  const { name, createError: errorOf, functions, budget } = dialect;
+  const { name, createError: createError, functions, budget } = dialect;
   const nodes = mapTemplateErrors(
     () => parseTemplate(text, { functions, steps: budget.steps }),
     ({ message, place: location }) =>
-      errorOf(`template: ${name}:${lineAndColumn(text, location).line}: ${message}`),
+      createError(`template: ${name}:${lineAndColumn(text, location).line}: ${message}`),
   );
   return (value) =>
     mapTemplateErrors(
       () => run(nodes, { dialect, dot: value, variables: new Map([["$", value]]) }),
       ({ message, place: location }) => {
-        if (location === null) return errorOf(`template: ${name}: ${message}`);
+        if (location === null) return createError(`template: ${name}: ${message}`);
         const { line, column } = lineAndColumn(text, location);
         const action = abbreviate(location.action);
-        return errorOf(
+        return createError(
           `template: ${name}:${line}:${column}: executing "${name}" at <${action}>: ${message}`,
         );
       },
@@ -122,7 +122,7 @@ function runNode(node: Node, scope: Scope): string {
 }
 
 function evaluate(expression: Expression, scope: Scope): unknown {
-  const { budget, getField: fieldOf, functions } = scope.dialect;
+  const { budget, getField: getField, functions } = scope.dialect;
   budget.steps.spend(expression.kind === "field" ? Math.max(1, expression.path.length) : 1);
   switch (expression.kind) {
     case "value":
@@ -133,7 +133,7 @@ function evaluate(expression: Expression, scope: Scope): unknown {
       return scope.variables.get(expression.name);
     case "field": {
       let value = expression.from === null ? scope.dot : evaluate(expression.from, scope);
-      for (const name of expression.path) value = fieldOf(value, name);
+      for (const name of expression.path) value = getField(value, name);
       return value;
     }
     case "call": {

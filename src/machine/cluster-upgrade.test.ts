@@ -96,7 +96,7 @@ const driver = {
   state: async () => "Running",
   address: (machine: MachineRecord) => machine.address,
   url: (machine: MachineRecord) => machine.name,
-  workSeconds: async () => 0,
+  cpuSeconds: async () => 0,
   upgrade: async (machine: MachineRecord) => {
     if (machine.name === fails) throw new Error("no space");
     upgraded.push(machine.name);

@@ -44,7 +44,7 @@ export interface RehearsalOptions {
 }
 
 export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossForecast["tasks"]> {
-  const { rows, lost, losesLeader, random, yieldToEventLoop: turn } = options;
+  const { rows, lost, losesLeader, random, yieldToEventLoop: yieldToEventLoop } = options;
   const clock = new SimulatedClock(options.now);
   const store = createStore();
   (await runInSlices(store.prepareLoad(rows)))();
@@ -99,7 +99,7 @@ export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossF
     loop.isIdle() &&
     lostTasks.every((task) => findReplacement(store, task, lost)?.status.state === "running");
   do {
-    await turn();
+    await yieldToEventLoop();
     // A paused pass continues through a timer that is already due.
     if (!loop.isIdle()) clock.next(clock.now());
   } while (!isDone() && (!loop.isIdle() || clock.next(end)));

@@ -40,15 +40,19 @@ test.each<[string, RightsSummary | undefined, string, RequiredRight, NodeRights 
   ["a node that no manager confirms", partial, "n", "member", null, "unavailable"],
   ["a manager under a leader of an earlier release", undefined, "n", "manager", null, "allowed"],
 ])("on a worker: %s", async (_, summary, nodeId, need, answer, expected) => {
-  const ask = answer === null ? noAnswer : async () => answer;
-  const access = new SwarmAccess({ clock: systemClock, summary, queryManager: ask });
+  const queryManager = answer === null ? noAnswer : async () => answer;
+  const access = new SwarmAccess({ clock: systemClock, summary, queryManager: queryManager });
   expect(await outcome(access, nodeId, need)).toBe(expected);
 });
 
 test("a worker queries a member's rights once, and again after the next removal", async () => {
   const answers: NodeRights[] = ["worker", "none"];
-  const ask = async () => answers.shift() ?? "worker";
-  const access = new SwarmAccess({ clock: systemClock, summary: partial, queryManager: ask });
+  const queryManager = async () => answers.shift() ?? "worker";
+  const access = new SwarmAccess({
+    clock: systemClock,
+    summary: partial,
+    queryManager: queryManager,
+  });
   expect(await outcome(access, "n", "member")).toBe("allowed");
   expect(await outcome(access, "n", "member")).toBe("allowed");
   access.setSummary({ ...partial, removedCount: 200 });

@@ -370,7 +370,7 @@ class Core implements RaftCore {
     // A snapshot that arrived in the meantime covers these entries and has a newer membership.
     if (r.log.pendingSnapshot !== null) return;
     for (let index = r.log.applied + 1; index <= through; index += 1) {
-      const entry = r.log.at(index);
+      const entry = r.log.index(index);
       if (entry?.kind === "membership") applyConfChange(r, entry);
     }
   }
@@ -380,7 +380,7 @@ class Core implements RaftCore {
     if (through <= r.log.applied || r.log.pendingSnapshot !== null) return;
     let bytes = 0;
     for (let index = r.log.applied + 1; index <= through; index += 1) {
-      bytes += r.log.at(index)?.data.length ?? 0;
+      bytes += r.log.index(index)?.data.length ?? 0;
     }
     r.log.appliedThrough(through, r.config.committedBytesPerReadyMax);
     r.uncommittedBytes = Math.max(0, r.uncommittedBytes - bytes);

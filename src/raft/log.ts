@@ -246,7 +246,7 @@ export class RaftLog {
     assert(index >= this.#applied, "the applied index never decreases");
     assert(index <= this.#committed, "only committed entries are applied");
     for (let at = this.#applied + 1; at <= Math.min(index, this.#applying); at += 1) {
-      const entry = this.at(at);
+      const entry = this.index(at);
       if (entry !== null) this.#applyingBytes -= entryBytes(entry);
     }
     assert(this.#applyingBytes >= 0, "no entry is applied twice");
@@ -256,7 +256,7 @@ export class RaftLog {
   }
 
   /** Returns the entry at `index`, or null if it is compacted or does not exist yet. */
-  at(index: number): Entry | null {
+  index(index: number): Entry | null {
     return this.#entries[index - this.#offset - 1] ?? null;
   }
 

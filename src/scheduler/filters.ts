@@ -131,11 +131,11 @@ const affinity: NodeFilter = {
   name: "affinity",
   admits: (
     { affinity: { requiredServices, avoidedServices }, serviceName },
-    { services, excludedServices: shunned },
+    { services, excludedServices: excludedServices },
   ) =>
     requiredServices.every((name) => services.has(name)) &&
     !avoidedServices.some((name) => services.has(name)) &&
-    !shunned.has(serviceName),
+    !excludedServices.has(serviceName),
   explain: (nodeCount) => `service affinity not satisfied on ${formatNodeCount(nodeCount)}`,
   refusal: ({ affinity: { requiredServices, avoidedServices } }, { services }) => {
     const missing = requiredServices.find((name) => !services.has(name));

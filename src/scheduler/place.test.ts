@@ -273,8 +273,8 @@ describe("ranking", () => {
       [at("orphaned", "running"), 0, 4e9],
     ];
     for (const [task, active, free] of cases) {
-      const { activeTasks, tasksByService: tasksOf, free: left } = view(aNode("n"), [task]);
-      expect([activeTasks, tasksOf.get("service") ?? 0, left.nanoCpus]).toEqual([
+      const { activeTasks, tasksByService: tasksByService, free: left } = view(aNode("n"), [task]);
+      expect([activeTasks, tasksByService.get("service") ?? 0, left.nanoCpus]).toEqual([
         active,
         active,
         free,
@@ -505,10 +505,10 @@ test("20,000 tasks of 20 services are spread evenly over 1,000 nodes", () => {
 });
 
 describe("generic resources", () => {
-  const one = aTaskSpec({ genericReservations: [{ kind: "gpu", value: 1 }] });
+  const spec = aTaskSpec({ genericReservations: [{ kind: "gpu", value: 1 }] });
   const given = (genericResources: readonly GenericResource[], tasks: readonly Task[]) => {
     const node = aNode("n", { description: aDescription({ genericResources }) });
-    return schedule(many(3, { spec: one }), [view(node, tasks)]);
+    return schedule(many(3, { spec: spec }), [view(node, tasks)]);
   };
 
   test("each named resource is assigned to one task", () => {

@@ -101,7 +101,8 @@ function servicesInAffinityRules(
   nodes: readonly NodeView[],
 ): ReadonlySet<string> {
   const names = new Set<string>();
-  for (const { excludedServices: shunned } of nodes) for (const name of shunned) names.add(name);
+  for (const { excludedServices: excludedServices } of nodes)
+    for (const name of excludedServices) names.add(name);
   for (const { serviceLabels } of tasks) {
     const { requiredServices, avoidedServices } = parseAffinityRules(serviceLabels);
     for (const name of requiredServices) names.add(name);
@@ -262,7 +263,7 @@ class Plan implements ScheduleResult {
    * Returns the node's updated affinity data. It tracks only the services that appear in a rule.
    */
   #updatedAffinity(
-    { services, excludedServices: shunned }: NodeView,
+    { services, excludedServices: excludedServices }: NodeView,
     { serviceName, affinity: { avoidedServices } }: TaskRequirements,
   ): Pick<NodeView, "services" | "excludedServices"> {
     return {
@@ -270,7 +271,9 @@ class Plan implements ScheduleResult {
         ? new Set([...services, serviceName])
         : services,
       excludedServices:
-        avoidedServices.length > 0 ? new Set([...shunned, ...avoidedServices]) : shunned,
+        avoidedServices.length > 0
+          ? new Set([...excludedServices, ...avoidedServices])
+          : excludedServices,
     };
   }
 }

@@ -34,8 +34,8 @@ function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<stri
       if (best === null) continue;
       const { serviceTasks, ...loaded } = withTask(best, requirements);
       const view = nodes.get(best.node.id) ?? expect.fail("the node is there");
-      const tasksOf = new Map(view.tasksByService).set(task.serviceId, serviceTasks);
-      nodes.set(best.node.id, { ...view, ...loaded, tasksByService: tasksOf });
+      const tasksByService = new Map(view.tasksByService).set(task.serviceId, serviceTasks);
+      nodes.set(best.node.id, { ...view, ...loaded, tasksByService: tasksByService });
     }
   }
   return placed;

@@ -199,15 +199,15 @@ class PriorityPlan implements PrioritySchedule {
   }
 
   #victimsOn({ node, tasks }: PlannedNode, task: Task, priority: number): readonly Task[] | null {
-    const { now, getPriority: priorityOf, isEvictable: mayYield } = this.#input;
+    const { now, getPriority: getPriority, isEvictable: isEvictable } = this.#input;
     const evictable = tasks
       .filter(
-        (existing) => isActive(existing) && !this.#placed.has(existing.id) && mayYield(existing),
+        (existing) => isActive(existing) && !this.#placed.has(existing.id) && isEvictable(existing),
       )
-      .filter((existing) => priorityOf(existing) < priority)
+      .filter((existing) => getPriority(existing) < priority)
       .sort(
         (a, b) =>
-          priorityOf(a) - priorityOf(b) ||
+          getPriority(a) - getPriority(b) ||
           reservationWeight(b) - reservationWeight(a) ||
           compareNewestFirst(a, b),
       );

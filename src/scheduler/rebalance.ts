@@ -44,11 +44,11 @@ export function planMoves(
       for (const { node, ...changed } of [move.from, move.to]) {
         const view = views.get(node.id);
         if (view === undefined) continue;
-        const tasksOf = new Map(view.tasksByService).set(
+        const tasksByService = new Map(view.tasksByService).set(
           move.planned.task.serviceId,
           changed.serviceTasks,
         );
-        views.set(node.id, { ...view, ...changed, tasksByService: tasksOf });
+        views.set(node.id, { ...view, ...changed, tasksByService: tasksByService });
       }
     }
   }

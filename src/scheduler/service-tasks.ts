@@ -17,9 +17,13 @@ export class ServiceTasks {
   constructor(tasks: readonly Task[], nodes: readonly NodeView[]) {
     const services = new Set(tasks.map(({ serviceId }) => serviceId));
     const groups = new Set(tasks.map(groupKey));
-    for (const { node, tasksByService: tasksOf, failuresByGroup: failuresOf } of nodes) {
-      copyCounts(services, tasksOf, node.id, this.#active);
-      copyCounts(groups, failuresOf, node.id, this.#failures);
+    for (const {
+      node,
+      tasksByService: tasksByService,
+      failuresByGroup: failuresByGroup,
+    } of nodes) {
+      copyCounts(services, tasksByService, node.id, this.#active);
+      copyCounts(groups, failuresByGroup, node.id, this.#failures);
     }
   }
 

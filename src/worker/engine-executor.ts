@@ -28,7 +28,7 @@ export interface EngineExecutorOptions {
 
 /** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
-  const { engine, images, clock, waitForDrain: untilQuiet } = options;
+  const { engine, images, clock, waitForDrain: waitForDrain } = options;
   return {
     fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
     async prepare(task, signal) {
@@ -61,7 +61,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const startedAt = monotonic(clock).now();
       // The task has left the load balancer, so let its open requests finish.
       if (running?.state === "running" && running.networks.length > 0) {
-        await untilQuiet(running.pid, Math.min(drainMsMax, graceMs / 2));
+        await waitForDrain(running.pid, Math.min(drainMsMax, graceMs / 2));
       }
       await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - startedAt)));
       const container = await find();

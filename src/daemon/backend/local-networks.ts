@@ -49,7 +49,7 @@ export interface LocalNetworksOptions {
 }
 
 export function createLocalNetworks(options: LocalNetworksOptions): LocalNetworks {
-  const { bridge, engineId, store: own, startedAtMs } = options;
+  const { bridge, engineId, store: store, startedAtMs } = options;
   const predefined = [
     {
       name: "bridge",
@@ -75,13 +75,13 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       attributes: { name, type: driver },
     });
   return {
-    all: () => [...predefined, ...own.rows.map(toLocalNetwork)],
-    defaultOptions: own.defaultOptions,
+    all: () => [...predefined, ...store.rows.map(toLocalNetwork)],
+    defaultOptions: store.defaultOptions,
     async create(spec) {
-      const { id } = await own.create(spec);
+      const { id } = await store.create(spec);
       const problem = await options.apply(id);
       if (problem !== null) {
-        await own.remove(id);
+        await store.remove(id);
         await options.apply(id);
         throw failure("forbidden", `cannot create network ${spec.name}: ${problem}`);
       }
@@ -103,7 +103,7 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
           `error while removing network: network ${name} has active endpoints (${endpoints.join(", ")})`,
         );
       }
-      await own.remove(id);
+      await store.remove(id);
       await options.apply(id);
       publish("destroy", id, asked);
     },

@@ -56,8 +56,8 @@ class Page extends Component<object, State> {
     void subscribe(
       (message) => {
         this.#cluster.apply(message);
-        const trouble = message.kind === "trouble" ? message.message : "";
-        this.setState(({ version }) => ({ version: version + 1, errorText: trouble }));
+        const errorText = message.kind === "trouble" ? message.message : "";
+        this.setState(({ version }) => ({ version: version + 1, errorText: errorText }));
       },
       (connection) => this.setState({ connection }),
     );
@@ -65,7 +65,7 @@ class Page extends Component<object, State> {
 
   override render(
     _: object,
-    { connection, errorText: trouble, proposal, path }: State,
+    { connection, errorText: errorText, proposal, path }: State,
   ): ComponentChild {
     if (connection === "signed-out") return signedOutView();
     const { overview } = this.#cluster;
@@ -88,12 +88,12 @@ class Page extends Component<object, State> {
           { class: "banner", role: "alert" },
           "This manager is not responding. The dashboard will switch to another manager as soon as one is reachable.",
         ),
-      trouble !== "" && h("p", { class: "banner", role: "alert" }, trouble),
+      errorText !== "" && h("p", { class: "banner", role: "alert" }, errorText),
       h(
         "main",
         null,
         overview === null
-          ? trouble === ""
+          ? errorText === ""
             ? h("p", { class: "empty" }, "Loading cluster state…")
             : null
           : this.#view(),

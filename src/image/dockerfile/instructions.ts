@@ -174,12 +174,12 @@ function parsePairs(name: string, args: readonly string[]): readonly (readonly [
   return pairs;
 }
 
-function parseArgDeclaration(word: string) {
-  const equals = word.indexOf("=");
+function parseArgDeclaration(name: string) {
+  const equals = name.indexOf("=");
   if (equals === 0) throw new Refusal("ARG names can not be blank");
   return equals < 0
-    ? { name: word, value: null }
-    : { name: word.slice(0, equals), value: word.slice(equals + 1) };
+    ? { name: name, value: null }
+    : { name: name.slice(0, equals), value: name.slice(equals + 1) };
 }
 
 function parseRun(node: Node): RunInstruction {
@@ -217,10 +217,10 @@ function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstructio
   if (heredocs.length > 0 && parseHeredoc(target) !== null) {
     throw new Refusal(`${command} cannot accept a heredoc as a destination`);
   }
-  const isHeredoc = (word: string) => heredocs.length > 0 && parseHeredoc(word) !== null;
+  const isHeredoc = (name: string) => heredocs.length > 0 && parseHeredoc(name) !== null;
   return {
     kind: name === "add" ? "add" : "copy",
-    sources: args.slice(0, -1).filter((word) => !isHeredoc(word)),
+    sources: args.slice(0, -1).filter((name) => !isHeredoc(name)),
     texts: heredocs,
     target,
     from: flags.text("from"),

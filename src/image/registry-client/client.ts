@@ -159,15 +159,15 @@ export class RegistryClient {
     const endpoints = (await this.endpoints(domain)).filter(({ isMirror }) => !isMirror);
     const access = { credentials, scope: "" };
     const request = { method: "GET", path: "/v2/", signal } as const;
-    const { response: answer, endpoint } = await this.send(endpoints, request, access);
-    answer.drop();
-    if (answer.status >= 400) {
+    const { response: response, endpoint } = await this.send(endpoints, request, access);
+    response.drop();
+    if (response.status >= 400) {
       throw failure(
-        answer.status >= 500 ? "unavailable" : "unauthorized",
-        `login attempt to ${endpoint.base}/v2/ failed with status: ${answer.status} ${answer.status === 401 ? "Unauthorized" : ""}`.trim(),
+        response.status >= 500 ? "unavailable" : "unauthorized",
+        `login attempt to ${endpoint.base}/v2/ failed with status: ${response.status} ${response.status === 401 ? "Unauthorized" : ""}`.trim(),
       );
     }
-    return this.#authorizations.identityToken({ ...access, endpoint }, answer.origin);
+    return this.#authorizations.identityToken({ ...access, endpoint }, response.origin);
   }
 
   #logSkipped(

@@ -107,7 +107,7 @@ export class PushTarget implements ImageTarget {
 
   async #send(
     upload: UploadState,
-    { blob, open, onProgress: tell, signal }: SendOptions,
+    { blob, open, onProgress: onProgress, signal }: SendOptions,
   ): Promise<void> {
     const offset = upload.attempts > 0 ? await this.#resumeOffset(upload, blob, signal) : 0;
     upload.attempts += 1;
@@ -123,7 +123,7 @@ export class PushTarget implements ImageTarget {
       },
       body: {
         length: blob.size - offset,
-        open: async () => withProgress(await open(offset), offset, tell),
+        open: async () => withProgress(await open(offset), offset, onProgress),
       },
       waitMs: this.#client.blobWaitMs(upload.attempts),
       signal,

@@ -32,9 +32,9 @@ function setUp() {
   const rootCa = { ...cluster.rootCa, digest: "d".repeat(50) };
   proposer.commit([insertRow("clusters", { ...cluster, rootCa })]);
   const create = (changed: Partial<JoinTokenSpec> = {}) => {
-    const made = createJoinToken(store.view(), { ...spec, ...changed }, random, now);
-    proposer.commit(made.group);
-    return made.token;
+    const customToken = createJoinToken(store.view(), { ...spec, ...changed }, random, now);
+    proposer.commit(customToken.group);
+    return customToken.token;
   };
   return { store, proposer, create };
 }
@@ -43,10 +43,10 @@ test("a token admits only its number of nodes, even if two join concurrently", (
   const { store, proposer, create } = setUp();
   const { token } = create();
   const seen = requireCluster(store.view());
-  const { customToken: made, role } = verifyJoinToken(seen, token, now);
-  if (made === null) throw new Error("the token is not known");
-  expect([role, made.labels]).toEqual(["worker", { disk: "ssd" }]);
-  const [first, second] = [useJoinToken(seen, made), useJoinToken(seen, made)];
+  const { customToken: customToken, role } = verifyJoinToken(seen, token, now);
+  if (customToken === null) throw new Error("the token is not known");
+  expect([role, customToken.labels]).toEqual(["worker", { disk: "ssd" }]);
+  const [first, second] = [useJoinToken(seen, customToken), useJoinToken(seen, customToken)];
   proposer.commit(first);
   expect(() => proposer.commit(second)).toThrow('"reason":"stale"');
   expect(() => verifyJoinToken(requireCluster(store.view()), token, now)).toThrow(

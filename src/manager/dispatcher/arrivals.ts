@@ -64,8 +64,8 @@ export class Arrivals {
    * a cloned host does and keeps its session.
    */
   admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, open: () => void): void {
-    const { log, getSession: sessionOf, refuseDuplicate } = this.#options;
-    const existing = sessionOf(peer.nodeId);
+    const { log, getSession: getSession, refuseDuplicate } = this.#options;
+    const existing = getSession(peer.nodeId);
     if (existing === undefined || existing.instance === hello.instance) {
       const isOutdated = (hello.attempt ?? 0) < (existing?.attempt ?? 0);
       if (isOutdated) channel.close("the agent has opened a newer session");
@@ -76,7 +76,7 @@ export class Arrivals {
     if (existing.scale > 1) existing.channel.send({ kind: "pace", slowdown: existing.scale });
     const messageAt = existing.lastMessageAt;
     this.#wait(channel, duplicateCheckMs, () => {
-      const isAlive = sessionOf(peer.nodeId) === existing && existing.lastMessageAt > messageAt;
+      const isAlive = getSession(peer.nodeId) === existing && existing.lastMessageAt > messageAt;
       if (!isAlive) {
         open();
         return;

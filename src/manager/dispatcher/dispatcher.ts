@@ -421,20 +421,20 @@ class LeaderDispatcher implements Dispatcher {
     }
   }
 
-  #observeNode({ before, after: now }: Extract<Change, { readonly table: "nodes" }>): void {
-    if (now === null) {
+  #observeNode({ before, after: after }: Extract<Change, { readonly table: "nodes" }>): void {
+    if (after === null) {
       const id = before?.id ?? "";
       this.#absent.forget(id);
       this.#heartbeats.forget(id);
       this.#release(this.#leaving.lost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
-    } else if (now.state === "down") {
-      this.#absent.forget(now.id);
-      this.#release(this.#leaving.lost(now.id));
+    } else if (after.state === "down") {
+      this.#absent.forget(after.id);
+      this.#release(this.#leaving.lost(after.id));
     }
-    if (before !== null) this.#states.observe(before.id, now);
-    if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(now?.manager ?? null)) {
+    if (before !== null) this.#states.observe(before.id, after);
+    if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(after?.manager ?? null)) {
       this.#markMembershipStale();
     }
   }
@@ -476,13 +476,13 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #sendDiff(session: Session, view: View): void {
-    const { sent: have, stale, nodeId } = session;
+    const { sent: sent, stale, nodeId } = session;
     session.stale = emptyStale();
-    const diff = diffAssignments(have, view, nodeId, stale, this.#isHeld);
+    const diff = diffAssignments(sent, view, nodeId, stale, this.#isHeld);
     if (diff === null) return;
     for (const { id } of diff.put.networks) this.#joinNetwork(session, id);
     for (const id of diff.remove.networks) session.leftNetworks.set(id, session.revision + 1);
-    applyDiff(have, diff);
+    applyDiff(sent, diff);
     // Send the secrets of an encrypted network before the network itself.
     if (diff.put.networks.some(isEncrypted) || diff.remove.networks.length > 0) {
       this.#sendMembership(session, view, managerAddresses(view), findCluster(view));

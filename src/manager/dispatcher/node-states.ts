@@ -46,8 +46,8 @@ export class NodeStates {
   /** Handles a change to a node's row. `node` is null if the row was removed. */
   observe(nodeId: string, node: Node | null): void {
     this.#stoppedDaemons.observe(nodeId, node);
-    const { getSession: sessionOf, writer } = this.#options;
-    const session = sessionOf(nodeId);
+    const { getSession: getSession, writer } = this.#options;
+    const session = getSession(nodeId);
     if (node === null || node.state === "ready" || session === undefined) return;
     // A previous leader's "down" was committed after the node reconnected.
     if (!writer.isPending(`node/${nodeId}`)) this.#declareReady(session);

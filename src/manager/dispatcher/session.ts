@@ -146,13 +146,13 @@ export function chooseHeartbeatMs(cluster: Cluster | null, random: Random): numb
 
 /** Builds the message that informs a node of its role and of the managers. */
 export function buildMembershipMessage(
-  { sent: have, listenAddress: listening, peer }: Session,
+  { sent: sent, listenAddress: listenAddress, peer }: Session,
   node: Node,
   managers: readonly string[],
   cluster: Cluster | null,
   view: View,
 ): Extract<ToAgent, { readonly kind: "membership" }> {
-  const ownAddress = resolveNodeAddress(listening, peer.address, node).clusterAddress;
+  const ownAddress = resolveNodeAddress(listenAddress, peer.address, node).clusterAddress;
   // A node is a manager from when it gets a Raft ID until Raft has removed it. Its certificate
   // reflects that role.
   return {
@@ -164,7 +164,7 @@ export function buildMembershipMessage(
     dataPathPort: cluster?.dataPathPort ?? 0,
     rights: summarizeRights(view),
     ...trustedRootField(cluster),
-    ...([...have.networks.values()].some(isEncrypted) && networkSecretsField(cluster)),
+    ...([...sent.networks.values()].some(isEncrypted) && networkSecretsField(cluster)),
   };
 }
 

@@ -61,10 +61,10 @@ function cachedNodeView(view: View, node: Node, now: InstantMs): NodeView {
  * expires.
  */
 function isValid(
-  { builtAt: madeAt, nodeView: { validUntil: expiresAt } }: CachedView,
+  { builtAt: builtAt, nodeView: { validUntil: expiresAt } }: CachedView,
   now: InstantMs,
 ): boolean {
-  return now >= madeAt && (expiresAt === null || now < expiresAt);
+  return now >= builtAt && (expiresAt === null || now < expiresAt);
 }
 
 function* excludeTask(tasks: Iterable<Task>, id: string): Generator<Task> {

@@ -97,14 +97,14 @@ class SimulatedCluster implements ClusterFixture {
       controllers: [createSilenceController(clock), ...controllers],
     });
     store.watch(({ changes }) => {
-      for (const { table, before, after: now } of changes) {
-        if (table !== "tasks" || now === null) continue;
+      for (const { table, before, after: after } of changes) {
+        if (table !== "tasks" || after === null) continue;
         const isUnchanged =
-          before?.desired === now.desired &&
-          before.status.state === now.status.state &&
-          isSuspended(before) === isSuspended(now);
-        if (!isUnchanged) this.#handleTask(now);
-        this.#countRunning(now);
+          before?.desired === after.desired &&
+          before.status.state === after.status.state &&
+          isSuspended(before) === isSuspended(after);
+        if (!isUnchanged) this.#handleTask(after);
+        this.#countRunning(after);
       }
     });
     proposer.commit([insertRow("clusters", testCluster(historyLimit))]);
@@ -207,9 +207,9 @@ class SimulatedCluster implements ClusterFixture {
     const task = this.store.view().table("tasks").get(id);
     if (task === undefined || isTerminal(task.status.state)) return;
     if (task.nodeId !== null && this.offlineNodes.has(task.nodeId)) return;
-    const now = this.clock.now();
-    const status = { ...task.status, state, message: state, at: now, appliedAt: now };
-    const runningAt = state === "running" ? { runningAt: now } : {};
+    const after = this.clock.now();
+    const status = { ...task.status, state, message: state, at: after, appliedAt: after };
+    const runningAt = state === "running" ? { runningAt: after } : {};
     this.proposer.commit([updateRow("tasks", task, { status, ...runningAt })]);
   }
 
@@ -239,7 +239,7 @@ const testPlacement: Controller = {
   *keysAtStart() {
     yield "all";
   },
-  reconcile(_key, view, now) {
+  reconcile(_key, view, after) {
     const load = new Map<string, number>();
     for (const node of view.table("nodes").all()) {
       if (takesTasks(node)) load.set(node.id, 0);
@@ -259,7 +259,7 @@ const testPlacement: Controller = {
         task.nodeId ?? leastLoaded(load, view.table("nodes").get.bind(view.table("nodes")));
       if (nodeId === null) continue;
       load.set(nodeId, (load.get(nodeId) ?? 0) + 1);
-      groups.push([assignTask(task, nodeId, now)]);
+      groups.push([assignTask(task, nodeId, after)]);
     }
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
@@ -286,7 +286,7 @@ function leastLoaded(
   return found;
 }
 
-function assignTask(task: Task, nodeId: string, now: InstantMs): Action {
-  const status = { ...task.status, state: "assigned" as const, at: now, appliedAt: now };
+function assignTask(task: Task, nodeId: string, after: InstantMs): Action {
+  const status = { ...task.status, state: "assigned" as const, at: after, appliedAt: after };
   return updateRow("tasks", task, { nodeId, status });
 }

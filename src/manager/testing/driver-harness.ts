@@ -128,31 +128,31 @@ export class DriverHarness {
   #turn: (() => void)[] = [];
 
   constructor() {
-    const { events: did } = this;
+    const { events: events } = this;
     const unused = (): never => {
       throw new Error("the driver must not call this method");
     };
     const core: RaftCore = {
       tickHeartbeat: () => {},
-      tick: () => did.push("tick"),
-      step: (message) => did.push(`step ${message.kind}`),
-      campaign: () => did.push("campaign"),
+      tick: () => events.push("tick"),
+      step: (message) => events.push(`step ${message.kind}`),
+      campaign: () => events.push("campaign"),
       propose: unused,
       proposeMembership: unused,
       readIndex: unused,
       transferLeadership: unused,
-      peerUnreachable: (id) => did.push(`unreachable ${id}`),
-      snapshotSent: (id, ok) => did.push(`snapshot sent ${id} ${ok}`),
-      compact: (snapshot, keepFrom) => did.push(`core compact ${snapshot.index} ${keepFrom}`),
+      peerUnreachable: (id) => events.push(`unreachable ${id}`),
+      snapshotSent: (id, ok) => events.push(`snapshot sent ${id} ${ok}`),
+      compact: (snapshot, keepFrom) => events.push(`core compact ${snapshot.index} ${keepFrom}`),
       hasReady: () => this.readys.length > 0,
       ready: () => this.readys.shift() ?? emptyReady,
       advance: unused,
-      storageAcked: (saved) => did.push(`saved ${saved.snapshotIndex ?? saved.lastIndex}`),
-      applied: (index) => did.push(`applied ${index}`),
+      storageAcked: (saved) => events.push(`saved ${saved.snapshotIndex ?? saved.lastIndex}`),
+      applied: (index) => events.push(`applied ${index}`),
       forgetLeader: unused,
       deferredThrough: () => this.deferred,
       sendDeferred: () => {
-        did.push("send deferred");
+        events.push("send deferred");
         this.deferred = null;
       },
       status: () => this.status,
@@ -161,18 +161,18 @@ export class DriverHarness {
       load: unused,
       save: (change) =>
         new Promise((resolve, reject) => {
-          did.push(`save ${change.entries.map(({ index }) => index).join(" ")}`.trim());
+          events.push(`save ${change.entries.map(({ index }) => index).join(" ")}`.trim());
           const end = (error?: Error): void => (error === undefined ? resolve() : reject(error));
           this.saves.push({ change, end });
         }),
       saveNow: ({ entries: list }) => {
         if (this.saveNowResult === false) return false;
-        did.push(`save now ${list.map(({ index }) => index).join(" ")}`.trim());
+        events.push(`save now ${list.map(({ index }) => index).join(" ")}`.trim());
         if (this.saveNowResult !== true) throw this.saveNowResult;
         return true;
       },
       compact: async (snapshot) => {
-        did.push(`compact ${snapshot.index}`);
+        events.push(`compact ${snapshot.index}`);
         if (this.compactionError !== null) throw this.compactionError;
       },
       close: async () => {},
@@ -183,7 +183,7 @@ export class DriverHarness {
     };
     const transport: Transport = {
       send: (messages) => {
-        for (const message of messages) did.push(`send ${describe(message)}`);
+        for (const message of messages) events.push(`send ${describe(message)}`);
       },
       onMessage: (receive) =>
         listen((listener) => {
@@ -209,13 +209,13 @@ export class DriverHarness {
       },
       tickMs,
       machine: {
-        apply: (list) => did.push(`apply ${list[0]?.index}-${list.at(-1)?.index}`),
-        install: (snapshot) => did.push(`install ${snapshot.index}`),
-        reads: (readIds) => did.push(`reads ${readIds.join(" ")}`),
+        apply: (list) => events.push(`apply ${list[0]?.index}-${list.at(-1)?.index}`),
+        install: (snapshot) => events.push(`install ${snapshot.index}`),
+        reads: (readIds) => events.push(`reads ${readIds.join(" ")}`),
         onTurnEnd: () => {},
       },
       endOfTurn: (work) => this.#turn.push(work),
-      onFatal: (error) => did.push(`fatal ${error.message}`),
+      onFatal: (error) => events.push(`fatal ${error.message}`),
     });
   }
 

@@ -53,10 +53,10 @@ function setUp() {
     attach: (request): Promise<AttachReply> =>
       answer(() => {
         asked.push(request);
-        const { aliases, container: one, network } = request;
+        const { aliases, container: container, network } = request;
         const taskId = `t${asked.length}`;
-        for (const [id, place] of held) if (place.containerId === one.id) held.delete(id);
-        held.set(taskId, { taskId, containerId: one.id, networkId: network });
+        for (const [id, place] of held) if (place.containerId === container.id) held.delete(id);
+        held.set(taskId, { taskId, containerId: container.id, networkId: network });
         tell();
         const address = request.address ?? `10.0.0.${9 + asked.length}`;
         const mac = "02:42:0a:00:00:0a";

@@ -161,15 +161,21 @@ async function openAt(path: string, offset: number): Promise<Position | null> {
   // For a compressed file, use the inode of the .gz file, because the handle refers to a temporary
   // copy.
   const inode = path.endsWith(".gz") ? await getInode(path) : (await handle.stat()).ino;
-  const before = Buffer.alloc(Math.min(offset, overlapBytes));
-  if (offset > 0) await handle.read(before, 0, before.byteLength, offset - before.byteLength);
+  const precedingBytes = Buffer.alloc(Math.min(offset, overlapBytes));
+  if (offset > 0)
+    await handle.read(
+      precedingBytes,
+      0,
+      precedingBytes.byteLength,
+      offset - precedingBytes.byteLength,
+    );
   return {
     handle,
     inode,
     offset,
     end: Infinity,
     partialLine: Buffer.alloc(0),
-    precedingBytes: before,
+    precedingBytes: precedingBytes,
     mayRepeat: false,
   };
 }
