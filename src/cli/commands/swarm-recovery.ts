@@ -118,11 +118,11 @@ export const backup: CommandSpec = {
 
 async function writeBackup({ cli, flags }: CommandContext, path: string): Promise<number> {
   const passphrase = await readPassphrase(flags.text("passphrase-file"));
-  const { saveBackup, summaryOf } = await import("../../membership/recovery/backup.ts");
+  const { saveBackup, summarizeBackup } = await import("../../membership/recovery/backup.ts");
   const engine = cli.engine();
   const content = await engine.plainBytes("POST", "/shoal/v1/swarm/backup");
   const bytes = await saveBackup(resolve(path), content, passphrase);
-  const summary = summaryOf(content);
+  const summary = summarizeBackup(content);
   printLine(
     cli,
     `${path}: ${bytes} bytes, swarm ${summary.ClusterID} at log entry ${summary.Index}`,
@@ -147,8 +147,8 @@ async function inspectBackup({ cli, flags }: CommandContext, path: string): Prom
   if (format !== "text" && format !== "json") {
     throw new CommandError(`unknown format "${format}": expected text or json`, 1);
   }
-  const { summaryOf } = await import("../../membership/recovery/backup.ts");
-  const summary = summaryOf(await readBackup(path, flags.text("passphrase-file")));
+  const { summarizeBackup } = await import("../../membership/recovery/backup.ts");
+  const summary = summarizeBackup(await readBackup(path, flags.text("passphrase-file")));
   if (format === "json") printLines(cli, JSON.stringify(summary, null, 2));
   else cli.out.write(backupText(escapeValues(summary), cli.now()));
   return 0;
@@ -163,8 +163,8 @@ export const restore: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const [path = ""] = args;
     const content = await readBackup(path, flags.text("passphrase-file"));
-    const { summaryOf } = await import("../../membership/recovery/backup.ts");
-    cli.out.write(backupText(escapeValues(summaryOf(content)), cli.now()));
+    const { summarizeBackup } = await import("../../membership/recovery/backup.ts");
+    cli.out.write(backupText(escapeValues(summarizeBackup(content)), cli.now()));
     await postRestore(cli, content, {
       "listen-addr": flags.text("listen-addr"),
       "advertise-addr": flags.text("advertise-addr"),

@@ -4,7 +4,7 @@ import { writeFileAtomic } from "../../io/files/atomic-files.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { packBackup, unpackBackup } from "./backup-file.ts";
 
-export { type BackupSummary, summarizeBackup as summaryOf } from "./backup-content.ts";
+export { type BackupSummary, summarizeBackup } from "./backup-content.ts";
 
 /**
  * Writes a backup that only its owner can read, atomically replacing any existing file. Returns its
