@@ -1,4 +1,7 @@
-/** Goal: an image that was pushed to one manager's registry is pulled from another one's when the first is gone. How: two real daemons and the docker command. */
+/**
+ * Verifies that an image pushed to one manager's registry can be pulled from another manager after
+ * the first is lost. Uses two real daemons and the Docker CLI.
+ */
 import { existsSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "./lib/command.ts";
@@ -21,18 +24,18 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
     await first?.destroy();
   });
 
-  /** The docker command where the registry is: inside the node's namespaces. */
+  /** Runs the Docker CLI inside the node's namespaces, where the registry is reachable. */
   const docker = (node: LoneNode, ...args: string[]) =>
     node.inside("env", `DOCKER_HOST=unix://${node.socket}`, "docker", ...args);
 
-  /** Names that the second manager's registry lists. */
+  /** Returns the repositories in the second manager's registry. */
   const repositories = async (): Promise<string[]> => {
     const script = `console.log(await (await fetch("http://${registry}/v2/_catalog")).text())`;
     const said = await second.inside(process.execPath, "--input-type=module", "-e", script);
     return JSON.parse(said).repositories;
   };
 
-  test("a push before the swarm and one in it outlive the manager that took them", async () => {
+  test("images pushed before and after swarm init survive the loss of the manager that received them", async () => {
     await first.loadBusybox();
     for (const name of ["before", "after"]) {
       await docker(first, "tag", "busybox", `${registry}/team/${name}:1`);
@@ -42,7 +45,7 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
     const token = await first.docker("swarm", "join-token", "--quiet", "manager");
     await second.docker("swarm", "join", "--token", token, `${first.address}:2377`);
     await docker(first, "push", "--quiet", `${registry}/team/after:1`);
-    // Both names stand for one image, so its files may be there before the second name is.
+    // Both names refer to one image, so its files may arrive before the second name does.
     await until("the second manager to have it all", async () => {
       const files = await second.inside("ls", `${second.dataRoot}/images/blobs/sha256`);
       return (await repositories()).length === 2 && files.split("\n").length === 3 ? true : null;
@@ -96,7 +99,7 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
     expect(await runs(at("podman"))).toBe("here");
   });
 
-  test("Debian's registry serves an image of ours as a mirror", async () => {
+  test("Debian's registry mirrors an image from Shoal's registry", async () => {
     const settings = `{version: 0.1, storage: {inmemory: {}}, http: {addr: "127.0.0.1:5001"}, proxy: {remoteurl: "http://${registry}"}}`;
     const file = `${second.folder}/mirror.yml`;
     const serve = `setsid docker-registry serve ${file} >/dev/null 2>&1 </dev/null &`;

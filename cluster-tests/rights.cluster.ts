@@ -1,6 +1,7 @@
 /**
- * Goal: roles, certificates and dashboard sign-ins follow the swarm's rows, and idle connections harm no other client.
- * How: one swarm of two managers and a worker. The tests run in order and change its nodes' roles.
+ * Verifies that roles, certificates and dashboard sessions follow the swarm's state, and that idle
+ * connections do not affect other clients. The tests share a swarm of two managers and a worker.
+ * They run in order and change the nodes' roles.
  */
 import { readFile } from "node:fs/promises";
 import { connect, type Socket } from "node:net";
@@ -24,7 +25,7 @@ beforeAll(async () => {
   await swarm.make(...options.flatMap((option) => ["--engine-opt", option]));
   await swarm.loadBusybox();
   addresses = await swarm.addresses();
-  // Restarts of daemons must not move tasks.
+  // Use a long heartbeat, so that daemon restarts do not move tasks.
   await swarm.docker(m1, "swarm", "update", "--dispatcher-heartbeat", "20s");
 }, 180_000);
 afterAll(() => swarm.destroy(), 180_000);
@@ -53,7 +54,7 @@ async function signIn(link: string): Promise<{ status: number; headers: Record<s
 
 const dashboardOf = (machine: string) => `http://${addresses.get(machine)}:8080`;
 
-/** Signs in at a manager and opens the page's two kinds of streams. */
+/** Signs in to a manager's dashboard and opens both kinds of streams that the page uses. */
 async function watchDashboard(machine: string) {
   const { headers } = await signIn(await shoal(machine, "dashboard"));
   const open = (path: string) => hold(`${dashboardOf(machine)}${path}`, { headers });
@@ -81,7 +82,7 @@ test.each<[string, (headers: Record<string, string>) => Promise<unknown>]>([
   expect(await statusOf(`${dashboardOf(m2)}/api/tasks`, { headers })).toBe(401);
 });
 
-test("after a restart a session goes on, its link stays used, and its cookie alone opens nothing", async () => {
+test("after a restart, a session stays valid, its link cannot be reused, and its cookie alone grants no access", async () => {
   const link = await shoal(m2, "dashboard");
   const { headers } = await signIn(link);
   await restartDaemon(m2);
@@ -91,7 +92,7 @@ test("after a restart a session goes on, its link stays used, and its cookie alo
   expect(await statusOf(tasks, { headers: { cookie: headers["cookie"] } })).toBe(401);
 });
 
-test("idle connections to every port hold up neither the API socket nor a node", async () => {
+test("idle connections to every port block neither the API socket nor a node", async () => {
   const [pid] = await pidsOf(swarm.storage, m1, "shoald");
   const limits = await must("prlimit", [`--pid=${pid}`, "--nofile", "-oSOFT", "--noheadings"]);
   await must("prlimit", [`--pid=${pid}`, "--nofile=1024:"]);
@@ -162,7 +163,7 @@ test("node.role changes with promote and demote, and tasks move", async () => {
   await runsOn("worker", w1);
   await swarm.docker(m1, "node", "promote", w1);
   expect(await workers()).toBe("");
-  // The first answer that the new manager gives as a manager is complete.
+  // The promoted node's first response as a manager must be complete.
   const firstLogs = await until("the promoted node to manage", async () => {
     const outcome = await swarm.dockerRun(w1, ["service", "logs", "manager"]);
     return outcome.err.includes("not a swarm manager") ? null : outcome;
@@ -245,7 +246,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
   );
   await expectRefused([engine, logs, networkCheck, raft, relay, blobs, clusterPaths.session], old);
 
-  // The worker restarts while its only manager cannot answer.
+  // The worker restarts while its only manager is unresponsive.
   const [manager = 0] = await pidsOf(swarm.storage, m1, "shoald");
   const current = await credentialsOf(m1);
   process.kill(manager, "SIGSTOP");
@@ -256,7 +257,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
   expect(await probe(w1, engine, current)).toBe(101);
 }, 60_000);
 
-test("a worker refuses a node that was removed before those in its summary, and serves the others", async () => {
+test("a worker rejects a node that was removed before those in its summary, and serves other nodes", async () => {
   const token = await swarm.docker(m1, "swarm", "join-token", "-q", "worker");
   const caPem = await readFile(fileOf(m1, "data/swarm/certificates/swarm-root-ca.crt"), "utf8");
   const nodes: (Credentials & { readonly id: string })[] = [];

@@ -1,6 +1,6 @@
 /**
- * Goal: the options of `docker run` change what they say, on a real kernel. How: one node, and for each option a container that
- * looks at itself.
+ * Verifies that the options of `docker run` take effect on a real kernel. For each option, a
+ * container on one node inspects itself.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LoneNode } from "./lib/lone-node.ts";
@@ -17,7 +17,7 @@ afterAll(async () => {
   await node?.destroy();
 });
 
-/** Output of a shell's script in a container with these options. */
+/** Returns the output of a shell script in a container with these options. */
 async function seen(options: readonly string[], script: string): Promise<string> {
   return await node.docker(...alone, ...options, "busybox", "busybox", "sh", "-c", script);
 }
@@ -55,7 +55,7 @@ describe("one container", () => {
   });
 });
 
-test("a container shares processes, memory and network of another, and ends by itself", async () => {
+test("a container shares the PID, IPC and network namespaces of another, and exits independently", async () => {
   const owner = ["run", "-d", "--network", "none", "--ipc", "shareable", "--name", "owner"];
   await node.docker(...owner, "busybox", "sh", "-c", "echo shared >/dev/shm/f; exec sleep 1d");
   const joined = ["--pid", "--ipc", "--network"].flatMap((name) => [name, "container:owner"]);
@@ -63,14 +63,14 @@ test("a container shares processes, memory and network of another, and ends by i
   expect(await node.docker(...options, "cat /dev/shm/f; busybox ps")).toMatch(
     /^shared\n(?:.*\n)* +1 root +sleep 1d/,
   );
-  // A process that is left behind ends with the container, though the namespace goes on.
+  // A leftover process is killed with its container, although the namespace still exists.
   await node.docker(...options, "sleep 5d & exit 0");
   expect(await node.processes("sleep 5d")).toEqual([]);
   expect(await node.processes("sleep 1d")).toHaveLength(1);
   await node.docker("rm", "-f", "owner");
 });
 
-test("a commit keeps what a container changed, and its changes are gone from `docker diff`", async () => {
+test("a commit keeps a container's changes, and they no longer appear in `docker diff`", async () => {
   const change = "echo new >/new; rm /bin/wget; busybox chmod 700 /tmp";
   await node.docker("run", "--network", "none", "--name", "made", "busybox", "sh", "-c", change);
   const flags = ["--change", "ENV A=1", "--change", 'CMD ["cat","/new"]', "-m", "why"];

@@ -1,4 +1,7 @@
-/** Goal: `docker run` and everything around it work as with dockerd, also while daemon and core are killed. How: the docker command against one real node. */
+/**
+ * Verifies that `docker run` and related commands work as with dockerd, even while the daemon and
+ * core are killed. Runs the Docker CLI against one real node.
+ */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Outcome, run, until } from "./lib/command.ts";
@@ -30,7 +33,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     await node?.destroy();
   });
 
-  test("output and input arrive whole, and the exit code is the program's", async () => {
+  test("forwards all input and output, and returns the process's exit code", async () => {
     const text = "0123456789abcdef".repeat(65_536);
     const counted = await docker(["run", "--rm", "-i", "busybox", "wc", "-c"], text);
     expect(counted).toEqual({ code: 0, out: `${text.length}\n`, err: "" });
@@ -40,7 +43,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     expect(await node.docker("ps", "-aq")).toBe("");
   });
 
-  test("a program that cannot start says why, with a shell's codes", async () => {
+  test("a command that cannot start reports why, with a shell's exit codes", async () => {
     const missing = await docker(["run", "--rm", "busybox", "nosuch"]);
     expect(missing).toMatchObject({
       code: 127,
@@ -54,7 +57,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     expect(taken.err).toContain('The container name "/failed" is already in use by container');
   });
 
-  test("it starts again with its files, which can be copied while it never ran", async () => {
+  test("a container keeps its files across starts, and files can be copied before its first start", async () => {
     const count = "echo 1 >>/runs; cat /runs /given /data/given";
     await node.docker("create", "--name", "again", "-v", "/data", "busybox", "sh", "-c", count);
     const file = join(node.dataRoot, "engine-id.json");
@@ -67,7 +70,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     expect(once).toContain(await node.docker(...shared));
   });
 
-  test("a container without a network and with a read-only root takes both from outside", async () => {
+  test("supports a container without a network and with a read-only root", async () => {
     const options = ["--network", "none", "--read-only", "-v", "sealed:/data"];
     await node.docker("run", "-d", "--name", "sealed", ...options, "busybox", "sleep", "600");
     const file = join(node.dataRoot, "engine-id.json");
@@ -80,7 +83,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     await node.docker("rm", "-f", "-v", "sealed");
   });
 
-  test("restart policies start it again until its user stops it", async () => {
+  test("restart policies restart a container until the user stops it", async () => {
     const state = "{{.RestartCount}} {{.State.Status}}";
     const failing = ["busybox", "sh", "-c", "echo run; exit 3"];
     await node.docker("run", "-d", "--name", "thrice", "--restart", "on-failure:2", ...failing);
@@ -92,7 +95,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     expect(await inspect("ever", "{{.State.Status}}")).toBe("exited");
   });
 
-  test("containers outlive daemon and core, and what ended meanwhile is known", async () => {
+  test("containers survive the daemon and core, and exits during the outage are recorded", async () => {
     const start = async (name: string, options: readonly string[], script: string) =>
       await node.docker("run", "-d", "--name", name, ...options, "busybox", "sh", "-c", script);
     const waits = "until test -e /go; do sleep 0.1; done";

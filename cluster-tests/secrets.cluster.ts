@@ -1,4 +1,8 @@
-/** Goal: tasks read their secrets, configs, templates and volumes as with docker, and no secret is on a disk. How: services of one manager and one worker print what they find. */
+/**
+ * Verifies that tasks read their secrets, configs, templates and volumes as in Docker, and that no
+ * secret is stored on disk in plain text. Services on one manager and one worker print what they
+ * find.
+ */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -18,7 +22,7 @@ async function create(kind: "secret" | "config", name: string, data: string, ...
   expect({ code, err }).toEqual({ code: 0, err: "" });
 }
 
-test("a task reads secrets, configs and templates, and the secret is on no disk", async () => {
+test("a task reads secrets, configs and templates, and the secret does not appear on disk", async () => {
   const password = "correct-horse-battery-staple";
   await create("secret", "password", password);
   await create("config", "plain", "{{.Service.Name}}\n");
@@ -44,7 +48,7 @@ test("a task reads secrets, configs and templates, and the secret is on no disk"
   expect(refusal.err).toContain("secret 'password' is in use by the following service: reader");
   const base64 = Buffer.from(password).toString("base64");
   const words = ["-e", password, "-e", base64];
-  // The task's own log holds it, because it was printed.
+  // Exclude the task's log, which contains the secret because the task printed it.
   const found = await run("grep", ["-rlaF", "--exclude=*-json.log", ...words, swarm.storage]);
   expect(found.out).toBe("");
   await services.remove("reader");
@@ -52,7 +56,7 @@ test("a task reads secrets, configs and templates, and the secret is on no disk"
   await swarm.docker(m1, "secret", "rm", "password");
 });
 
-test("a stack whose config file changed is deployed again: its services follow, and roll back to the old one", async () => {
+test("redeploying a stack with a changed config updates its services, and rollback restores the old config", async () => {
   const file = join(swarm.storage, "stack.yml");
   const deploy = async (content: string) => {
     await writeFile(join(swarm.storage, "site.conf"), `${content}\n`);
@@ -75,7 +79,7 @@ test("a stack whose config file changed is deployed again: its services follow, 
   await deploy("one");
   await services.printed("st_web", /^one$/);
   await deploy("two");
-  // Lines of several tasks come in any order.
+  // Lines from different tasks can arrive in any order.
   expect((await services.printed("st_web", /two/)).split("\n").sort()).toEqual(["one", "two"]);
   await swarm.docker(m1, "service", "rollback", "-d", "st_web");
   await services.printed("st_web", /one(?:.|\n)*one/);
@@ -83,7 +87,7 @@ test("a stack whose config file changed is deployed again: its services follow, 
   expect(await swarm.docker(m1, "config", "ls", "-q", "--filter", "name=st_")).toBe("");
 });
 
-test("the largest config goes through the log, and a larger one is refused", async () => {
+test("a config of the maximum size is replicated, and a larger one is rejected", async () => {
   await create("config", "large", "x".repeat(1_023_999));
   const { err } = await swarm.dockerRun(
     m1,
@@ -96,7 +100,7 @@ test("the largest config goes through the log, and a larger one is refused", asy
   expect(await services.printed("counter", /\d/)).toBe("1023999");
 });
 
-test("a named volume keeps its data on the node, one without a name goes with its container", async () => {
+test("a named volume keeps its data on the node, and an anonymous one is removed with its container", async () => {
   const volume =
     "type=volume,source={{.Service.Name}}-data,target=/data,volume-label=a={{.Task.Slot}}";
   const mounts = ["--mount", volume, "--mount", "type=volume,target=/scratch"];
@@ -114,7 +118,7 @@ test("a named volume keeps its data on the node, one without a name goes with it
   await swarm.docker(w1, "volume", "rm", "keeper-data");
 });
 
-test("what mount refuses is the reason in service ps", async () => {
+test("service ps shows the mount error of a failed task", async () => {
   const options = ["type=ext4", "device=/no/such/disk"].map((one) => `volume-opt=${one}`).join(",");
   const mount = `type=volume,source=broken,target=/data,volume-driver=local,${options}`;
   await services.create("broken", [...onWorker, ...once, "--mount", mount]);

@@ -1,4 +1,7 @@
-/** Goal: a worker that reaches only one follower is a full member of the swarm. How: its links to the other managers are cut. */
+/**
+ * Verifies that a worker that can reach only one follower is still a full member of the swarm. Its
+ * links to the other managers are cut.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Swarm } from "./lib/swarm.ts";
 
@@ -24,20 +27,23 @@ async function runOnWorker(service: string): Promise<void> {
   await swarm.converged(follower, service, 1);
 }
 
-/** The worker's established connections to the cluster port of other nodes, with their local ports. */
+/**
+ * Returns the worker's established connections to the cluster port of other nodes, with their local
+ * ports.
+ */
 async function connections(): Promise<readonly string[]> {
   const table = await swarm.machine("ssh", worker, "cat /proc/net/tcp");
   return table.match(/\S+ \S+:0949 01/g) ?? [];
 }
 
-test("the worker takes tasks, and attaches containers to an overlay network", async () => {
+test("the worker runs tasks and attaches containers to an overlay network", async () => {
   await runOnWorker("first");
   await swarm.docker(follower, "network", "create", "-d", "overlay", "--attachable", "shared");
   const run = ["run", "--rm", "--network", "shared", "busybox", "echo", "attached"];
   expect(await swarm.docker(worker, ...run)).toContain("attached");
 });
 
-test("the worker keeps its connection and its task when the leader falls silent", async () => {
+test("the worker keeps its connection and its task when the leader stops responding", async () => {
   const [before, [task]] = await Promise.all([connections(), swarm.running(follower, "first")]);
   await swarm.machine("fault", leader, "freeze");
   await swarm.nodeIs(follower, leader, "down");

@@ -1,6 +1,6 @@
 /**
- * Goal: ordinary trouble stops no healthy container and leaves no data behind unnoticed.
- * How: one manager and two workers, which are cut off, restarted, shut down and powered off.
+ * Verifies that common failures do not stop healthy containers or silently abandon their data. Uses
+ * one manager and two workers, which are partitioned, restarted, shut down and powered off.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { programs, run, until } from "./lib/command.ts";
@@ -80,11 +80,11 @@ test("a stopped daemon's task stays in service, unless its host is shut down", a
   const { task, home, other } = await placed("web");
   const [daemon = 0] = await pidsOf(swarm.storage, home, "shoald");
   expect(daemon).toBeGreaterThan(0);
-  // The machine restarts its daemon at once, so the next one is kept from reaching the manager.
+  // The machine restarts its daemon immediately, so block the new daemon from reaching the manager.
   await swarm.machine("ssh", home, "nft", blockNewSessions);
   process.kill(daemon, "SIGTERM");
   await until("the stop notice", async () => (await stateOf(home)) === "disconnected" || null);
-  // Another node goes down meanwhile, which shows that the usual timeout has passed.
+  // Wait until another node is marked down, which proves that the normal timeout has passed.
   await swarm.machine("fault", other, "partition");
   await swarm.nodeIs(manager, other, "down");
   expect(await servedBy(8002)).toBe(task.ID);
@@ -101,7 +101,7 @@ const blockNewSessions =
   "'add table ip hold; add chain ip hold out { type filter hook output priority 0; }; " +
   "add rule ip hold out tcp dport 2377 tcp flags == syn drop'";
 
-test("a database waits for its node, and says where its data is when it leaves", async () => {
+test("a database waits for its node, and reports where its data is when it moves", async () => {
   const script = "[ -e /data/rows ] && echo found || echo empty; touch /data/rows; exec sleep 1d";
   const volume = ["--mount", "type=volume,source=db,target=/data"];
   await services.create("db", [...onWorkers, ...volume], "sh", "-c", script);

@@ -1,9 +1,12 @@
-/** Goal: with `--slowdown` a manager may be held up for seconds and nothing happens. How: the leader is frozen for longer than the usual timeouts. */
+/**
+ * Verifies that with `--slowdown`, a manager can stall for seconds without consequences. The leader
+ * is frozen for longer than the default timeouts.
+ */
 import { setTimeout as pass } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { Swarm } from "./lib/swarm.ts";
 
-/** Longer than the usual election timeout and three usual heartbeats. */
+/** This is longer than the default election timeout and than three default heartbeats. */
 const frozenMs = 4_000;
 
 test("a frozen leader keeps its term and its sessions", async () => {

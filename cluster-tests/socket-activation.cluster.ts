@@ -1,13 +1,16 @@
 /**
- * Goal: with the command line of the systemd unit, /var/run/docker.sock leads to the daemon.
- * How: a small program passes a listening socket as systemd does.
+ * Verifies that /var/run/docker.sock reaches the daemon when it runs with the systemd unit's
+ * command line. A small program passes a listening socket as systemd does.
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { LoneNode } from "./lib/lone-node.ts";
 
-/** Replaces the option `-H unix://PATH` by `-H fd://` and a socket at that path. */
+/**
+ * Returns a wrapper that replaces `-H unix://PATH` with `-H fd://` and passes a socket that listens
+ * on PATH.
+ */
 function activator(daemon: string): string {
   return `#!/usr/bin/env node
 const args = process.argv.slice(2);
@@ -38,7 +41,7 @@ beforeAll(async () => {
 });
 afterAll(() => node.destroy());
 
-test("the docker command works without DOCKER_HOST, and reports a version that tools accept", async () => {
+test("the Docker CLI works without DOCKER_HOST, and reports a version that tools accept", async () => {
   const docker = ["-u", "DOCKER_HOST", `DOCKER_CONFIG=${node.folder}`, "docker"];
   const version = await node.inside("env", ...docker, "version", "-f", "{{.Server.Version}}");
   expect(version).toMatch(/^29\.0\.0\+shoal\.\d+\.\d+\.\d+$/);
@@ -51,7 +54,7 @@ test("a container can mount /var/run/docker.sock", async () => {
   );
 });
 
-test("the link stays while the daemon is stopped, as the socket does", async () => {
+test("the symlink and the socket remain while the daemon is stopped", async () => {
   await node.stop();
   expect(await node.inside("readlink", "/var/run/docker.sock")).toBe(node.socket);
 });

@@ -1,4 +1,7 @@
-/** Goal: the streams of exec, attach and logs end when dockerd's do, and lose nothing. How: one node, the docker command and raw requests. */
+/**
+ * Verifies that exec, attach and log streams close when dockerd's do, and lose no data. Uses one
+ * node, the Docker CLI and raw requests.
+ */
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
@@ -18,7 +21,7 @@ afterAll(async () => {
   await node?.destroy();
 });
 
-test("an exec whose input is empty ends", async () => {
+test("an exec with empty input exits", async () => {
   for (let round = 0; round < 5; round++) {
     expect(await node.docker("exec", "-i", "box", "sh", "-c", "cat; echo end")).toBe("end");
   }
@@ -40,7 +43,7 @@ test("the exit code is recorded when an attached stream ends", async () => {
   }
 });
 
-test("an attach whose input ends leaves a container that others may attach to", async () => {
+test("other clients can attach to a container after one client's input ends", async () => {
   await node.docker("run", "-di", ...isolated, "--name", "shared", "busybox", "cat");
   const socket = connect({ path: node.socket, allowHalfOpen: true });
   const path = "/containers/shared/attach?stream=1&stdin=1&stdout=1";
@@ -56,7 +59,7 @@ test("logs -f follows to the last line when the only file is replaced", async ()
   expect(await node.docker("logs", "-f", id)).toMatch(/line 39\nline 40$/);
 });
 
-test("logs -f of a container that never ran ends at once", async () => {
+test("logs -f of a container that never ran returns immediately", async () => {
   expect(await node.docker("logs", "-f", await node.docker("create", "busybox", "true"))).toBe("");
 });
 

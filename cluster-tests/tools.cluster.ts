@@ -1,6 +1,7 @@
 /**
- * Goal: tools that watch a swarm through docker's API find in Shoal what they find in docker.
- * How: Debian's Prometheus with the packaged configuration; the requests of Traefik, Portainer and lazydocker, with the fields that they read.
+ * Verifies that tools that monitor a swarm through the Docker API get the same data from Shoal.
+ * Runs Debian's Prometheus with the packaged configuration, and replays the requests of Traefik,
+ * Portainer and lazydocker to check the fields that they read.
  */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -32,7 +33,10 @@ beforeAll(async () => {
 });
 afterAll(() => swarm.destroy());
 
-/** Skipped in a name that says what is missing. */
+/**
+ * Defines a test that needs Prometheus. If it is missing, the test is skipped and its title says
+ * so.
+ */
 const withPrometheus = (name: string, work: () => Promise<void>) =>
   test.skipIf(!hasPrometheus)(
     `${name}${hasPrometheus ? "" : " (SKIPPED: apt-get install prometheus)"}`,
@@ -48,7 +52,7 @@ const ask = async <T>(path: string): Promise<T> => {
   if (status !== "success") throw new Error(`${path}: ${error}`);
   return data;
 };
-/** Samples of a query, by one of their labels. */
+/** Returns the samples of a query, keyed by one of their labels. */
 const query = async (expression: string, label: string) => {
   const found = await ask<{
     readonly result: readonly {
@@ -70,7 +74,7 @@ beforeAll(async () => {
   await writeFile(join(folder, "prometheus.yml"), config + containers);
   await writeFile(join(folder, "rules.yml"), await readFile(join(packaged, "rules.yml")));
   await must("promtool", ["check", "config", join(folder, "prometheus.yml")]);
-  // Its program and libraries are the box's; the container gives it a place on the network.
+  // Prometheus runs from the host's files. The container only attaches it to the network.
   const program = ["chroot", "/host", "prometheus", "--storage.tsdb.path=/mnt/data"];
   await swarm.docker(
     manager,
@@ -138,14 +142,14 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
       };
     }>(manager, `/containers/${Status.ContainerStatus?.ContainerID}/stats?stream=0&one-shot=1`);
     const { usage, limit, stats: parts } = stats.memory_stats;
-    // The kernel charges memory in batches of 256 KiB for each processor, and a scrape may be under way.
+    // The kernel charges memory in batches of 256 KiB per CPU, and a scrape may be in flight.
     const slack = (availableParallelism() + 1) * 256 * 1024;
     const used = usage - (parts["total_inactive_file"] ?? parts["inactive_file"] ?? 0);
     expect(Math.abs((memory.get(ID) ?? 0) - used)).toBeLessThan(slack);
     expect(limit).toBe(32 * 2 ** 20);
     const seconds = stats.cpu_stats.cpu_usage.total_usage / 1e9;
     expect(cpu.get(ID)).toBeGreaterThan(0);
-    // Processor time only grows, and prometheus read it earlier.
+    // CPU time only increases, and Prometheus read it earlier.
     expect(cpu.get(ID)).toBeLessThanOrEqual(seconds);
     expect(cpu.get(ID)).toBeGreaterThan(seconds / 2);
   }
@@ -173,7 +177,7 @@ withPrometheus(
       await query(expression, "instance");
       const names = expression.match(/\b(shoal|swarm|container|machine|engine|process)_\w+/g);
       const figures = (names ?? []).filter((name) => !name.startsWith("container_label_"));
-      // A peer's figures are there with several managers, and failures once there was one.
+      // Peer metrics exist only with several managers, and failure metrics only after a failure.
       const seldom = /^shoal_(raft_peer|task_failures)/;
       const missing = figures.filter((name) => !known.has(name) && !seldom.test(name));
       expect(missing, expression).toEqual([]);
@@ -208,7 +212,7 @@ const filter = (filters: Readonly<Record<string, readonly string[]>>) =>
     ),
   )}`;
 
-test("Traefik's swarm provider finds each task's address, and the service's own", async () => {
+test("Traefik's swarm provider finds the address of each task and of the service", async () => {
   const get = async <T>(path: string) => await swarm.api<T>(manager, path);
   const { ApiVersion } = await get<{ readonly ApiVersion: string }>("/version");
   expect(Number(ApiVersion.split(".")[1])).toBeGreaterThanOrEqual(29);
@@ -247,7 +251,7 @@ test("Traefik's swarm provider finds each task's address, and the service's own"
   expect(addresses.size).toBe(3);
 });
 
-test("health checks and builds are counted as they went", async () => {
+test("health checks and builds are counted by result", async () => {
   const address = (await swarm.addresses()).get(manager);
   const read = async () => await (await fetch(`http://${address}:9323/metrics`)).text();
   const value = (text: string, start: string) =>
@@ -291,7 +295,8 @@ test("health checks and builds are counted as they went", async () => {
   expect(value(text, "shoal_build_duration_seconds_count")).toBe(2);
   if (!hasPrometheus) return;
   const { code, out, err } = await run("promtool", ["check", "metrics"], { input: text });
-  // Names of dockerd, swarmkit and cAdvisor stay as their dashboards know them.
+  // Metrics from dockerd, swarmkit and cAdvisor keep their names, because existing dashboards use
+  // them.
   const problems = `${out}${err}`
     .split("\n")
     .filter((line) => !/^(engine|swarm|container)_|^$/.test(line));

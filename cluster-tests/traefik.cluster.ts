@@ -1,6 +1,6 @@
 /**
- * Goal: Traefik finds services by their labels and loses no request while they change.
- * How: the box's own Traefik runs as a service with docker.sock, set up as docs/traefik.md says.
+ * Verifies that Traefik discovers services by their labels and loses no requests while they change.
+ * The host's Traefik binary runs as a service with docker.sock, as described in docs/traefik.md.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { run, until } from "./lib/command.ts";
@@ -49,7 +49,7 @@ describe.skipIf(program === "")(`Traefik${skipped}`, () => {
       "traefik",
       ...["--constraint", "node.role==manager"],
       ...ways.flatMap(({ port }) => ["--publish", `${port}:${port}`]),
-      // The program and its libraries are the box's.
+      // The binary and its libraries come from the host.
       ...["--mount", "type=bind,src=/,dst=/host,ro", "--mount", "type=tmpfs,dst=/host/run"],
       ...["--mount", "type=bind,src=/var/run/docker.sock,dst=/host/run/docker.sock"],
       ...["busybox", "chroot", "/host", program, "--global.checkNewVersion=false"],
@@ -62,7 +62,7 @@ describe.skipIf(program === "")(`Traefik${skipped}`, () => {
   afterAll(() => swarm.destroy());
 
   test.each(ways)(
-    "by $name addresses it reaches all tasks through scaling and an update",
+    "with $name addresses, Traefik reaches all tasks during scaling and an update",
     async ({ name, port, labels }) => {
       const route = [
         "traefik.enable=true",
@@ -73,7 +73,8 @@ describe.skipIf(program === "")(`Traefik${skipped}`, () => {
       await create(
         name,
         ...[...route, ...labels].flatMap((label) => ["--label", label]),
-        // The server ignores SIGTERM, so it answers until Traefik has looked again.
+        // The server ignores SIGTERM, so it keeps responding until Traefik has refreshed its
+        // configuration.
         ...["--replicas", "3", "--stop-grace-period", "4s", "--update-delay", "2s"],
         ...["--health-cmd", "wget -qO- 127.0.0.1", "--health-interval", "500ms"],
         ...["busybox", ...webCommand],

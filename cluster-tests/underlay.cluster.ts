@@ -1,4 +1,7 @@
-/** Goal: overlay networks adapt to the network between the nodes: to 1:1 NAT, and to the smallest MTU. */
+/**
+ * Verifies that overlay networks adapt to 1:1 NAT and to the smallest MTU in the network between
+ * the nodes.
+ */
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { programs, run, until } from "./lib/command.ts";
@@ -35,7 +38,7 @@ async function startServer(): Promise<string> {
   return await services.docker("ps", "-q", "--filter", "name=web");
 }
 
-/** Downloads the file through the worker: by the published port, and by the service's name. */
+/** Downloads the file through the worker, using both the published port and the service name. */
 async function expectDownloads(): Promise<void> {
   const bytes = await until("the file on the published port", async () => {
     const url = `http://${addresses.get(worker)}:7000/large`;
@@ -54,8 +57,8 @@ async function interfacesOf(container: string): Promise<{ index: string; mtu: st
 }
 
 /**
- * Translates addresses as the routers of two clouds would: each machine knows the other one only by its
- * external address, and its own external address is unreachable from inside.
+ * Sets up NAT as between two clouds. Each machine knows only the other's external address, and
+ * cannot reach its own external address.
  */
 async function translateAddresses(machine: string, other: string): Promise<void> {
   const [internal, external] = [addresses.get(other), externalAddresses[other]];

@@ -1,6 +1,7 @@
 /**
- * A swarm of an earlier build is upgraded to this one while its tasks ask each other for pages; `script/upgrade` runs it.
- * Clients are tasks, because the first release has no published ports.
+ * Upgrades a swarm from an earlier build to this one while its tasks send HTTP requests to each
+ * other. `script/upgrade` runs it. The clients are tasks because the first release has no published
+ * ports.
  */
 import { mkdir, rename, symlink } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,14 +11,16 @@ import { Swarm, webCommand } from "./lib/swarm.ts";
 
 const replicas = 6;
 const requestsMax = 10_000;
-/** Each request looks the name up again, and logs one line. */
+/** Each request resolves the name again and logs one line. */
 const client = `for n in $(seq ${requestsMax}); do
   said=$(timeout 20 wget -qO- http://web/ 2>&1) && echo answered || echo "failed at $(date +%T): $said"; usleep 100000
 done`;
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
-/** Puts a build where the machines look for their programs, in one step as a package manager does. */
+/**
+ * Atomically installs a build at the path that the machines run from, as a package manager would.
+ */
 async function install(build: string, place: string): Promise<void> {
   await symlink(build, `${place}.new`);
   await rename(`${place}.new`, place);

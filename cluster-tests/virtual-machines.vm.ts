@@ -1,6 +1,7 @@
 /**
- * Virtual machines: one swarm of them whose stack answers on every node, and the same on bare Debian hosts that only ssh reaches.
- * `script/test vm` runs it. VM_MANAGERS and VM_WORKERS say how many there are; the image that all machines share stays in VM_STORAGE.
+ * Verifies that a stack responds on every node of a swarm of virtual machines, and of bare Debian
+ * hosts that are provisioned over SSH. Run it with `script/test vm`. VM_MANAGERS and VM_WORKERS set
+ * the number of nodes, and the shared disk image is cached in VM_STORAGE.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -25,7 +26,7 @@ beforeAll(async () => {
 afterAll(removeAll, stepMs);
 
 it(
-  "a cluster of virtual machines is one swarm, and its stack answers on every node",
+  "a cluster of virtual machines forms a swarm, and its stack responds on every node",
   async () => {
     await machine("cluster", "create", "vm", "--driver", "qemu", ...size);
     await answersEverywhere("vm");
@@ -34,7 +35,7 @@ it(
 );
 
 it(
-  "the ssh driver makes the same out of bare Debian hosts",
+  "the SSH driver creates the same swarm from bare Debian hosts",
   async () => {
     const hosts = await names();
     const groups = new Map<string, string[]>([
@@ -46,7 +47,7 @@ it(
       const role = host.startsWith("vm-m") ? "managers" : "workers";
       groups.get(role)?.push(await machine("ip", host));
     }
-    // Every machine takes the key of the first one, so that one key reaches all.
+    // Authorize the first machine's key on every machine, so that one key works for all.
     const key = join(storage, "machines", hosts[0] ?? "", "id_ed25519");
     const publicKey = readFileSync(`${key}.pub`, "utf8").trim();
     for (const host of hosts) {
@@ -75,7 +76,7 @@ it(
   stepMs,
 );
 
-/** Nothing of Shoal stays on a host. */
+/** A script that removes Shoal completely from a host. */
 const takeAway = `pkill -f '^shoal-core init --keep'
 while pkill -KILL 'node|shoal-core'; do sleep 0.2; done
 for net in /run/shoal/*/* /run/shoal/*; do umount -l $net 2> /dev/null; done
@@ -83,7 +84,7 @@ rm -rf /usr/bin/shoal* /usr/sbin/shoal* /usr/lib/shoal /usr/share/shoal /etc/sho
 for link in $(ip -o link | sed -n 's/^[0-9]*: \\([^:@]*\\).*/\\1/p'); do case $link in lo|eth0) ;; *) ip link del $link 2> /dev/null ;; esac; done
 nft flush ruleset; ! command -v shoald`;
 
-/** Deploys a stack with the docker command and asks every machine of the cluster for its page. */
+/** Deploys a stack with the Docker CLI, and requests its page from every machine in the cluster. */
 async function answersEverywhere(cluster: string): Promise<void> {
   const members = (await names()).filter((name) => name.startsWith(`${cluster}-`));
   expect(members).toHaveLength(managers + workers);
@@ -127,7 +128,7 @@ function stackText(replicas: number): string {
 `;
 }
 
-/** The docker command against a machine, as `shoal machine config` says. */
+/** Runs the Docker CLI against a machine, with the flags from `shoal machine config`. */
 async function docker(name: string, ...args: readonly string[]): Promise<string> {
   const words = (await machine("config", name)).split("\n").map((word) => word.replaceAll('"', ""));
   const out = await must("docker", [...words, ...args], {

@@ -1,4 +1,7 @@
-/** An agent over real containers, with the test as its manager: quick, and nothing lost by a restart. Needs root and the built core. */
+/**
+ * Tests an agent with real containers, with the test acting as its manager. Tasks must start
+ * quickly and survive restarts. Requires root and the built core.
+ */
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
@@ -62,7 +65,7 @@ async function openWorker(root: string): Promise<Worker> {
 
 function task(id: string, script: string, over: Partial<AssignedTask> = {}): AssignedTask {
   const { container } = aTaskSpec();
-  // Init of a pid namespace ignores a SIGTERM that it does not handle: a short grace keeps tests quick.
+  // PID 1 ignores an unhandled SIGTERM, so a short grace period keeps the tests fast.
   const stopGraceNs = 100_000_000;
   const spec = { ...container, stopGraceNs, image: "busybox:test", command: ["sh", "-c", script] };
   return anAssignedTask(id, { spec: aTaskSpec({ container: spec }), ...over });
@@ -104,7 +107,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
     await destroy(worker.node);
   });
 
-  test("one task runs soon, 25 at once not much later", async () => {
+  test("one task starts quickly, and 25 concurrent tasks take little longer", async () => {
     const one = task("one", "exec sleep 300");
     const began = performance.now();
     assign([one]);
@@ -124,7 +127,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
       .toBe(1);
   });
 
-  test("a restart adopts what runs, and tells what ended meanwhile", async () => {
+  test("a restarted agent adopts running tasks, and reports those that exited", async () => {
     const tasks = [task("one", "exec sleep 300"), task("short", "sleep 0.3; exit 6")];
     assign(tasks);
     await reached("short", "running");
@@ -145,7 +148,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
     expect(worker.agent.statusOf("one")).toMatchObject({ state: "running", pid });
   });
 
-  test("the core dies while tasks start: each runs once, none is lost", async () => {
+  test("each task runs exactly once if the core dies while tasks start", async () => {
     const tasks = Array.from({ length: 12 }, (_, at) => task(`kill${at}`, "exec sleep 300"));
     assign(tasks);
     await expect
@@ -160,7 +163,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
     expect(new Set(running.map((item) => item.pid)).size).toBe(running.length);
   });
 
-  test("what is no longer assigned is shut down and gone", async () => {
+  test("tasks that are no longer assigned are shut down and removed", async () => {
     assign([]);
     await expect
       .poll(async () => (await worker.node.engine.list()).length, { timeout: 60_000 })

@@ -7,7 +7,7 @@ export interface SkippedTest {
 export interface CargoResults {
   readonly passed: number;
   readonly failed: number;
-  /** Ignored tests, and those in `skips`. */
+  /** The number of ignored tests plus those in `skips`. */
   readonly skipped: number;
   readonly skips: readonly SkippedTest[];
 }

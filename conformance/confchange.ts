@@ -1,4 +1,7 @@
-/** etcd's transcripts of membership changes against our membership.ts: simple, entering and leaving a joint membership. */
+/**
+ * Runs etcd's membership change transcripts against membership.ts. They cover simple changes, and
+ * entering and leaving a joint membership.
+ */
 import {
   applySimpleChange,
   EMPTY_MEMBERSHIP,
@@ -12,7 +15,10 @@ import { Inflights, Progress } from "../src/raft/progress.ts";
 import type { Membership, MembershipChange, PeerId } from "../src/raft/types.ts";
 import { type Command, type Outcome, runTranscript } from "./grammar.ts";
 
-/** Runs a transcript of `simple`, `enter-joint` and `leave-joint` commands. The log grows by one entry with each. */
+/**
+ * Runs a transcript of `simple`, `enter-joint` and `leave-joint` commands. Each command adds one
+ * log entry.
+ */
 export function runConfChange(text: string): Outcome {
   let membership = EMPTY_MEMBERSHIP;
   let progress: ReadonlyMap<PeerId, Progress> = new Map();
@@ -47,7 +53,10 @@ function change(membership: Membership, command: Command): MembershipResult {
   }
 }
 
-/** `v1` makes a voter, `l1` a learner, `r1` removes; `u1` updates and id 0 is nobody, which is nothing to us. */
+/**
+ * Parses a change. `v1` adds a voter, `l1` adds a learner, and `r1` removes a peer. Updates (`u1`)
+ * and ID 0 are no-ops.
+ */
 function changeOf(token: string, line: number): MembershipChange["changes"] {
   const [, verb, id] = /^([vlru])(\d+)$/.exec(token) ?? [];
   if (verb === undefined || id === undefined)
@@ -56,7 +65,10 @@ function changeOf(token: string, line: number): MembershipChange["changes"] {
   return [{ kind: verb === "v" ? "add-voter" : verb === "l" ? "add-learner" : "remove", id }];
 }
 
-/** The progress of whoever is a member now: kept for those who were, begun at `next` for the others. */
+/**
+ * Returns the progress of the current members. Existing members keep theirs, and new ones start at
+ * `next`.
+ */
 function followed(
   before: ReadonlyMap<PeerId, Progress>,
   membership: Membership,
@@ -71,7 +83,9 @@ function followed(
   return new Map(entries);
 }
 
-/** The words of etcd for a membership: `voters=(1 2)&&(1) learners=(3) learners_next=(1) autoleave`. */
+/**
+ * Formats a membership as etcd does: `voters=(1 2)&&(1) learners=(3) learners_next=(1) autoleave`.
+ */
 export function describeMembership({
   voters,
   outgoing,

@@ -1,4 +1,6 @@
-/** The files of outside data, and what they must hold: sha256 of each, by its path in shared/data/raft/etcd-raft. */
+/**
+ * The expected SHA-256 of each external data file, keyed by its path in shared/data/raft/etcd-raft.
+ */
 export const DATA_FILES: Readonly<Record<string, string>> = {
   "confchange/testdata/joint_autoleave.txt":
     "bafae85d800985c4330d493ae88c821a27da8c0aafbeb68bd8ede42ebe399a27",

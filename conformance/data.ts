@@ -1,11 +1,14 @@
-/** Where the outside data lies, and whether it is the data that we mean. */
+/** Locates the external test data and verifies its checksums. */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { DATA_FILES } from "./data-files.ts";
 
-/** The folder of etcd's Raft data: below $SHOAL_SHARED, else below the folder `shared` beside the checkout. */
+/**
+ * Returns the directory of etcd's Raft data. It is under $SHOAL_SHARED if that is set, and
+ * otherwise under `shared` next to the checkout.
+ */
 export function dataFolder(): string {
   return join(
     process.env["SHOAL_SHARED"] ?? join(checkout(), "..", "shared"),
@@ -15,7 +18,7 @@ export function dataFolder(): string {
   );
 }
 
-/** The message for when the folder is not there; null when it is. */
+/** Returns an error message if the data directory is missing, and otherwise null. */
 export function missingData(): string | null {
   const folder = dataFolder();
   return existsSync(folder)
@@ -24,15 +27,15 @@ export function missingData(): string | null {
 }
 
 export interface DataFile {
-  /** Below the data folder. */
+  /** The path relative to the data directory. */
   readonly path: string;
-  /** Unpacked, when its name ends in .gz. */
+  /** The file's contents, decompressed if its name ends in .gz. */
   readonly text: string;
-  /** Not what it should be, in words; null when it is. */
+  /** A description of how the file differs from the expected one, or null if it matches. */
   readonly complaint: string | null;
 }
 
-/** The known files whose paths begin with `prefix`, in order of their names. */
+/** Returns the known files whose paths begin with `prefix`, sorted by name. */
 export function dataFiles(prefix: string): DataFile[] {
   return Object.entries(DATA_FILES)
     .filter(([path]) => path.startsWith(prefix))
@@ -50,7 +53,7 @@ export function dataFiles(prefix: string): DataFile[] {
     });
 }
 
-/** The checkout that this code belongs to, also when it runs from dist/. */
+/** Returns the root of the checkout, even when this code runs from dist/. */
 function checkout(): string {
   let folder = import.meta.dirname;
   while (!existsSync(join(folder, "package.json")) && folder !== dirname(folder))

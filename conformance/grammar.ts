@@ -1,19 +1,22 @@
-/** The grammar of transcripts (cockroachdb/datadriven): directives with arguments and input, and the output they expect. */
+/**
+ * Parses transcripts in the cockroachdb/datadriven format: directives with arguments and input, and
+ * their expected output.
+ */
 
 export interface Argument {
   readonly key: string;
-  /** `key` alone has none, `key=a` one, `key=(a, b)` two. */
+  /** `key` has no values, `key=a` has one, and `key=(a, b)` has two. */
   readonly values: readonly string[];
 }
 
 export interface Command {
-  /** Where the directive stands, counted from 1. */
+  /** The line number of the directive, starting at 1. */
   readonly line: number;
   readonly name: string;
   readonly args: readonly Argument[];
-  /** The lines between directive and `----`, joined by line breaks; no line break at the end. */
+  /** The lines between the directive and `----`, without a trailing newline. */
   readonly input: string;
-  /** The text after `----`, with a line break after each line. */
+  /** The text after `----`, with a newline after each line. */
   readonly expected: string;
 }
 
@@ -30,9 +33,9 @@ export interface Outcome {
 }
 
 /**
- * The commands of a transcript, in order. Blank lines and lines that begin with # between commands say nothing. The
- * output ends at a blank line, or, when `----` stands twice, where it stands twice again. Throws on a malformed one,
- * with its line.
+ * Parses the commands of a transcript. Blank lines and # comments between commands are ignored. The
+ * expected output ends at a blank line or, if it starts with two `----` lines, at the next two.
+ * Throws with the line number if a command is malformed.
  */
 export function parseTranscript(text: string): Command[] {
   const lines = text.split("\n");
@@ -67,7 +70,7 @@ export function parseTranscript(text: string): Command[] {
   return commands;
 }
 
-/** Runs each command of a transcript and compares what `run` answers with what is expected. */
+/** Runs each command of a transcript, and compares the result of `run` with the expected output. */
 export function runTranscript(text: string, run: (command: Command) => string): Outcome {
   const commands = parseTranscript(text);
   const failed: Failure[] = [];
@@ -109,7 +112,7 @@ function joined(lines: readonly string[]): string {
   return lines.map((line) => `${line}\n`).join("");
 }
 
-/** `name key key=value key=(a, b)`. */
+/** Parses a directive of the form `name key key=value key=(a, b)`. */
 function parseDirective(text: string, line: number): { name: string; args: Argument[] } {
   const name = /^[^\s=()]+/.exec(text)?.[0];
   if (name === undefined) throw new Error(`line ${line}: ${text} does not begin with a directive`);

@@ -1,4 +1,7 @@
-/** etcd's quorum transcripts against our quorum.ts: what is committed, and how a vote stands. */
+/**
+ * Runs etcd's quorum transcripts against quorum.ts. They check the committed index and vote
+ * results.
+ */
 import {
   jointCommitted,
   jointVote,
@@ -25,9 +28,9 @@ export function runQuorum(text: string): Outcome {
 
 interface Setting {
   readonly voters: readonly PeerId[];
-  /** Null: one majority, not two. */
+  /** The outgoing voters, or null if the membership is not joint. */
   readonly outgoing: readonly PeerId[] | null;
-  /** Each voter's word, in order of their first naming; `_` is nothing. */
+  /** The value for each voter, in order of first appearance. `_` means no value. */
   readonly told: readonly string[];
 }
 
@@ -44,18 +47,21 @@ function settingOf(command: Command): Setting {
   return { voters: unique(voters), outgoing: outgoing === null ? null : unique(outgoing), told };
 }
 
-/** Everybody in either half, in order of their first naming. */
+/** Returns the IDs in both voter sets, in order of first appearance. */
 function idsOf({ voters, outgoing }: Setting): PeerId[] {
   return unique([...voters, ...(outgoing ?? [])]);
 }
 
-/** Each voter's word by id; voters that said nothing are missing. */
+/** Returns each voter's value by ID, omitting voters without one. */
 function toldBy(setting: Setting): Map<PeerId, string> {
   const entries = idsOf(setting).map((id, index) => [id, setting.told[index] ?? "_"] as const);
   return new Map(entries.filter(([, word]) => word !== "_"));
 }
 
-/** The table of what is acknowledged, and the committed index; lines that say which law of quorums does not hold, if any. */
+/**
+ * Formats the acknowledged indexes and the committed index, plus a line for each quorum property
+ * that does not hold.
+ */
 function committed(setting: Setting): string {
   const { voters, outgoing } = setting;
   const told = new Map([...toldBy(setting)].map(([id, word]) => [id, Number(word)]));
@@ -72,7 +78,8 @@ function committed(setting: Setting): string {
     ["via zero-joint quorum", jointCommitted({ voters, outgoing: [] }, matched)],
     ["via self-joint quorum", jointCommitted({ voters, outgoing: voters }, matched)],
   ];
-  // A voter behind the committed index changes nothing by being further behind.
+  // Lowering the index of a voter that is already below the committed index must not change the
+  // result.
   for (const id of voters) {
     const own = matched(id) ?? 0;
     if (own === 0 || own >= index) continue;
@@ -85,7 +92,10 @@ function committed(setting: Setting): string {
   return `${table}${broken.map(([how, other]) => `${shown(other)} <-- ${how}\n`).join("")}${shown(index)}\n`;
 }
 
-/** The committed index by its definition: the highest acknowledged index that a majority has. */
+/**
+ * Computes the committed index from its definition: the highest index that a majority has
+ * acknowledged.
+ */
 function countedCommitted(
   voters: readonly PeerId[],
   matched: (id: PeerId) => number | null,
@@ -98,7 +108,10 @@ function countedCommitted(
   return Math.max(0, ...had);
 }
 
-/** One line a voter: a bar as long as the number of voters behind it, and its index. */
+/**
+ * Formats one line per voter, with its index and a bar whose length is the number of voters with a
+ * lower index.
+ */
 function describe(ids: readonly PeerId[], matched: (id: PeerId) => number | null): string {
   if (ids.length === 0) return "<empty majority quorum>";
   const width = ids.length;

@@ -1,4 +1,7 @@
-/** Goal: etcd's transcripts pass, and the reader of transcripts reads them whole. How: the outside data, where it is. */
+/**
+ * Verifies that etcd's transcripts pass and are parsed completely. Uses the external test data if
+ * it is available.
+ */
 import { describe, expect, test } from "vitest";
 import { runConfChange } from "./confchange.ts";
 import { dataFiles, missingData } from "./data.ts";
@@ -18,7 +21,7 @@ describe.skipIf(missing !== null)(
       ["interaction, level 2,", "testdata/", 28, 558, (text) => runInteraction(text, 2)],
       ["interaction, level 3,", "testdata/", 28, 558, (text) => runInteraction(text, 3)],
     ];
-    test.each(sets)("%s passes whole", (_name, prefix, fileCount, commandCount, run) => {
+    test.each(sets)("%s passes completely", (_name, prefix, fileCount, commandCount, run) => {
       const files = dataFiles(prefix);
       expect(files.length).toBe(fileCount);
       let commands = 0;
@@ -31,7 +34,7 @@ describe.skipIf(missing !== null)(
       expect(commands).toBe(commandCount);
     });
 
-    test("the interaction transcripts are read whole: 558 commands, 4,584 lines of output", () => {
+    test("the interaction transcripts are parsed completely: 558 commands and 4,584 lines of output", () => {
       const commands = dataFiles("testdata/").flatMap(({ text }) => parseTranscript(text));
       expect(commands.length).toBe(558);
       expect(new Set(commands.map(({ name }) => name)).size).toBe(21);
@@ -42,7 +45,7 @@ describe.skipIf(missing !== null)(
   },
 );
 
-describe("the grammar of transcripts", () => {
+describe("the transcript grammar", () => {
   test("directive, arguments, input and output", () => {
     const text =
       "# why\n\nadd 3 voters=(1, 2) none=() quick=true \\\n  more\nv1 l2\nr3\n----\nok\n  in\n\nnext\n----\n";
@@ -64,7 +67,7 @@ describe("the grammar of transcripts", () => {
     ]);
   });
 
-  test("doubled separators hold blank lines", () => {
+  test("doubled separators allow blank lines in the output", () => {
     const [command] = parseTranscript("say\n----\n----\na\n\nb\n----\n----\n");
     expect(command?.expected).toBe("a\n\nb\n");
   });
@@ -78,14 +81,14 @@ describe("the grammar of transcripts", () => {
     expect(() => parseTranscript(text)).toThrow(why);
   });
 
-  test("a difference is told with its line; a missing last line break is none", () => {
+  test("reports a difference with its line, and ignores a missing final newline", () => {
     const { commands, failed } = runTranscript("a\n----\nx\n\nb\n----\ny\n", () => "x");
     expect(commands).toBe(2);
     expect(failed).toEqual([{ line: 5, expected: "y\n", actual: "x\n" }]);
   });
 });
 
-test("a wrong answer of ours would be seen", () => {
+test("detects incorrect output", () => {
   const { failed } = runQuorum(
     "committed cfg=(1) idx=(12)\n----\n     idx\n>     12    (id=1)\n13\n",
   );

@@ -1,10 +1,12 @@
 /**
- * The clients: each talks to one manager until that fails it, then to another. They read and write registers, and add to a ledger.
+ * The clients, which read and write registers and add to a ledger. Each uses one manager until a
+ * request fails, then switches to another.
  *
- * A register is the label of a service without tasks: a row with a version, which the Engine API changes only for the version
- * that the client names. A read is a GET of it, which the manager answers after a ReadIndex round; a write reads the version and
- * sends the new label for it, and again when another write came first; a compare-and-set does not try again.
- * The ledger is a set of services: one that was acknowledged must be there for ever.
+ * A register is a label on a service without tasks. The Engine API updates that service only if the
+ * client passes its current version. A read is a GET, which the manager serves after a ReadIndex
+ * round. A write reads the version and sends the new label, and retries on a version conflict. A
+ * compare-and-set does not retry. The ledger is a set of services, and an acknowledged one must
+ * never be lost.
  */
 import { Agent } from "node:http";
 import type { SimRandom } from "../../sim/random.ts";
@@ -12,12 +14,12 @@ import { type Answer, ask, bodyOf } from "./engine-api.ts";
 import type { History, Outcome, RecordedOp } from "./history.ts";
 import type { FaultyManager } from "./manager.ts";
 
-/** How long a client waits for the answer to a read or a write, in milliseconds. */
+/** The timeouts for reads and writes, in milliseconds. */
 const readTimeoutMs = 2_500;
 const writeTimeoutMs = 4_000;
-/** Times that a write is sent for a newer version before it gives up. */
+/** The maximum number of attempts for a write that hits version conflicts. */
 const writeAttemptsMax = 5;
-/** Pauses between operations, and after a failure, in milliseconds. */
+/** The delays between operations and after a failure, in milliseconds. */
 const pauseMs = { least: 5, most: 40 } as const;
 const failurePauseMs = 150;
 const label = "value";
@@ -29,7 +31,7 @@ export interface Register {
 export interface LedgerEntry {
   readonly name: string;
   outcome: Outcome;
-  /** The answer, for messages. */
+  /** The response, for use in messages. */
   answer: string;
 }
 export interface WorkloadOptions {
@@ -39,7 +41,7 @@ export interface WorkloadOptions {
   readonly random: SimRandom;
 }
 
-/** A service without tasks. */
+/** Returns the spec of a service without tasks. */
 export function serviceSpec(name: string, value: number | null): object {
   return {
     Name: name,
@@ -57,9 +59,9 @@ interface Row {
 export class Workload {
   readonly #options: WorkloadOptions;
   readonly ledger: LedgerEntry[] = [];
-  /** When writes were acknowledged, in milliseconds of performance.now(). */
+  /** The times at which writes were acknowledged, from performance.now(). */
   readonly acknowledgedAt: number[] = [];
-  /** Why operations failed, and how often. */
+  /** The number of failed operations, by reason. */
   readonly failures: Map<string, number> = new Map();
   #waiting: (() => void)[] = [];
   #stopping = false;
@@ -79,7 +81,7 @@ export class Workload {
     this.#clients.push(this.#ledgerClient(random.fork("ledger")));
   }
 
-  /** Lets every client end its operation. */
+  /** Stops the clients after their current operations. */
   async stop(): Promise<void> {
     this.#stopping = true;
     await Promise.all(this.#clients);
@@ -91,7 +93,8 @@ export class Workload {
     while (!this.#stopping) {
       const register = random.pick(this.#options.registers);
       const op = await this.#operate(connection, process, register, random.below(10));
-      // As in Jepsen: who does not know how its operation ended asks nothing more; another one takes its place.
+      // As in Jepsen, a process with an unknown outcome sends no more requests, and a new process
+      // replaces it.
       if (op.outcome === "unknown") process = this.#newProcess();
       if (op.outcome === "unknown" || op.outcome === "refused") {
         connection.change();
@@ -128,12 +131,12 @@ export class Workload {
       op.version = row.version;
       outcome = await this.#update(connection, register, value, row.version);
     }
-    // That others were faster says nothing of what the register holds now.
+    // Losing to concurrent writes reveals nothing about the register's current value.
     register.history.answer(op, outcome === "stale" ? "refused" : outcome);
     return op;
   }
 
-  /** One read, recorded. */
+  /** Performs and records one read. */
   async read(connection: Connection, process: number, register: Register): Promise<RecordedOp> {
     const op = register.history.call(process, { kind: "read" });
     const row = await this.#get(connection, register);
@@ -147,7 +150,7 @@ export class Workload {
 
   async #get(connection: Connection, register: Register): Promise<Row | null> {
     const answer = await connection.ask("GET", `/services/${register.id}`, null, readTimeoutMs);
-    // A register that is not there any more is not a failure to read: it is the worst answer of all.
+    // A missing register means data loss, so record it as a result instead of a failed read.
     if (answer.kind === "answered" && answer.status === 404) return { value: null, version: 0 };
     if (answer.kind !== "answered" || answer.status !== 200) {
       this.#count("read", answer);
@@ -156,7 +159,7 @@ export class Workload {
     return rowOf(answer.text);
   }
 
-  /** Sends a new value for a version of the row. */
+  /** Writes a new value if the row still has this version. */
   async #update(
     connection: Connection,
     register: Register,
@@ -218,7 +221,7 @@ export class Workload {
     this.#processes += 1;
     return this.#processes - 1;
   }
-  /** A process number for reads from outside. */
+  /** Returns a new process number, for reads that are not made by the clients. */
   newProcess(): number {
     return this.#newProcess();
   }
@@ -233,7 +236,7 @@ export class Workload {
   }
 }
 
-/** One client's connection: to one manager until it is told to change. */
+/** A client's connection, which uses one manager until `change` is called. */
 export class Connection {
   readonly #managers: readonly FaultyManager[];
   readonly #random: SimRandom;
@@ -256,7 +259,7 @@ export class Connection {
     return await ask({ socket, agent: this.#agent, method, path, body, timeoutMs });
   }
 
-  /** Goes to another manager, by chance. */
+  /** Switches to another manager at random. */
   change(): void {
     this.#agent.destroy();
     this.#agent = new Agent({ keepAlive: true });
@@ -269,7 +272,10 @@ export class Connection {
   }
 }
 
-/** The meaning of an answer to a write. Only one that says that nothing was written is a refusal; all others are unknown. */
+/**
+ * Classifies the response to a write. An error counts as a rejection only if it guarantees that
+ * nothing was written. Otherwise the outcome is unknown.
+ */
 function outcomeOf(answer: Answer): Outcome {
   if (answer.kind === "never-sent") return "refused";
   if (answer.kind === "unknown") return "unknown";
@@ -288,7 +294,7 @@ function rowOf(text: string): Row {
   return { value: value === undefined ? null : Number(value), version: row.Version.Index };
 }
 
-/** The name of every service that a manager has. */
+/** Returns the names of all services on a manager. */
 export async function serviceNames(manager: FaultyManager): Promise<ReadonlySet<string>> {
   const text = bodyOf(await manager.ask("GET", "/services"), `GET /services of ${manager.name}`);
   const rows = JSON.parse(text) as { Spec: { Name: string } }[];

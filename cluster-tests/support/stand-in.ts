@@ -1,8 +1,11 @@
-/** A pid 1 and a daemon that behave as shoal-core init and shoald do towards the provisioner, for tests of the provisioner alone. */
+/** Stubs for `shoal-core init` and shoald, for testing the provisioner in isolation. */
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-/** As `shoal-core init --keep -- CMD`: stays after CMD ended; passes SIGTERM on to it and ends when it has ended. */
+/**
+ * Imitates `shoal-core init --keep -- CMD`. It keeps running after CMD exits. On SIGTERM, it
+ * forwards the signal and exits after CMD.
+ */
 const initScript = `#!/bin/sh
 while [ "$1" != "--" ]; do shift; done
 shift
@@ -14,7 +17,10 @@ while kill -0 $child 2>/dev/null; do wait $child; done
 while [ $stop = 0 ]; do sleep 1000 & wait $!; done
 `;
 
-/** As shoald: serves the few requests of the provisioner on the socket after -H, keeps its swarm under --data-root. */
+/**
+ * Imitates shoald. It serves the provisioner's requests on the -H socket, and stores its swarm
+ * state under --data-root.
+ */
 const daemonScript = `#!/usr/bin/env node
 const http = require("node:http"), fs = require("node:fs"), path = require("node:path");
 const argument = (name) => process.argv[process.argv.indexOf(name) + 1];
@@ -47,7 +53,7 @@ export interface StandIn {
   readonly daemon: readonly string[];
 }
 
-/** Writes both programs into a directory and says how to run them. */
+/** Writes both stubs into a directory, and returns how to run them. */
 export function writeStandIn(directory: string): StandIn {
   const init = join(directory, "init.sh");
   const daemon = join(directory, "daemon.cjs");

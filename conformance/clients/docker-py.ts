@@ -1,17 +1,23 @@
-/** The integration tests of docker's library for Python, as its authors wrote them, against a node of ours and against dockerd. */
+/**
+ * Runs the unmodified integration tests of the Docker SDK for Python against a Shoal node and
+ * against dockerd.
+ */
 import { cp, mkdtemp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { run } from "../../cluster-tests/lib/command.ts";
 import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { type EngineName, engineNames, missingFor, startEngine, tcpHost } from "./engines.ts";
 
-/** The last archive on PyPI that holds the tests. */
+/** The last release on PyPI whose archive includes the tests. */
 const testsVersion = "7.0.0";
-/** The newest API of Debian's dockerd, so that both engines are asked the same. */
+/** The latest API version of Debian's dockerd, so that both engines receive the same requests. */
 const apiVersion = "1.41";
-/** The library itself; the one before does not work with the `requests` of today. */
+/**
+ * The library is newer than its tests, because the previous version does not work with current
+ * `requests`.
+ */
 const packages = ["docker[ssh,websockets]==7.1.0", "pytest==7.4.2", "pytest-timeout"];
-/** Tests of containers and exec. */
+/** The container and exec tests. */
 const containerTests = [
   "api_container_test.py",
   "api_exec_test.py",
@@ -19,7 +25,7 @@ const containerTests = [
   "models_containers_test.py",
   "regression_test.py",
 ];
-/** Tests that ask Docker Hub, another web server or an address where nobody is. */
+/** Tests that contact Docker Hub, another web server or an unreachable address. */
 const outsideTests = [
   "test_build_streaming",
   "test_build_from_stringio",
@@ -33,13 +39,16 @@ const outsideTests = [
   "(ImageCollectionTest and (test_list or test_pull))",
   "test_tag_and_remove",
 ];
-/** How long one test, and all of them, may take, in seconds. */
+/** The timeouts for one test and for all tests, in seconds. */
 const testSecondsMax = 60;
 const allSecondsMax = 3_600;
 
 type Outcomes = ReadonlyMap<string, string>;
 
-/** Runs them and prints the outcome; true when every test that passes with dockerd passes with ours. */
+/**
+ * Runs the tests and prints the results. Returns true if every test that passes with dockerd also
+ * passes with Shoal.
+ */
 export async function runDockerPy(say: (line: string) => void, all: boolean): Promise<boolean> {
   const folder = await mkdtemp("/var/tmp/shoal-docker-py-");
   try {
@@ -49,7 +58,7 @@ export async function runDockerPy(say: (line: string) => void, all: boolean): Pr
       return true;
     }
     const found = new Map<EngineName, Outcomes>();
-    // Both at once, as the tests mostly wait.
+    // Test both engines concurrently, because the tests spend most of their time waiting.
     const runs = engineNames.map(async (name) => {
       const missing = missingFor(name);
       if (missing !== null) return say(`${name}: SKIPPED: ${missing}`);
@@ -65,7 +74,7 @@ export async function runDockerPy(say: (line: string) => void, all: boolean): Pr
   }
 }
 
-/** Why the tests cannot be had; null: they are in `folder`. */
+/** Installs the tests into `folder`. Returns the reason if that fails, and otherwise null. */
 async function install(folder: string): Promise<string | null> {
   const download = ["--no-deps", "--no-binary", "docker", "-d", folder, `docker==${testsVersion}`];
   const steps: readonly (readonly [string, readonly string[]])[] = [
@@ -73,7 +82,7 @@ async function install(folder: string): Promise<string | null> {
     ["python3", ["-m", "venv", join(folder, "python")]],
     [join(folder, "python/bin/pip"), ["install", "-q", ...packages]],
     ["tar", ["-xf", join(folder, `docker-${testsVersion}.tar.gz`), "-C", folder]],
-    // Beside the tests it would be taken for the installed library.
+    // Remove the bundled library, which would shadow the installed one.
     ["rm", ["-r", join(folder, `docker-${testsVersion}/docker`)]],
   ];
   for (const [command, args] of steps) {
@@ -93,7 +102,7 @@ async function testsWith(name: EngineName, folder: string, all: boolean): Promis
 }
 
 async function pytest(node: LoneNode, folder: string, all: boolean): Promise<Outcomes> {
-  // Each engine has a copy, because the tests of contexts leave files that fail their next run.
+  // Each engine gets its own copy, because the context tests leave files that break their next run.
   const tests = join(folder, node.name);
   await cp(join(folder, `docker-${testsVersion}`), tests, { recursive: true });
   const files = all

@@ -1,4 +1,7 @@
-/** A node of ours and dockerd as dockerode, docker's library for Node, finds them: its packages hold no tests, so these are our own. */
+/**
+ * Tests a Shoal node and dockerd with dockerode, the Docker client for Node.js. Its packages
+ * include no tests, so these are our own.
+ */
 import { copyFile, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { checkout, run } from "../../cluster-tests/lib/command.ts";
@@ -8,7 +11,7 @@ const library = "dockerode@4.0.12";
 const testsFile = "dockerode-tests.cjs";
 const allMsMax = 900_000;
 
-/** Runs them and prints the outcome; true when all pass with ours. */
+/** Runs the tests and prints the results. Returns true if all of them pass with Shoal. */
 export async function runDockerode(say: (line: string) => void): Promise<boolean> {
   const folder = await mkdtemp("/var/tmp/shoal-dockerode-");
   let allPassed = true;

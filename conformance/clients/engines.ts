@@ -1,4 +1,7 @@
-/** The engines that clients of docker's API are tried with: a node of ours, and Debian's dockerd. Each is alone in its own namespaces. */
+/**
+ * The engines that Docker API clients are tested against: a Shoal node and Debian's dockerd. Each
+ * runs in its own namespaces.
+ */
 import { existsSync } from "node:fs";
 import { appendFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,20 +12,23 @@ import { busyboxTar } from "../../cluster-tests/lib/swarm.ts";
 export const engineNames = ["shoal", "dockerd"] as const;
 export type EngineName = (typeof engineNames)[number];
 
-/** Where both listen inside their namespaces, beside their sockets. */
+/**
+ * The TCP address on which both engines listen inside their namespaces, in addition to their Unix
+ * sockets.
+ */
 export const tcpHost = "tcp://127.0.0.1:2375";
 const dockerd = "/usr/sbin/dockerd";
-/** Names under which the tests of clients look for a small image. */
+/** The names under which the clients' tests expect a small image. */
 const imageNames = ["alpine:3.10", "alpine:latest", "busybox:latest"];
-/** Users that Alpine's image has and a busybox of Debian's has not. */
+/** Users that exist in the Alpine image but not in the busybox test image. */
 const moreUsers = "postgres:x:70:70::/var/lib/postgresql:/bin/sh\n";
 
-/** Why this engine cannot be had here; null: it can. */
+/** Returns the reason why this engine cannot run on this host, or null if it can. */
 export function missingFor(name: EngineName): string | null {
   return name === "dockerd" && !existsSync(dockerd) ? `${dockerd} is not installed` : null;
 }
 
-/** Starts it with the images loaded; `destroy` removes all of it. */
+/** Starts the engine and loads the images. Call `destroy` on the result to remove it. */
 export async function startEngine(name: EngineName): Promise<LoneNode> {
   const node = await LoneNode.create(name);
   try {
@@ -56,7 +62,7 @@ export async function startDockerd(node: LoneNode, extraFlags: readonly string[]
     ...["--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", node.cgroupParent],
   ];
   const log = join(node.folder, "dockerd.log");
-  // Services of images that are here need no registry.
+  // Prefer local images, so that services need no registry.
   const command = `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 exec setsid ${dockerd} ${flags.join(" ")}`;
   await node.inside("sh", "-c", `(${command}) >>${log} 2>&1 </dev/null &`);
   await until("dockerd to answer", async () =>
@@ -73,7 +79,10 @@ export async function stopDockerd(node: LoneNode): Promise<void> {
   );
 }
 
-/** Adds the users and folders that the tests expect to the root in `tar`. It is packed anew, because dockerd takes no path twice. */
+/**
+ * Adds the users and directories that the tests expect to the root file system in `tar`. The
+ * archive is rebuilt, because dockerd rejects duplicate paths.
+ */
 async function withUsers(tar: string, folder: string): Promise<string> {
   const root = join(folder, "root");
   await mkdir(join(root, "var/opt"), { recursive: true });

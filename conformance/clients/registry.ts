@@ -1,4 +1,4 @@
-/** The distribution specification's own conformance program against the registry of a node. */
+/** Runs the OCI distribution specification's conformance suite against a node's registry. */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,14 +7,16 @@ import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 
 const source =
   "github.com/opencontainers/distribution-spec/conformance@v0.0.0-20260831232431-97274622c111";
-/** Built once for all runs. */
+/** The directory in which the suite is built once and reused. */
 const folder = "/var/tmp/dist-conformance";
 const program = join(folder, "conformance");
 const address = "127.0.0.1:5000";
 const buildMsMax = 600_000;
 const runMsMax = 300_000;
 
-/** Runs it with its default settings and prints the outcome; true when nothing fails. */
+/**
+ * Runs the suite with its default settings and prints the results. Returns true if nothing fails.
+ */
 export async function runRegistry(say: (line: string) => void): Promise<boolean> {
   const problem = existsSync(program) ? null : await build();
   if (problem !== null) {
@@ -43,7 +45,7 @@ export async function runRegistry(say: (line: string) => void): Promise<boolean>
   }
 }
 
-/** Why it cannot be had; null: it is there. */
+/** Builds the suite if necessary. Returns the reason if that fails, and otherwise null. */
 async function build(): Promise<string | null> {
   const options = { env: { GOBIN: folder }, timeoutMs: buildMsMax };
   try {

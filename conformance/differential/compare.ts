@@ -6,14 +6,14 @@ import { absent, applies, type Difference } from "./rules.ts";
 export interface Comparison {
   readonly unlisted: readonly Difference[];
   readonly listed: readonly Intended[];
-  /** True if only one engine carried out the command, so that later steps cannot be compared. */
+  /** True if the command succeeded on only one engine, so that later steps cannot be compared. */
   readonly diverged: boolean;
 }
 
 /** `history` holds the commands of the scenario so far. The last one produced the facts. */
 export function compare(history: readonly string[], shoal: Facts, dockerd: Facts): Comparison {
   const exit = (facts: Facts): string => `${facts.get("exit")} ${facts.get("stderr") ?? ""}`.trim();
-  // When the exit codes differ, the differences in output follow from that.
+  // If the exit codes differ, ignore the resulting differences in output.
   const candidates: Difference[] =
     shoal.get("exit") === dockerd.get("exit")
       ? [...new Set([...shoal.keys(), ...dockerd.keys()])].map((key) => ({

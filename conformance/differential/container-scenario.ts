@@ -1,4 +1,4 @@
-/** Draws a scenario of standalone containers: one or two containers, then commands on them. */
+/** Generates a scenario that creates one or two standalone containers and runs commands on them. */
 import type { Draw, Weighted } from "./draw.ts";
 import { containerMounts } from "./mounts.ts";
 import { containerOptions, detachedOptions, invalidOptions, portOptions } from "./options.ts";
@@ -29,7 +29,7 @@ interface Context {
   readonly sections: readonly SectionName[];
   /** Whether the container writes to both streams, whose relative order is undefined. */
   readonly usesStderr: boolean;
-  /** The port of the node that leads to port 80 of the container. */
+  /** The node port that is published to port 80 of the container. */
   readonly hostPort: string | null;
 }
 
@@ -60,7 +60,8 @@ function drawNetwork(draw: Draw): string[] {
 }
 
 function drawOptions(draw: Draw): string[] {
-  // An invalid option comes alone, because the order in which an engine finds several errors is undefined.
+  // Use at most one invalid option, because the order in which an engine reports several errors is
+  // undefined.
   const invalid = draw.options(invalidOptions);
   if (invalid.length > 0) return invalid;
   return [...containerMounts(draw), ...drawNetwork(draw), ...draw.options(containerOptions)];
@@ -198,7 +199,7 @@ function update(context: Context): Step[] {
   ];
 }
 
-/** Commands that also apply to a stopped or paused container. */
+/** Returns commands that also apply to a stopped or paused container. */
 function whileInactive(context: Context): Step[] {
   return context.draw.one(copyIn, copyOut, logs, diff, update, list, connect)(context);
 }
@@ -315,16 +316,16 @@ function exportFiles({ name }: Context): Step[] {
   return [withFormat("lines", step(`docker export ${name} | tar -t | grep -v ^bin/`))];
 }
 
-/** A second container that asks for the name or the port of the first one. */
+/** Returns steps for a second container that requests the name or the port of the first. */
 function conflict({ draw, name, hostPort }: Context): Step[] {
-  // dockerd reports the conflict in other words unless the host address is the same, too.
+  // dockerd reports the conflict with a different message unless the host address also matches.
   const address = hostPort === "8081" ? "127.0.0.1:" : "";
   const taken =
     hostPort !== null && draw.chance(70) ? `-p ${address}${hostPort}:80` : `--name ${name}`;
   return [change(`docker run --rm ${taken} busybox true`)];
 }
 
-/** A second container that shares something with the first one. */
+/** Returns steps for a second container that shares a resource with the first. */
 function sidecar({ draw, name, sections }: Context): Step[] {
   if (draw.chance(30)) {
     const lookup = `nslookup -type=a ${draw.one(name, "api", "store")}. | grep "^Address: "`;
@@ -411,8 +412,9 @@ function longRunning(draw: Draw): Step[] {
 }
 
 /**
- * A container that runs the probe as its main process. Only these may be privileged, because they only read.
- * They do not run as root: dockerd 20.10 cannot start such a container on a machine that lacks a capability.
+ * Returns steps for a container that runs the probe as its main process. Only these containers may
+ * be privileged, because they only read. They do not run as root, because dockerd 20.10 cannot
+ * start a privileged root container on a host that lacks a capability.
  */
 function foreground(draw: Draw): Step[] {
   const options = [
@@ -430,7 +432,10 @@ function foreground(draw: Draw): Step[] {
   ];
 }
 
-/** A container that exits by itself, with its streams, exit code and restart policy. */
+/**
+ * Returns steps for a container that exits on its own, to compare its streams, exit code and
+ * restart policy.
+ */
 function shortLived(draw: Draw): Step[] {
   const options = [
     ...containerMounts(draw),

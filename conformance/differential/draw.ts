@@ -4,7 +4,7 @@ import fc from "fast-check";
 /** Choices with their relative weights. */
 export type Weighted<T> = readonly (readonly [weight: number, value: T])[];
 
-/** More numbers than the longest scenario consumes. */
+/** The number of random values to generate. It exceeds what the longest scenario consumes. */
 const numbersMax = 4_000;
 const range = 2 ** 30;
 
@@ -45,7 +45,10 @@ export class Draw {
     return choices.filter(() => this.chance(percent));
   }
 
-  /** Returns one alternative from each row that is drawn. A row's weight is its probability in percent. */
+  /**
+   * Selects rows at random and returns one alternative from each. A row's weight is its probability
+   * in percent.
+   */
   options(table: OptionTable): string[] {
     return table.flatMap(([percent, ...alternatives]) =>
       this.chance(percent) ? [this.one(...alternatives)] : [],

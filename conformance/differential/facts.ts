@@ -14,10 +14,13 @@ export interface Output {
   readonly err: string;
 }
 
-/** Timestamps of this century. The zero time, which means "never", stays as it is. */
+/** Matches timestamps in this century. The zero time, which means "never", is left unchanged. */
 const timestamp = /\b20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)/g;
 
-/** Replaces generated values and timestamps. An ID without a placeholder stays, and so shows up as a difference. */
+/**
+ * Replaces generated values and timestamps. An ID without a placeholder is kept, and so appears as
+ * a difference.
+ */
 export function normalize(text: string, placeholders: Placeholders): string {
   const timeless = text.replace(timestamp, "<time>");
   if (placeholders.size === 0) return timeless;
@@ -57,7 +60,7 @@ const errorPhrases = [
 
 const engineError = /^(docker: )?Error( response from daemon)?:|^OCI runtime /m;
 
-/** The docker command logs these lines if it is still packing files when a copy is refused. */
+/** The Docker CLI logs these lines if it is still archiving files when a copy is rejected. */
 const packingNoise = /^time="<time>" level=error msg="Can't (add file|close tar writer).*\n/gm;
 
 function streamFact(stream: string): string {
@@ -87,7 +90,7 @@ function flatten(value: unknown, path: string, facts: Map<string, string>): void
     typeof item === "object" && item !== null;
   const entries = isObject(value) ? Object.entries(value) : [];
   if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
-    // The docker command sends binds and variables in random order.
+    // The Docker CLI sends binds and variables in random order.
     const ordered =
       /^(HostConfig\.Binds|Config\.Env|Spec\.TaskTemplate\.ContainerSpec\.Env)$/.test(path) &&
       Array.isArray(value)
@@ -130,7 +133,7 @@ export function factsOf(step: Step, output: Output, placeholders: Placeholders):
   const { format } = step;
   const known = normalize(output.out, placeholders);
   const out = format === "probe" ? withOwnAddresses(known, commandOf(step)) : known;
-  // The docker command prints some errors of `exec` on standard output.
+  // The Docker CLI prints some `exec` errors on standard output.
   const failed = output.code !== 0 && (format === "json" || engineError.test(out));
   return new Map([
     ["exit", String(output.code)],

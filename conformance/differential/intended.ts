@@ -1,4 +1,7 @@
-/** The one list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md shows it as a table. */
+/**
+ * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md
+ * shows it as a table.
+ */
 import { absent, type Difference, type Rule } from "./rules.ts";
 
 export interface Intended {
@@ -27,7 +30,7 @@ function createdWith(option: RegExp): NonNullable<Rule["unless"]> {
   };
 }
 
-/** Returns whether the scenario asked for slave propagation on the mount that differs. */
+/** Returns true if the scenario requested slave propagation on the mount that differs. */
 function asksForSlave({ key }: Difference, history: string): boolean {
   return new RegExp(`[:=]${key.replace("mounts ", "")}/?[:,]\\S*slave`).test(history);
 }

@@ -1,4 +1,7 @@
-/** Draws mounts in all their spellings. Bind sources are scratch files and the node's own socket. */
+/**
+ * Generates mounts in every supported syntax. Bind sources are scratch files and the node's own
+ * socket.
+ */
 import type { Draw } from "./draw.ts";
 
 const directoryTargets = [
@@ -122,7 +125,7 @@ function several(draw: Draw, one: () => string): string[] {
     [12, 3],
   ]);
   const mounts = Array.from({ length: count }, one);
-  // Two mounts at one target are an error. It is drawn with the other invalid options.
+  // Drop mounts with duplicate targets. That error is generated with the other invalid options.
   return [...new Map(mounts.map((mount) => [targetOf(mount), mount])).values()];
 }
 

@@ -1,11 +1,12 @@
 /**
- * Options of `docker run` and `docker service create`. The first number of a row is the probability in percent that one of
- * its alternatives is drawn. It follows the share of public Compose and stack files that use the option, with a floor so
- * that rare options still occur. Every address is in the node's own network or is only written to a file.
+ * Options of `docker run` and `docker service create`. The first number in a row is the
+ * probability, in percent, that one of its alternatives is chosen. It reflects the share of public
+ * Compose and stack files that use the option, with a minimum so that rare options still occur.
+ * Every address is in the node's own network or is only written to a file.
  */
 import type { OptionTable } from "./draw.ts";
 
-/** Options that both commands spell in the same way. */
+/** Options that have the same syntax in both commands. */
 const shared: OptionTable = [
   [50, "-e MODE=prod", "--env MODE=", "--env='GREETING=a b=c'", "-e UNSET_HERE", "-e MODE"],
   [15, "-e HOME=/opt", "-e PATH=/bin", "-e HOSTNAME=given", "-e TERM=vt100", "-e NAME=żółw"],
@@ -70,7 +71,7 @@ const shared: OptionTable = [
   ],
 ];
 
-/** Health checks that reach a final status at once, or that never run during a scenario. */
+/** Health checks that either reach a final status immediately or never run during a scenario. */
 const quickHealth = "--health-interval 400ms --health-retries 1";
 
 export const containerOptions: OptionTable = [

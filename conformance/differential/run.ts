@@ -29,7 +29,9 @@ export interface Summary {
 
 type Print = (line: string) => void;
 
-/** dockerd has races of its own, so a difference counts only if it occurs again in this many repetitions. */
+/**
+ * dockerd has its own races, so a difference counts only if it recurs within this many repetitions.
+ */
 const repetitionsMax = 2;
 const shrinkMsMax = 180_000;
 const valueLengthMax = 300;
@@ -124,7 +126,7 @@ export async function runDifferential(settings: Settings, print: Print): Promise
     const { findings, steps } = await pair.run(scenario);
     summary.steps += steps;
     const [first] = findings;
-    // Ctrl-C also reaches the commands of the scenario, so their results mean nothing.
+    // Ctrl-C also interrupts the scenario's commands, so their results are meaningless.
     if (first === undefined || settings.interrupt?.aborted) return;
     const finding = await confirm(pair, scenario, findings);
     if (finding === null) {

@@ -1,4 +1,4 @@
-/** Draws a scenario of one swarm service: its creation, a look into its task, and updates. */
+/** Generates a scenario that creates one swarm service, inspects its task, and updates it. */
 import { serverCommand } from "./container-scenario.ts";
 import type { Draw } from "./draw.ts";
 import { serviceMounts } from "./mounts.ts";

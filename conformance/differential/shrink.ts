@@ -1,7 +1,10 @@
 /** Reduces a failing scenario to the fewest steps, options and probe sections that still show the difference. */
 import type { Scenario, Step } from "./scenario.ts";
 
-/** Removes runs of items, from half of the list down to single items, while `fails` holds. */
+/**
+ * Removes chunks of items, from half of the list down to single items, as long as `fails` still
+ * returns true.
+ */
 async function reduce<T>(
   items: readonly T[],
   fails: (candidate: readonly T[]) => Promise<boolean>,

@@ -1,18 +1,27 @@
-/** Dockerfiles over all instructions, with another text for an older builder where it needs one. */
+/**
+ * Dockerfile test cases that cover all instructions, with a variant for the older builder where
+ * necessary.
+ */
 
 export interface DockerfileCase {
   readonly name: string;
-  /** A text without FROM stands on busybox. */
+  /** The Dockerfile. If it has no FROM instruction, it is based on busybox. */
   readonly text: string;
-  /** The text for dockerd 20.10, where it needs another one for the same image: it lacks heredocs, keeps mount points, and makes no directories for volumes. */
+  /**
+   * An equivalent Dockerfile for dockerd 20.10, which lacks heredocs, keeps mount points, and
+   * creates no directories for volumes.
+   */
   readonly older?: string;
-  /** More flags of `docker build`. */
+  /** Extra flags for `docker build`. */
   readonly flags?: readonly string[];
-  /** Files of this context beside the common ones. */
+  /** Files to add to this case's context, in addition to the common ones. */
   readonly files?: Readonly<Record<string, string>>;
 }
 
-/** Files of every context; a name with a slash at its end is an empty directory, a text that begins with `->` a link. */
+/**
+ * The files in every context. A name with a trailing slash is an empty directory, and content that
+ * starts with `->` is a symlink.
+ */
 export const commonFiles: Readonly<Record<string, string>> = {
   "a.txt": "a\n",
   "b.txt": "b\n",

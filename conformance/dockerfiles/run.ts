@@ -1,4 +1,7 @@
-/** Dockerfiles built by a node of ours and by dockerd: files, owners, modes and configuration of both images must be equal. */
+/**
+ * Builds Dockerfiles with Shoal and with dockerd, and checks that the images have the same files,
+ * owners, modes and configuration.
+ */
 import { existsSync } from "node:fs";
 import { chmod, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -7,17 +10,20 @@ import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { engineNames, missingFor, startEngine } from "../clients/engines.ts";
 import { cases, commonFiles, type DockerfileCase } from "./cases.ts";
 
-/** The last docker command that has a client of BuildKit built in. */
+/** The last Docker CLI version with a built-in BuildKit client. */
 const command = "/usr/bin/docker";
 const buildMsMax = 120_000;
-/** Paths that an engine adds to every container, not to its image. */
+/** Paths that an engine adds to every container, and that are not part of the image. */
 const ofContainer =
   /^(\.dockerenv|dev(\/(console|pts|shm))?|proc|sys|etc(\/(hosts|hostname|resolv\.conf|mtab))?)\/?$/;
 
-/** One engine's image: a line for each file and each setting, or why there is none. */
+/** A description of one engine's image, with one line per file and setting, or the build error. */
 type ImageLines = readonly string[];
 
-/** Builds all, or those whose name holds `wanted`; true when every image is as dockerd's. */
+/**
+ * Builds all cases, or those whose name contains `wanted`. Returns true if every image matches
+ * dockerd's.
+ */
 export async function runDockerfiles(
   say: (line: string) => void,
   wanted: string | null,
@@ -86,13 +92,13 @@ async function writeContext(
     else if (!name.endsWith("/")) await writeFile(path, text);
   }
   await chmod(join(folder, "run.sh"), 0o755);
-  // All of one owner and time, so that both engines unpack the same.
+  // Use a fixed owner and time, so that both engines extract identical files.
   const archive = ["--owner=3:3", "--group=4:4", "--mtime=@1", "-C", join(folder, "dir"), "."];
   for (const suffix of ["", ".gz", ".xz", ".bz2"])
     await must("tar", ["-caf", join(folder, `packed.tar${suffix}`), ...archive]);
 }
 
-/** The settings that an image gives to its containers. */
+/** Returns the container settings of an image. */
 async function settingsOf(node: LoneNode, image: string): Promise<readonly string[]> {
   const [found] = JSON.parse(await node.docker("image", "inspect", image)) as [
     { readonly Author?: string; readonly Config: Readonly<Record<string, unknown>> },
@@ -105,7 +111,7 @@ async function settingsOf(node: LoneNode, image: string): Promise<readonly strin
   return [`Author: ${found.Author ?? ""}`, ...told];
 }
 
-/** Nothing, an empty list and an empty object mean the same to a container. */
+/** Formats a setting. A missing value, an empty list and an empty object are equivalent. */
 function settingText(value: unknown): string {
   if (value === undefined || value === null || value === "") return "";
   if (typeof value !== "object") return String(value);
@@ -114,7 +120,9 @@ function settingText(value: unknown): string {
   return JSON.stringify(Array.isArray(value) ? value : Object.fromEntries(entries.sort()));
 }
 
-/** Mode, owner, size, name and checksum of every file, but for those of the container. */
+/**
+ * Lists the mode, owner, size, name and checksum of every file, except those that the engine adds.
+ */
 async function filesOf(node: LoneNode, image: string, tar: string): Promise<readonly string[]> {
   const container = await node.docker("create", image, "none");
   await node.docker("export", "-o", tar, container);
@@ -139,7 +147,7 @@ async function filesOf(node: LoneNode, image: string, tar: string): Promise<read
   ].sort();
 }
 
-/** Lines that only one of both has. */
+/** Returns the lines that appear in only one of the two lists. */
 function differencesOf(ours: ImageLines, theirs: ImageLines): readonly string[] {
   if (ours.length === 1) return [`shoal    ${ours[0]}`];
   if (theirs.length === 1) return [`dockerd  ${theirs[0]}`];

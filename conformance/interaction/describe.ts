@@ -1,4 +1,7 @@
-/** etcd's words for what a core says: messages, entries, Readys, memberships (etcd-io/raft util.go, as its transcripts show them). */
+/**
+ * Formats messages, entries, Ready values and memberships as etcd's transcripts show them
+ * (etcd-io/raft util.go).
+ */
 import { decodeMembershipChange } from "../../src/raft/membership.ts";
 import type {
   Entry,
@@ -13,7 +16,9 @@ import type {
   StorageAck,
 } from "../../src/raft/types.ts";
 
-/** The type that etcd gives an entry with these bytes: it has two for changes of membership, we have one. */
+/**
+ * Returns etcd's type for an entry. etcd has two types for membership changes, and Shoal has one.
+ */
 export type EntryTypeOf = (entry: Pick<Entry, "kind" | "data">) => string;
 
 export interface SoftState {
@@ -62,14 +67,14 @@ function describeHardState({ term, vote, commit }: HardState): string {
   return `Term:${term}${vote === null ? "" : ` Vote:${vote}`} Commit:${commit}`;
 }
 
-/** A membership as a ConfState. */
+/** Formats a membership as etcd's ConfState. */
 export function describeMembership(membership: Membership): string {
   const { voters, outgoing, learners, learnersNext, autoLeave } = membership;
   const list = (ids: readonly PeerId[]): string => `[${ids.join(" ")}]`;
   return `Voters:${list(voters)} VotersOutgoing:${list(outgoing)} Learners:${list(learners)} LearnersNext:${list(learnersNext)} AutoLeave:${autoLeave}`;
 }
 
-/** A membership as the tracker's Config. */
+/** Formats a membership as etcd's tracker.Config. */
 export function describeConfig(membership: Membership): string {
   const { voters, outgoing, learners, learnersNext, autoLeave } = membership;
   const list = (ids: readonly PeerId[]): string => `(${ids.join(" ")})`;
@@ -100,7 +105,10 @@ export function describeEntries(entries: readonly Entry[], typeOf: EntryTypeOf):
   return entries.map((entry) => `${describeEntry(entry, typeOf)}\n`).join("");
 }
 
-/** One line, or several for one with many entries or a snapshot; no line break at the end. */
+/**
+ * Formats a message without a trailing newline. A snapshot or a message with several entries takes
+ * several lines.
+ */
 export function describeMessage(message: Message, typeOf: EntryTypeOf): string {
   const head = `${message.from}->${message.to} ${messageType(message)} Term:${message.term}`;
   switch (message.kind) {
@@ -145,7 +153,7 @@ function entriesPart(entries: readonly Entry[], typeOf: EntryTypeOf): string {
   return texts.length === 1 ? ` Entries:[${texts[0]}]` : ` Entries:[\n  ${texts.join("\n  ")}\n]`;
 }
 
-/** The request to the append thread that stands for the save of `ready`; without its responses. */
+/** Formats the append thread request that saves `ready`, without its responses. */
 export function describeAppendRequest(id: PeerId, ready: Ready, typeOf: EntryTypeOf): string {
   const { hardState, entries, snapshot } = ready;
   const vote = hardState?.vote ?? null;
@@ -158,7 +166,7 @@ export function describeAppendRequest(id: PeerId, ready: Ready, typeOf: EntryTyp
   ].join("");
 }
 
-/** The append thread's message to the node about a save; null when nobody waits for that. */
+/** Formats the append thread's response to a save. Returns null if no response is needed. */
 export function describeAppendDone(
   id: PeerId,
   token: StorageAck | null,
@@ -186,7 +194,7 @@ export function describeApplyDone(
   return `ApplyThread->${id} MsgStorageApplyResp Term:0 Log:0/0${entriesPart(entries, typeOf)}`;
 }
 
-/** A request to a thread together with the answers that wait for it. */
+/** Formats a thread request together with the responses that are sent when it completes. */
 export function withResponses(request: string, responses: readonly string[]): string {
   if (responses.length === 0) return request;
   return `${request} Responses:[\n${responses.map(indented).join("\n")}\n]`;
@@ -199,7 +207,7 @@ export function indented(text: string): string {
     .join("\n");
 }
 
-/** A Ready, given what it says that is new and all its messages, as described. */
+/** Formats a Ready from its changed state and its already formatted messages. */
 export function describeReady(
   ready: Ready,
   softState: SoftState | null,
@@ -220,7 +228,7 @@ export function describeReady(
   return text === "" ? "<empty Ready>" : `Ready MustSync=${mustSync}:\n${text}`;
 }
 
-/** One peer in the leader's eyes. */
+/** Formats the leader's progress record for one peer. */
 export function describeProgress(progress: RaftStatus["progress"][number]): string {
   const { state, match, next, learner, paused, pendingSnapshot, active } = progress;
   const { inflight, inflightFull } = progress;

@@ -1,4 +1,7 @@
-/** One peer of a transcript: a core, its storage, its state machine, and the work of its append and apply threads. */
+/**
+ * One peer in a transcript: a Raft core with its storage, its state machine, and the queues of its
+ * append and apply threads.
+ */
 import { assert, present } from "../../src/lib/assert.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
 import { createRaft } from "../../src/raft/core.ts";
@@ -29,20 +32,20 @@ import {
 import { Storage } from "./storage.ts";
 import { type LogLine, word } from "./wording.ts";
 
-/** Something on its way to `to`. */
+/** A message in flight to `to`. */
 export interface Parcel {
   readonly to: PeerId;
   readonly type: string;
-  /** Between a node and its own threads: never lost. */
+  /** True for a message between a node and its own threads, which is never dropped. */
   readonly local: boolean;
   readonly text: string;
-  /** Gives what the receiver says to that. */
+  /** Delivers the message and returns the receiver's output. */
   readonly deliver: () => string;
 }
 
 interface Save {
   readonly ready: Ready;
-  /** The core was told that this work is done. */
+  /** True if the core has been notified that this work is done. */
   told: boolean;
 }
 interface Work {
@@ -53,10 +56,10 @@ interface Work {
 
 export interface NodeContext {
   readonly typeOf: EntryTypeOf;
-  /** Hands a message to the core of its receiver. */
+  /** Passes a message to the receiver's core. */
   readonly step: (message: Message) => string;
   readonly post: (parcels: readonly Parcel[]) => void;
-  /** Takes output, in order. */
+  /** Appends text to the output. */
   readonly write: (text: string) => void;
   readonly log: (line: LogLine) => void;
 }
@@ -67,11 +70,11 @@ export class Node {
   readonly storage: Storage;
   readonly appendWork: Work[] = [];
   readonly applyWork: Work[] = [];
-  /** The newest state of the state machine, for snapshots. */
+  /** The latest state of the state machine, used for snapshots. */
   snapshot: Snapshot;
   readonly #async: boolean;
   readonly #context: NodeContext;
-  /** Saves of which the core was not told yet, oldest first. */
+  /** The saves that have not been reported to the core yet, oldest first. */
   readonly #saves: Save[] = [];
   readonly #late: LogLine[] = [];
   #softState: SoftState = { leader: null, role: "follower" };
@@ -93,7 +96,7 @@ export class Node {
     };
   }
 
-  /** Draws a Ready, describes it, and does what it asks for, or hands that to the threads. */
+  /** Takes a Ready, prints it, and either processes it or queues it for the threads. */
   processReady(): void {
     const ready = this.core.ready();
     this.#context.write(this.#describe(ready));
@@ -104,7 +107,8 @@ export class Node {
   #onEvent(event: RaftEvent, at: EventState): void {
     const line = word(event, at);
     if (line === null) return;
-    // Our core hears of a save at once; etcd's in several messages, of which these lines belong to the last.
+    // Shoal's core is notified of a save in one step. etcd uses several messages, and prints these
+    // lines with the last one.
     const late = event.kind === "save-of-earlier-term" || event.kind === "save-outlived";
     if (late && this.#async) this.#late.push(line);
     else this.#context.log(line);
@@ -155,7 +159,7 @@ export class Node {
     }
     const run = (): void => {
       this.storage.save(ready);
-      // Nobody waits: the core may know at once.
+      // No response is pending, so the core can be notified immediately.
       if (ready.save !== null && done === null && own.length === 0) tell();
     };
     return {
@@ -165,7 +169,7 @@ export class Node {
     };
   }
 
-  /** The core hears of saves in their order. */
+  /** Notifies the core of completed saves, in order. */
   #tell(save: Save): string {
     save.told = true;
     while (this.#saves[0]?.told === true) {
@@ -198,7 +202,7 @@ export class Node {
     };
   }
 
-  /** The state machine of the transcripts appends the payload of each entry. */
+  /** Applies entries to the transcript's state machine, which appends each payload. */
   #apply(committed: readonly Entry[]): void {
     for (const { index, term, kind, data } of committed) {
       const payload = kind === "membership" ? new Uint8Array(0) : data;
@@ -211,7 +215,10 @@ export class Node {
     }
   }
 
-  /** The core sends the newest snapshot to whoever needs one; no entry is forgotten by this. */
+  /**
+   * Gives the core the latest snapshot to send to peers that need one, without discarding any
+   * entries.
+   */
   #offerSnapshot(): void {
     const { applied, firstIndex, membership } = this.core.status();
     if (this.snapshot.index !== applied || applied === 0 || firstIndex > applied + 1) return;
@@ -219,7 +226,7 @@ export class Node {
     this.core.compact(this.snapshot, firstIndex);
   }
 
-  /** Forgets entries through `index`. */
+  /** Discards the entries up to and including `index`. */
   compact(index: number): void {
     this.storage.compact(index + 1);
     this.core.compact(this.snapshot, index + 1);
@@ -240,7 +247,7 @@ export class Node {
     const { leader, role } = ready;
     const changed = leader !== this.#softState.leader || role !== this.#softState.role;
     this.#softState = { leader, role };
-    // etcd leaves it to the storage to sync a snapshot.
+    // etcd relies on the storage to sync a snapshot.
     const { term, vote } = ready.hardState ?? { term: this.#term, vote: this.#vote };
     const mustSync = ready.entries.length > 0 || term !== this.#term || vote !== this.#vote;
     assert(!mustSync || ready.mustSync, "what etcd syncs is synced");
@@ -291,8 +298,8 @@ function needsAppend(ready: Ready): boolean {
 }
 
 /**
- * Knows which of etcd's two types a change of membership was proposed under: ours has one form for both, so the proposer's
- * word is remembered with the bytes.
+ * Records which of etcd's two entry types each membership change was proposed with, keyed by its
+ * bytes. Shoal has one encoding for both.
  */
 export class EntryTypes {
   readonly #proposed = new Map<string, string>();

@@ -1,4 +1,7 @@
-/** Goal: a transcript passes only when our core says what it says. How: small transcripts of our own, right and spoiled. */
+/**
+ * Verifies that a transcript passes only if the core's output matches it, using small correct and
+ * corrupted transcripts.
+ */
 import { describe, expect, test } from "vitest";
 import { runInteraction } from "./run.ts";
 
@@ -61,11 +64,11 @@ raft-state
 3: StateFollower (Voter) Term:1 Lead:1
 `;
 
-test.each([1, 2, 3] as const)("a true transcript passes at level %i", (level) => {
+test.each([1, 2, 3] as const)("a correct transcript passes at level %i", (level) => {
   expect(runInteraction(ELECTION, level)).toEqual({ commands: 10, failed: [] });
 });
 
-describe("a spoiled one fails, at the command that is spoiled", () => {
+describe("a corrupted transcript fails at the corrupted command", () => {
   const spoil = (from: string, to: string): string => {
     expect(ELECTION).toContain(from);
     return ELECTION.replace(from, to);
@@ -92,7 +95,7 @@ describe("a spoiled one fails, at the command that is spoiled", () => {
     expect(failed).toHaveLength(1);
   });
 
-  test("order counts from level 2 on, log lines only at level 3", () => {
+  test("order matters from level 2, and log lines only at level 3", () => {
     const lines = ELECTION.replace(/(dropped: .*)\n/, "").replace(
       '1->2 MsgApp Term:1 Log:1/3 Commit:3 Entries:[1/4 EntryNormal "hello"]\n\nstatus',
       'dropped: 1->3 MsgApp Term:1 Log:1/3 Commit:3 Entries:[1/4 EntryNormal "hello"]\n1->2 MsgApp Term:1 Log:1/3 Commit:3 Entries:[1/4 EntryNormal "hello"]\n\nstatus',
@@ -105,12 +108,12 @@ describe("a spoiled one fails, at the command that is spoiled", () => {
   });
 });
 
-test("a directive that nobody knows is answered as etcd answers it", () => {
+test("an unknown directive produces the same output as in etcd", () => {
   const { failed } = runInteraction("fly 1\n----\nok\n", 1);
   expect(failed).toMatchObject([{ line: 1, actual: "unknown command" }]);
 });
 
-test("a core that breaks fails the command and does not stop the run", () => {
+test("an exception in the core fails the command without stopping the run", () => {
   const { commands, failed } = runInteraction("campaign 7\n----\nok\n\nraft-state\n----\nok\n", 2);
   expect(commands).toBe(2);
   expect(failed).toHaveLength(1);

@@ -1,14 +1,21 @@
-/** Runs a transcript of etcd's interaction tests against our core, and compares at one of three levels. */
+/**
+ * Runs a transcript of etcd's interaction tests against Shoal's Raft core, and compares the output
+ * at one of three levels.
+ */
 import { type Failure, type Outcome, parseTranscript } from "../grammar.ts";
 import { World } from "./world.ts";
 
 /**
- * 1: the same lines in any order within a command; 2: the same lines in the same order. Both leave out etcd's free-text
- * log. 3: byte for byte, with it.
+ * The strictness of the comparison. Level 1 requires the same lines in any order within a command,
+ * and level 2 also requires the same order. Both ignore etcd's free-text log. Level 3 compares byte
+ * for byte, including that log.
  */
 export type Level = 1 | 2 | 3;
 
-/** Runs each command of the transcript `text`. A command that throws fails with its error as output. */
+/**
+ * Runs each command of the transcript `text`. If a command throws, it fails and the error becomes
+ * its output.
+ */
 export function runInteraction(text: string, level: Level): Outcome {
   const commands = parseTranscript(text);
   const world = new World(commands);

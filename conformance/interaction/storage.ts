@@ -1,4 +1,7 @@
-/** A memory storage as etcd's: it forgets entries only when told, and a snapshot replaces all of them. */
+/**
+ * An in-memory storage like etcd's. It discards entries only on request, and a snapshot replaces
+ * all of them.
+ */
 import { assert } from "../../src/lib/assert.ts";
 import type { Entry, Ready, SavedState, Snapshot } from "../../src/raft/types.ts";
 
@@ -34,7 +37,7 @@ export class Storage {
     this.#firstIndex = snapshot.index + 1;
   }
 
-  /** Forgets every entry before `keepFrom`. */
+  /** Discards every entry before `keepFrom`. */
   compact(keepFrom: number): void {
     assert(
       keepFrom > this.#firstIndex && keepFrom <= this.lastIndex + 1,

@@ -1,4 +1,7 @@
-/** Words the events of our core as etcd words its log. Events that etcd has no line for give none. */
+/**
+ * Formats the events of Shoal's Raft core as etcd log lines. Events without an etcd equivalent
+ * produce no output.
+ */
 import type { EventState, PeerProgress, RaftEvent } from "../../src/raft/events.ts";
 import type { MembershipChange, Snapshot } from "../../src/raft/types.ts";
 import { describeConfig, describeProgress, messageType } from "./describe.ts";

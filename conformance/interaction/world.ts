@@ -1,4 +1,7 @@
-/** The world of one transcript: nodes, a bag of messages between them, and the 21 directives that act on both. */
+/**
+ * The environment of one transcript: its nodes, the messages in flight between them, and the 21
+ * directives that act on both.
+ */
 import { assert, present } from "../../src/lib/assert.ts";
 import { EMPTY_STATE } from "../../src/raft/bootstrap.ts";
 import type { RaftConfig } from "../../src/raft/config.ts";
@@ -25,12 +28,15 @@ import type { LogLine } from "./wording.ts";
 
 const ELECTION_TICKS = 3;
 const HEARTBEAT_TICKS = 1;
-/** Rounds of a stabilize; a transcript that needs more does not come to rest. */
+/**
+ * The maximum number of rounds for `stabilize`. A transcript that needs more is assumed not to
+ * converge.
+ */
 const STABILIZE_ROUNDS_MAX = 10_000;
 const LEVELS = ["DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE"] as const;
 const UNLIMITED = Number.MAX_SAFE_INTEGER;
 
-/** The configuration of etcd's test nodes, with the timing and the rules of etcd where ours differ. */
+/** The configuration of etcd's test nodes. It uses etcd's timing and rules where Shoal's differ. */
 const ETCD: Omit<RaftConfig, "id" | "random"> = {
   ...RAFT_DEFAULTS,
   electionTicks: ELECTION_TICKS,
@@ -58,7 +64,10 @@ export class World {
   #output = "";
   #level = 0;
 
-  /** `commands` are those that will be run: the timeouts they set are what the nodes draw by chance. */
+  /**
+   * `commands` are the commands that will be run. The timeouts that they set replace the nodes'
+   * random election timeouts.
+   */
   constructor(commands: readonly Command[]) {
     this.#timeouts = new Map(
       commands
@@ -67,7 +76,7 @@ export class World {
     );
   }
 
-  /** Runs one directive and gives its output. */
+  /** Runs one directive and returns its output. */
   run(command: Command): string {
     this.#output = "";
     const error = this.#dispatch(command);
@@ -124,7 +133,7 @@ export class World {
         this.#sendSnapshot(first(args), plain(args)[1] ?? "");
         return null;
       case "set-randomized-election-timeout":
-        // Drawn from the start, see the constructor.
+        // The constructor has already applied this timeout.
         assert(this.#timeouts.has(first(args)), "the timeout was known beforehand");
         return null;
       case "stabilize":
@@ -167,7 +176,7 @@ export class World {
     for (const line of text.split("\n")) this.#write(`${level} ${line}\n`);
   }
 
-  /** Whatever `act` writes stands two spaces in, each line ended. */
+  /** Indents the output of `act` by two spaces, and ends each line with a newline. */
   #indent(act: () => void): void {
     const before = this.#output;
     this.#output = "";
@@ -259,7 +268,7 @@ export class World {
     if (handled === 0) this.#write("no messages\n");
   }
 
-  /** Delivers, or drops, what is on its way to `to`. Gives the number of messages. */
+  /** Delivers or drops the messages in flight to `to`, and returns their number. */
   #deliver(to: PeerId, drop: boolean, type: string | null): number {
     const chosen = (parcel: Parcel): boolean =>
       parcel.to === to && !(drop && parcel.local) && (type === null || parcel.type === type);
@@ -272,7 +281,10 @@ export class World {
     return parcels.length;
   }
 
-  /** Hands over a message. What etcd's RawNode says of a reply that its core would not hear. */
+  /**
+   * Delivers a message. Returns the error that etcd's RawNode reports for a response that it
+   * rejects.
+   */
   #step(message: Message): string {
     const { core } = this.#node(message.to);
     const { membership } = core.status();
@@ -318,7 +330,7 @@ export class World {
     throw new Error(`stabilize does not come to rest within ${STABILIZE_ROUNDS_MAX} rounds`);
   }
 
-  /** False when there was nothing to do. */
+  /** Runs one round. Returns false if there was nothing to do. */
   #stabilizeOnce(nodes: readonly Node[]): boolean {
     let busy = false;
     const part = (node: Node, title: string, act: () => void): void => {
@@ -404,7 +416,7 @@ function dropped(result: ProposeResult): string | null {
   return result.ok ? null : "raft proposal dropped";
 }
 
-/** The arguments without values: mostly nodes. */
+/** Returns the arguments without values, which are usually node IDs. */
 function plain(args: readonly Argument[]): string[] {
   return args.filter(({ values }) => values.length === 0).map(({ key }) => key);
 }

@@ -1,4 +1,4 @@
-/** The three classes of request fields, and the fields of definitions that several operations share. */
+/** Defines the three classes of request fields, and the fields that several operations share. */
 import { type Fields, under } from "./fields.ts";
 
 /** Fields of one class, each with a sample value. Each is sent alone, on top of `context`. */
@@ -11,7 +11,7 @@ export type Group = { readonly fields: Fields; readonly context?: Fields } & (
 );
 
 export interface Operation {
-  /** Method and path, for the objects of the test backend. */
+  /** The method and path of a request that targets the test backend's objects. */
   readonly request: string;
   /** The fields that every request has. */
   readonly base?: Fields;

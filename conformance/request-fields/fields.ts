@@ -1,13 +1,13 @@
 /**
- * Request fields as flat paths, and the requests that they stand for. A path is `?name` for a query
- * parameter, `header:Name` for a header, `body` for a body that is not JSON, or a JSON path in which
+ * Represents request fields as flat paths, and builds requests from them. A path is `?name` for a
+ * query parameter, `header:Name` for a header, `body` for a non-JSON body, or a JSON path in which
  * `[]` is the first item of a list and `*` is an entry of a map.
  */
 
 export type Fields = Readonly<Record<string, unknown>>;
 
 export interface Request {
-  /** With its leading `?`, or empty. */
+  /** The query string with its leading `?`, or an empty string. */
   readonly query: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: unknown;
@@ -18,7 +18,7 @@ export function under(prefix: string, fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).map(([path, value]) => [prefix + path, value]));
 }
 
-/** Builds a request. `mapKeys` gives the key that `*` stands for, by the name of the map. */
+/** Builds a request. `mapKeys` maps the name of each map to the key that replaces `*`. */
 export function requestOf(fields: Fields, mapKeys: Readonly<Record<string, string>>): Request {
   const query = new URLSearchParams();
   const headers: Record<string, string> = {};

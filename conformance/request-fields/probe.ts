@@ -1,4 +1,4 @@
-/** Sends one request to the API server on a test backend, and reports everything that it caused. */
+/** Sends one request to an API server with a test backend, and reports all of its effects. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { Readable } from "node:stream";
@@ -109,7 +109,7 @@ export class Probe {
   }
 }
 
-/** Makes followed streams end, and lets the backend show what the test backend would hide. */
+/** Wraps the test backend so that followed streams end and every field's effect is observable. */
 function adapted(backend: Backend, calls: readonly Call[]): Backend {
   const { containers, services, system, builds } = backend;
   return {

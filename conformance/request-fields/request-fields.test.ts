@@ -1,6 +1,7 @@
 /**
- * No request field is accepted and ignored. Each field of the Engine API's specification is carried out,
- * refused by name, or listed in docs/dockerd.md as without effect, and each class is verified by a request.
+ * Verifies that no request field is silently ignored. Each field in the Engine API specification is
+ * implemented, rejected with an error that names it, or listed in docs/dockerd.md as having no
+ * effect. A request verifies the class of each field.
  */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -22,7 +23,7 @@ const operations = {
 };
 const pathsOf = (groups: readonly Group[]) => groups.flatMap(({ fields }) => Object.keys(fields));
 
-/** The names in the table of docs/dockerd.md that have a reason beside them. */
+/** The names in the table in docs/dockerd.md that have a reason. */
 const documented = (
   readFileSync("docs/dockerd.md", "utf8")
     .split(/^## /m)
@@ -73,7 +74,7 @@ describe.each(Object.entries(operations))("%s", (_id, { request, base, groups })
     const plain = await probe.send(request, context);
     expect(plain.status, plain.text).toBeLessThan(400);
     expect(sent).not.toEqual(plain);
-    // Otherwise the difference above could be noise.
+    // The baseline must be reproducible, or the difference above could be noise.
     expect(await probe.send(request, context)).toEqual(plain);
   });
 });
@@ -86,7 +87,7 @@ test("the docs list no field that has an effect", () => {
 });
 
 test.each(Object.entries(kernelRows))(
-  "each field that %s carries out has a test on the kernel",
+  "each field that %s implements has a real-kernel test",
   (id, rows) => {
     const tested = new Set(rows.flatMap(({ set }) => Object.keys(set)));
     const carried = operations[id]?.groups.filter((group) => group.class === "carried out") ?? [];

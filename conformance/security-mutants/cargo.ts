@@ -1,26 +1,27 @@
-/** Builds one test of the copy and runs it where it can spoil nothing of the machine. */
+/** Builds one test from the copied source, and runs it in a sandbox that protects the host. */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import type { MutantTest } from "./mutant.ts";
 
-/** The result of a test of one copy. */
+/** The result of running a test on one copy. */
 export type Verdict =
   | { readonly kind: "passed" }
   | { readonly kind: "failed"; readonly said: string }
-  /** It is not Rust: the mutant is wrong. */
+  /** The mutated source does not compile, so the mutant is invalid. */
   | { readonly kind: "does not compile"; readonly said: string }
-  /** It did not come to an end, ran nothing, or could not be run on this machine. */
+  /** The test timed out, ran nothing, or cannot run on this host. */
   | { readonly kind: "broken"; readonly said: string };
 
-/** Longest that a build may take: the first builds everything. */
+/** The build timeout. The first build compiles everything. */
 const BUILD_LIMIT_MS = 20 * 60_000;
-/** Longest that one test may take. */
+/** The timeout for one test. */
 const TEST_LIMIT_MS = 120_000;
 
 /**
- * Tests run without a security measure, as root. So they see a machine whose disks are read-only but for the copy, with a /tmp and a /run of their
- * own, in mount and pid namespaces that end with them: what they break or leave is gone. Mounts are shared as on a usual host; those of
- * others, which would only be hidden, are not there. Pids begin high and at random, as tests name control groups by their own.
+ * Tests run as root with a security measure removed, so they need a sandbox. All disks are
+ * read-only except for the copy, /tmp and /run are private, and the mount and PID namespaces are
+ * destroyed afterward. Mounts are shared, as on a typical host, and unrelated mounts are removed
+ * instead of hidden. PIDs start at a random high value, because tests name cgroups after their PID.
  */
 const SANDBOX = `
 set -e
@@ -39,11 +40,11 @@ mount -o remount,bind,ro /
 mount --make-rshared /
 "$@"
 `;
-/** Where the pids of a test begin: below the least pid_max that a kernel is built with. */
+/** The lower bound of a test's PIDs. It is below the smallest default pid_max of any kernel. */
 const PID_MIN = 10_000;
 const PID_SPAN = 20_000;
 
-/** Builds `test` in the copy `folder` and runs it. */
+/** Builds `test` in the copy at `folder`, and runs it. */
 export async function run(folder: string, test: MutantTest): Promise<Verdict> {
   const built = await build(folder, test);
   if (typeof built !== "string") return built;
@@ -73,7 +74,7 @@ function directoryOf(crate: MutantTest["crate"]): string {
   return crate.replace(/^shoal-/, "");
 }
 
-/** The executable of the test. */
+/** Builds the test. Returns the path of its executable, or a verdict if the build fails. */
 async function build(folder: string, test: MutantTest): Promise<string | Verdict> {
   const native = join(folder, "native");
   const target =
@@ -103,7 +104,7 @@ async function build(folder: string, test: MutantTest): Promise<string | Verdict
   return { kind: "broken", said: "cargo names no executable" };
 }
 
-/** An artifact in cargo's messages. */
+/** An artifact in Cargo's JSON output. */
 interface Artifact {
   readonly executable?: string | null;
   readonly profile?: { readonly test?: boolean };
@@ -114,7 +115,7 @@ function firstError(text: string): string {
   return lines.find((line) => line.startsWith("error")) ?? lines.slice(-3).join(" ");
 }
 
-/** The message of the failing assertion. */
+/** Extracts the message of the failed assertion. */
 function why(text: string): string {
   const lines = text.split("\n");
   const at = lines.findIndex((line) => /panicked at/.test(line));
@@ -136,9 +137,9 @@ interface RunOptions {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Runs a program to its end, or ends it when it takes too long. */
+/** Runs a program to completion, and kills it on timeout. */
 function ending(program: string, args: readonly string[], around: RunOptions): Promise<Ended> {
-  // The tests are of the copy's own binary, whatever the caller's environment names.
+  // Unset SHOAL_CORE, so that the tests use the binary built from the copy.
   const { SHOAL_CORE: _, ...env } = { ...process.env, ...around.env };
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, {

@@ -1,4 +1,7 @@
-/** A copy of the native core's source that security measures are taken out of, one at a time, and put back. */
+/**
+ * Maintains a copy of the native core's source, in which security measures are removed and restored
+ * one at a time.
+ */
 import {
   cpSync,
   existsSync,
@@ -12,15 +15,18 @@ import { join } from "node:path";
 import { applyChange, findStaleReason } from "../../sim/mutants/change.ts";
 import type { Removal, SecurityMutant } from "./mutant.ts";
 
-/** Where the crates are, below the checkout and below a copy's folder. */
+/** The path of the crates, relative to the checkout or to a copy. */
 const CRATES = "native/crates";
 
-/** Brings the copy in `folder` up to date with the checkout `root`. Files that are the same keep their times, so that little is built anew. */
+/**
+ * Syncs the copy in `folder` with the checkout `root`. Unchanged files keep their timestamps, to
+ * minimize rebuilds.
+ */
 export function copyNative(root: string, folder: string): void {
   mirror(join(root, "native"), join(folder, "native"));
 }
 
-/** Only where the names of tops are `target`, cargo's own, is anything left out. */
+/** Mirrors a directory, except for Cargo's `target` directories. */
 function mirror(from: string, to: string): void {
   mkdirSync(to, { recursive: true });
   const names = readdirSync(from, { withFileTypes: true }).filter(({ name }) => name !== "target");
@@ -36,7 +42,10 @@ function mirror(from: string, to: string): void {
   }
 }
 
-/** The text of each file that a mutant changes. Throws when the mutant no longer fits the source in `folder`. */
+/**
+ * Returns the mutated text of each file that a mutant changes. Throws if the mutant no longer
+ * matches the source in `folder`.
+ */
 export function without(mutant: SecurityMutant, folder: string): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (const removal of mutant.removals) {
@@ -48,7 +57,7 @@ export function without(mutant: SecurityMutant, folder: string): ReadonlyMap<str
   return texts;
 }
 
-/** Makes a mutant of the copy in `folder`; the function returned undoes it. */
+/** Applies a mutant to the copy in `folder`. Returns a function that reverts it. */
 export function mutate(mutant: SecurityMutant, folder: string): () => void {
   const texts = without(mutant, folder);
   const before = new Map(

@@ -1,35 +1,44 @@
-/** A security mutant of the native core: a change of the source that takes a security measure away, and the test that must then fail. */
+/**
+ * Defines a security mutant of the native core: a source change that removes a security measure,
+ * and the test that must then fail.
+ */
 import type { Change } from "../../sim/mutants/change.ts";
 
-/** A test by the command line that runs it alone: `cargo test -p CRATE --test TARGET NAME`. */
+/**
+ * Identifies a test by the arguments that run only that test: `cargo test -p CRATE --test TARGET
+ * NAME`.
+ */
 export interface MutantTest {
   readonly crate: "shoal-core" | "shoal-runtime" | "shoal-oci" | "shoal-layers" | "shoal-seccomp";
-  /** A file of the crate's tests/, or where its unit tests are. */
+  /** A file in the crate's tests/ directory, or the target that contains its unit tests. */
   readonly target: string | "--lib" | "--bin";
-  /** Its whole name, with its modules. */
+  /** The test's full name, including its module path. */
   readonly name: string;
 }
 
-/** A change of one file below `native/crates`. */
+/** A change to one file under `native/crates`. */
 export interface Removal extends Change {
   readonly file: string;
 }
 
-/** One measure of the security list, taken away. */
+/** A mutant that removes one measure on the security checklist. */
 export interface SecurityMutant {
   readonly name: string;
-  /** The row of the list that it belongs to. */
+  /** The checklist item that the measure belongs to. */
   readonly item: Item;
-  /** The attack that it prevents, as one sentence without its full stop. */
+  /** The attack that the measure prevents, as one sentence without a final period. */
   readonly what: string;
-  /** Several where one measure stands behind another, so that only without both anything is possible. */
+  /**
+   * The changes to apply. There are several if measures overlap, so that the attack works only when
+   * all are removed.
+   */
   readonly removals: readonly Removal[];
-  /** Why there are several. */
+  /** The reason why several changes are needed. */
   readonly because?: string;
   readonly test: MutantTest;
 }
 
-/** The rows of the security list. */
+/** The items of the security checklist. */
 export const items = [
   "capabilities",
   "seccomp",
@@ -54,7 +63,7 @@ export const items = [
 ] as const;
 export type Item = (typeof items)[number];
 
-/** Tests of one file of tests/. */
+/** Returns a function that identifies the tests in one file of tests/. */
 export function testsOf(
   crate: MutantTest["crate"],
   target: MutantTest["target"],

@@ -1,4 +1,5 @@
-// Goal: the mutants fit the native core, whoever changes it. Method: every change is made to the source as text; script/security-mutants builds and runs them.
+// Verifies that the mutants still match the native core's source, by applying each change as text.
+// script/security-mutants builds and runs them.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -9,23 +10,23 @@ import { isCaught, markdown, sumUp, testName } from "./table.ts";
 
 const MUTANTS_MIN = 60;
 
-test("every mutant fits the source, under a name of its own", () => {
+test("every mutant matches the source and has a unique name", () => {
   expect(mutants.length).toBeGreaterThanOrEqual(MUTANTS_MIN);
   expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
   for (const mutant of mutants) expect(() => without(mutant, process.cwd())).not.toThrow();
 });
 
-test("every item of the security list has a mutant", () => {
+test("every item on the security checklist has a mutant", () => {
   expect([...new Set(mutants.map(({ item }) => item))].sort()).toEqual([...items].sort());
 });
 
-test("several changes at once say why", () => {
+test("a mutant with several changes gives a reason", () => {
   for (const { name, removals, because } of mutants) {
     expect([name, because !== undefined]).toEqual([name, removals.length > 1]);
   }
 });
 
-test("every mutant's test is in the source", () => {
+test("every mutant's test exists in the source", () => {
   for (const mutant of mutants) {
     const { crate, target, name } = mutant.test;
     const folder = join("native/crates", crate.replace(/^shoal-/, ""));
@@ -45,20 +46,20 @@ test("every mutant's test is in the source", () => {
 });
 
 test.each([
-  ["there twice", { find: "fn ", replace: "" }, "its text occurs"],
-  ["not there", { find: "no such words", replace: "" }, "its text occurs 0 times"],
+  ["present twice", { find: "fn ", replace: "" }, "its text occurs"],
+  ["missing", { find: "no such words", replace: "" }, "its text occurs 0 times"],
   ["the same as before", { find: "pub fn check(", replace: "pub fn check(" }, "changes nothing"],
-])("a mutant whose text is %s stops the tool", (_, change, why) => {
+])("rejects a mutant whose text is %s", (_, change, why) => {
   const mutant = made({ removals: [{ file: "runtime/src/id.rs", ...change }] });
   expect(() => without(mutant, process.cwd())).toThrow(why);
 });
 
-test("a mutant in a file that is not there stops the tool", () => {
+test("rejects a mutant in a missing file", () => {
   const mutant = made({ removals: [{ file: "runtime/src/nothing.rs", find: "a", replace: "b" }] });
   expect(() => without(mutant, process.cwd())).toThrow("there is no such file");
 });
 
-test("several changes of one file are made one after the other", () => {
+test("applies several changes to one file in order", () => {
   const file = "runtime/src/id.rs";
   const removals = [
     { file, find: "pub fn check(", replace: "pub fn looked_at(" },
@@ -68,7 +69,7 @@ test("several changes of one file are made one after the other", () => {
   expect(text).toContain("pub fn seen(");
 });
 
-test("the table says which test catches a mutant, and which does not", () => {
+test("the table shows whether each mutant's test catches it", () => {
   const mutant = made({ because: "twice" });
   const outcomes = [
     { mutant, seconds: 1, verdict: { kind: "failed", said: "a | b" } },

@@ -1,4 +1,7 @@
-/** The command line of script/security-mutants: each security measure taken out of a copy of the native core in turn, and whether its test fails then. */
+/**
+ * The command line of script/security-mutants. It removes each security measure from a copy of the
+ * native core, and checks that its test fails.
+ */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -54,7 +57,10 @@ function optionsOf(args: readonly string[]): Options {
   return { mutants: chosen, markdown: values.markdown, list: values.list };
 }
 
-/** Runs each test on the unchanged source first: one that fails there proves nothing about a mutant. */
+/**
+ * Runs each test on the unmodified source first, because a test that already fails proves nothing
+ * about a mutant.
+ */
 async function provesClean(folder: string, mutants: readonly SecurityMutant[]): Promise<boolean> {
   const tests = new Map<string, MutantTest>(mutants.map(({ test }) => [testName(test), test]));
   let clean = true;

@@ -1,4 +1,4 @@
-/** The result of each mutant, as lines for a terminal and as a table for docs/. */
+/** Formats the result of each mutant as a terminal line, or as a table for docs/. */
 import { truncateMessage } from "../../sim/mutants/table.ts";
 import type { Verdict } from "./cargo.ts";
 import type { MutantTest, SecurityMutant } from "./mutant.ts";
@@ -10,14 +10,14 @@ export interface Outcome {
   readonly seconds: number;
 }
 
-/** One mutant: name, item, and what the test said without it. */
+/** Formats one result: the mutant's name, its checklist item, and the test's message. */
 export function outcomeLine({ mutant, verdict, seconds }: Outcome): string {
   const [word, said] = cells(verdict);
   const columns = [mutant.name.padEnd(34), mutant.item.padEnd(32), word.padEnd(17)];
   return `${columns.join("")}${seconds.toFixed(1).padStart(6)} s  ${truncateMessage(said)}`;
 }
 
-/** All of them as a Markdown table. */
+/** Formats all results as a Markdown table. */
 export function markdown(outcomes: readonly Outcome[]): string {
   const head = "| mutant | item | without it | the test that fails then | what it says |";
   const rows = outcomes.map(({ mutant, verdict }) => {
@@ -37,18 +37,18 @@ export function markdown(outcomes: readonly Outcome[]): string {
   return [head, "|---|---|---|---|---|", ...rows].join("\n");
 }
 
-/** How many were caught. */
+/** Summarizes how many mutants were caught. */
 export function sumUp(outcomes: readonly Outcome[]): string {
   const caught = outcomes.filter(isCaught).length;
   return `${caught} of ${outcomes.length} mutants are caught by their test`;
 }
 
-/** Whether the test, built, has failed on the mutant. */
+/** Returns true if the test compiled and then failed on the mutant. */
 export function isCaught({ verdict }: Outcome): boolean {
   return verdict.kind === "failed";
 }
 
-/** Where a test is and how it is named, as short as is clear. */
+/** Returns a short, unambiguous name for a test, including its location. */
 export function testName({ crate, target, name }: MutantTest): string {
   const place = target.startsWith("--") ? "src" : `tests/${target}`;
   return `${crate.replace(/^shoal-/, "")}/${place} ${name}`;

@@ -1,4 +1,7 @@
-/** Goal: the trace checker accepts etcd's example and rejects what is wrong. How: mutated copies of the example, and small traces by hand. */
+/**
+ * Verifies that the trace checker accepts etcd's example and rejects invalid traces. Uses mutated
+ * copies of the example and small handwritten traces.
+ */
 import { describe, expect, test } from "vitest";
 import { encodeTraceEvent, type TraceEvent } from "../../src/raft/trace-events.ts";
 import { dataFiles, missingData } from "../data.ts";
@@ -7,7 +10,7 @@ import { parseTraceLine } from "./parse.ts";
 
 const missing = missingData();
 
-/** The one file, as events. Mutations change a copy. */
+/** Returns the events of the example trace. Mutations are applied to a copy. */
 function example(): Mutable[] {
   const [file] = dataFiles("tla-example-trace");
   return (file?.text ?? "")
@@ -43,7 +46,7 @@ function at(events: readonly Mutable[], index: number): Mutable {
   return event;
 }
 
-/** Name, what to change, and what the checker must say. Each takes the example and returns another trace. */
+/** Each case has a name, a function that mutates the example, and the expected error. */
 const mutations: readonly [string, (events: Mutable[]) => void, RegExp][] = [
   [
     "a commit beyond what a quorum acknowledged",
@@ -289,7 +292,8 @@ const mutations: readonly [string, (events: Mutable[]) => void, RegExp][] = [
   [
     "a restart that forgets a committed log",
     (events) => {
-      // Peers 3, 4 and 5 of five start again without a log: a quorum lacks what was committed.
+      // Three of the five peers (3, 4 and 5) restart without a log, so a quorum lacks committed
+      // entries.
       const index = first(events, 700, ({ name, nid }) => name === "Ready" && nid === "2");
       const forgotten = ["3", "4", "5"].map((nid): Mutable => {
         const last = events.slice(0, index).findLast((event) => event.nid === nid);
@@ -325,7 +329,7 @@ function message(event: Mutable): NonNullable<Mutable["msg"]> {
   return event.msg;
 }
 
-/** Changes the event at `index` and all later ones of its peer. */
+/** Changes the event at `index` and all later events of the same peer. */
 function raiseFrom(
   events: readonly Mutable[],
   index: number,
@@ -343,13 +347,13 @@ function drop(events: Mutable[], unwanted: (event: Mutable) => boolean): void {
 describe.skipIf(missing !== null)(
   `etcd's example${missing === null ? "" : ` [SKIPPED: ${missing}]`}`,
   () => {
-    test("is accepted, all 4,888 events of it", () => {
+    test("is accepted with all 4,888 events", () => {
       const [file] = dataFiles("tla-example-trace");
       expect(file?.complaint).toBeNull();
       expect(checkTrace(file?.text ?? "")).toEqual({ events: 4_888, violation: null });
     });
 
-    test("is still accepted after it went through our encoder", () => {
+    test("is still accepted after a round trip through Shoal's encoder", () => {
       expect(violationIn(example())).toBe("accepted");
     });
 
@@ -361,7 +365,7 @@ describe.skipIf(missing !== null)(
   },
 );
 
-describe("invariants, where each single step looks possible", () => {
+describe("invariant violations in which every single step looks valid", () => {
   const conf: TraceEvent["conf"] = [["a", "b", "c"], []];
   const ids = ["a", "b", "c"] as const;
 
@@ -384,7 +388,7 @@ describe("invariants, where each single step looks possible", () => {
       );
       if (violation !== null) this.told.push(`${violation.rule}: ${violation.why}`);
     }
-    /** Three peers with one entry. */
+    /** Creates three peers with one entry. */
     static begun(): Story {
       const story = new Story();
       for (const nid of ids) {
@@ -428,13 +432,13 @@ describe("invariants, where each single step looks possible", () => {
     }
   }
 
-  test("a sound election is accepted", () => {
+  test("a valid election is accepted", () => {
     const story = Story.begun();
     story.elect("a", "b", 2);
     expect(story.told).toEqual([]);
   });
 
-  test("a vote counted for two candidates, over a restart that forgot it", () => {
+  test("a vote that is lost in a restart and counted for two candidates", () => {
     const story = Story.begun();
     story.elect("a", "b", 2);
     story.tell("b", "InitState", 1);
@@ -442,7 +446,7 @@ describe("invariants, where each single step looks possible", () => {
     expect(story.told[0]).toMatch(/b gave another vote in term 2/);
   });
 
-  test("a leader that commits by counting an entry of an earlier term (Figure 8)", () => {
+  test("a leader that commits an entry from an earlier term by counting replicas (Figure 8)", () => {
     const story = Story.begun();
     story.elect("a", "b", 2);
     const lead = { vote: "a", role: "StateLeader" } as const;
@@ -456,7 +460,7 @@ describe("invariants, where each single step looks possible", () => {
   });
 });
 
-test("what is no trace is refused with its line", () => {
+test("input that is not a trace is rejected with its line number", () => {
   expect(checkTrace("").violation).toMatchObject({ line: 1, rule: "format" });
   expect(checkTrace("{}\nx").violation).toMatchObject({ line: 2, rule: "format" });
   expect(checkTrace('{"tag":"trace","event":{"name":"Nap"}}').violation?.why).toBe(

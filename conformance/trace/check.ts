@@ -1,4 +1,7 @@
-/** Checks a state trace: each event follows from those before it, and the eight invariants hold after each. */
+/**
+ * Checks a Raft state trace. Each event must follow from the previous ones, and the eight
+ * invariants must hold after each event.
+ */
 import type { TraceEvent } from "../../src/raft/trace-events.ts";
 import { brokenInvariant, type InvariantName } from "./invariants.ts";
 import { TracedCluster } from "./model.ts";
@@ -6,26 +9,29 @@ import { ImpossibleStep } from "./must.ts";
 import { parseTraceLine } from "./parse.ts";
 import { Follower, type FollowOptions } from "./steps.ts";
 
-/** etcd's own runs: a network that repeats nothing. */
+/** The rules for etcd's own runs, whose network does not duplicate messages. */
 export const ETCD_RULES: FollowOptions = { rejectionsCarryCommit: false, networkDuplicates: false };
-/** Our core with its defaults, in any network. */
+/** The rules for Shoal's core with its default settings, on any network. */
 export const OUR_RULES: FollowOptions = { rejectionsCarryCommit: true, networkDuplicates: true };
 
 export interface Violation {
-  /** Counted from 1. */
+  /** The line number, starting at 1. */
   readonly line: number;
-  /** An invariant, "step" for an event that does not follow, "format" for a line that is no event. */
+  /** The name of an invariant, "step" for an impossible event, or "format" for a malformed line. */
   readonly rule: InvariantName | "step" | "format";
   readonly event: TraceEvent | null;
   readonly why: string;
 }
 export interface TraceVerdict {
   readonly events: number;
-  /** The first; null: the trace is accepted. */
+  /** The first violation, or null if the trace is accepted. */
   readonly violation: Violation | null;
 }
 
-/** Checks etcd's NDJSON: lines with the tag "trace" are events, other JSON lines are passed over. */
+/**
+ * Checks a trace in etcd's NDJSON format. Lines with the tag "trace" are events, and other JSON
+ * lines are ignored.
+ */
 export function checkTrace(text: string, options?: FollowOptions): TraceVerdict {
   const checker = new TraceChecker(options);
   let events = 0;
@@ -52,7 +58,7 @@ export function checkTrace(text: string, options?: FollowOptions): TraceVerdict 
   return { events, violation: null };
 }
 
-/** Checks event by event: hand it to the trace hook of cores that run. */
+/** Checks a trace incrementally. It can be attached to the trace hook of running cores. */
 export class TraceChecker {
   readonly #cluster = new TracedCluster();
   readonly #follower: Follower;
@@ -61,7 +67,10 @@ export class TraceChecker {
     this.#follower = new Follower(this.#cluster, options);
   }
 
-  /** The error of the event numbered `line`, or null. After a violation the checker is of no more use. */
+  /**
+   * Checks the event on `line`, and returns its violation or null. The checker must not be used
+   * after a violation.
+   */
   take(event: TraceEvent, line: number): Violation | null {
     try {
       const changed = this.#follower.step(event);
@@ -77,7 +86,7 @@ export class TraceChecker {
   }
 }
 
-/** One line for people. */
+/** Formats a violation as one human-readable line. */
 export function describeViolation({ line, rule, event, why }: Violation): string {
   const where = event === null ? `line ${line}` : `line ${line}, ${event.name} of ${event.nid}`;
   return `${where}: ${rule}: ${why}`;

@@ -1,9 +1,15 @@
-/** Goal: each of the eight invariants is seen when it alone breaks. How: clusters by hand, one for each. */
+/**
+ * Verifies that a violation of each of the eight invariants is detected in isolation, using one
+ * handwritten cluster state for each.
+ */
 import { describe, expect, test } from "vitest";
 import { brokenInvariant, type InvariantName } from "./invariants.ts";
 import { Server, TracedCluster, type TracedEntry } from "./model.ts";
 
-/** A cluster of a, b and c; logs are terms, and entries of equal index and term are the same one. */
+/**
+ * A cluster of the servers a, b and c. A log is given as a list of terms, and entries with the same
+ * index and term are shared.
+ */
 class World {
   readonly cluster: TracedCluster = new TracedCluster();
   readonly #entries = new Map<string, TracedEntry>();
@@ -24,7 +30,7 @@ class World {
     return server;
   }
 
-  /** An entry that only looks like the shared one. */
+  /** Replaces a shared entry with a distinct one that has the same index and term. */
   twin(server: Server, index: number): void {
     const entry = server.at(index);
     if (entry !== null) server.log[index - 1] = { ...entry };
@@ -93,7 +99,8 @@ const broken: readonly [InvariantName, (world: World) => Server][] = [
   [
     "LeaderCompletenessInv",
     (world) => {
-      // b committed an entry of term 1 that a, which leads term 3 with a shorter log of term 1, lacks.
+      // b committed an entry of term 1. a leads term 3 with a shorter log from term 1, and lacks
+      // that entry.
       world.server("b", [1, 1, 2], { commit: 2 });
       world.server("c", [1, 1]);
       return world.server("a", [1], { commit: 1, term: 3, role: "leader" });
@@ -114,7 +121,7 @@ describe("invariants", () => {
     const world = new World();
     const changed = build(world);
     expect(brokenInvariant(world.cluster.servers, changed)?.rule).toBe(rule);
-    // Any of the servers may be named as the changed one.
+    // The violation must be detected whichever server is reported as changed.
     if (rule === "CommittedIsDurableInv") return;
     for (const server of world.cluster.servers.values()) {
       if (server.id !== "c")
@@ -122,7 +129,7 @@ describe("invariants", () => {
     }
   });
 
-  test("a sound cluster breaks none: an old leader, a lagging follower, a committed prefix", () => {
+  test("a valid cluster with an old leader, a lagging follower and a committed prefix violates none", () => {
     const world = new World();
     world.server("a", [1, 1, 2], { term: 2, role: "leader", commit: 2 });
     world.server("b", [1, 1, 3, 3], { term: 3, role: "leader", commit: 4 });

@@ -1,4 +1,7 @@
-/** The eight invariants of etcd's TLA+ specification of Raft (etcd-io/raft tla/etcdraft.tla, under its names). */
+/**
+ * The eight invariants of etcd's TLA+ specification of Raft, with their original names
+ * (etcd-io/raft tla/etcdraft.tla).
+ */
 import { isQuorum, type Server } from "./model.ts";
 
 export type InvariantName =
@@ -17,8 +20,9 @@ export interface BrokenInvariant {
 }
 
 /**
- * The first invariant that does not hold after `changed` changed, given that all held before. Entries are one object
- * in all logs, with the log before them, so logs agree up to an index when they have the same object there.
+ * Returns the first invariant that is violated after an update to `changed`, assuming that all held
+ * before. Entries are shared objects that link to their predecessor, so two logs agree up to an
+ * index if they have the same object there.
  */
 export function brokenInvariant(
   servers: ReadonlyMap<string, Server>,
@@ -52,13 +56,13 @@ function logInv(a: Server, b: Server): BrokenInvariant | null {
   return broken("LogInv", `${a.id} and ${b.id} committed different entries up to ${both}`);
 }
 
-/** A term has one leader at a time. */
+/** A term has at most one leader. */
 function moreThanOneLeader(a: Server, b: Server): BrokenInvariant | null {
   if (a.role !== "leader" || b.role !== "leader" || a.term !== b.term) return null;
   return broken("MoreThanOneLeaderInv", `${a.id} and ${b.id} both lead term ${a.term}`);
 }
 
-/** Nobody has more entries of a leader's term than that leader. */
+/** No server has more entries from a leader's term than that leader. */
 function electionSafety(leader: Server, other: Server): BrokenInvariant | null {
   if (leader.role !== "leader") return null;
   const own = lastOf(leader, leader.term);
@@ -72,7 +76,8 @@ function electionSafety(leader: Server, other: Server): BrokenInvariant | null {
 
 /** An entry's index and term determine the log up to it. */
 function logMatching(a: Server, b: Server): BrokenInvariant | null {
-  // Going backwards, the first common term must be the same entry; all before it are then the same too.
+  // Searching backward, the first index with equal terms must have the same entry. All earlier
+  // entries are then equal too.
   for (let index = Math.min(a.log.length, b.log.length); index > 0; index -= 1) {
     const one = a.at(index);
     const two = b.at(index);
@@ -87,13 +92,16 @@ function logMatching(a: Server, b: Server): BrokenInvariant | null {
   return null;
 }
 
-/** Every quorum has somebody with all that a server committed; asked when no committed change of membership is still to be applied. */
+/**
+ * Every quorum includes a server that has all of this server's committed entries. This is checked
+ * only when no committed membership change is waiting to be applied.
+ */
 function quorumLog(servers: ReadonlyMap<string, Server>, server: Server): BrokenInvariant | null {
   const last = server.at(server.commit);
   if (last === null || server.hasUnappliedConf()) return null;
   const lacks = (id: string): boolean => {
     const other = servers.get(id);
-    // A server that has not begun yet has the entries from before the trace.
+    // A server that has not started yet is assumed to have the bootstrap entries.
     if (last.boot && (other === undefined || other.booting)) return false;
     return other?.at(last.index) !== last;
   };
@@ -104,7 +112,10 @@ function quorumLog(servers: ReadonlyMap<string, Server>, server: Server): Broken
   );
 }
 
-/** A server whose log is at least as up to date as another's has all that the other committed. */
+/**
+ * A server whose log is at least as up to date as another's has all of the other's committed
+ * entries.
+ */
 function moreUpToDate(a: Server, b: Server): BrokenInvariant | null {
   const ahead =
     a.lastTerm > b.lastTerm || (a.lastTerm === b.lastTerm && a.log.length >= b.log.length);
@@ -136,7 +147,10 @@ function committedIsDurable(server: Server): BrokenInvariant | null {
   );
 }
 
-/** The last index of `term` in a log, whose terms never fall; 0 when it has none. */
+/**
+ * Returns the last index of `term` in a server's log, or 0 if there is none. Terms in a log never
+ * decrease.
+ */
 function lastOf(server: Server, term: number): number {
   let index = server.log.length;
   while (index > 0 && (server.at(index)?.term ?? 0) > term) index -= 1;

@@ -1,16 +1,25 @@
-/** Messages of a trace: how each must look where it is sent, and its effect where it is received. */
+/**
+ * Validates the messages in a trace when they are sent, and computes their effects when they are
+ * received.
+ */
 import type { TraceEvent, TraceMessage } from "../../src/raft/trace-events.ts";
 import { type Answer, logUpTo, type Server, type TracedEntry } from "./model.ts";
 import { ImpossibleStep, must } from "./must.ts";
 
-/** A message with what it carries. */
+/** A message together with the log that it refers to. */
 export interface Received {
   readonly msg: TraceMessage;
-  /** Of an append or a snapshot: the sender's log up to what is sent; of an acknowledgement: what is acknowledged. */
+  /**
+   * For an append or a snapshot, the last entry that is sent. For an acknowledgment, the
+   * acknowledged entry.
+   */
   readonly last: TracedEntry | null;
 }
 
-/** The message of an event, which must be of the right kind, with nothing in the fields that it has no use for. */
+/**
+ * Returns the message of an event, after checking that its type matches the event and that its
+ * unused fields are empty.
+ */
 export function messageOf({ name, msg }: TraceEvent): TraceMessage {
   if (msg === undefined) throw new ImpossibleStep(`${name} is told without its message`);
   must(toldAs[msg.type].test(name), `${name} is told with a ${msg.type}`);
@@ -21,7 +30,7 @@ export function messageOf({ name, msg }: TraceEvent): TraceMessage {
   return msg;
 }
 
-/** The events that tell of a message. */
+/** The event names that may carry each message type. */
 const toldAs: Readonly<Record<TraceMessage["type"], RegExp>> = {
   MsgApp: /AppendEntriesRequest$/,
   MsgHeartbeat: /AppendEntriesRequest$/,
@@ -32,7 +41,7 @@ const toldAs: Readonly<Record<TraceMessage["type"], RegExp>> = {
   MsgVoteResp: /RequestVoteResponse$/,
 };
 
-/** The fields that say something in a message; the others are zero. */
+/** Returns the fields that a message type uses. All others must be zero. */
 function fieldsOf({ type, reject }: TraceMessage): readonly (keyof TraceMessage)[] {
   switch (type) {
     case "MsgApp":
@@ -87,7 +96,7 @@ export function sendAppend(server: Server, msg: TraceMessage): TracedEntry | nul
   return server.at(last);
 }
 
-/** Checks an answer to a leader; returns the entry that it acknowledges. */
+/** Checks a response to a leader, and returns the entry that it acknowledges. */
 export function sendAppendResponse(server: Server, msg: TraceMessage): TracedEntry | null {
   must(msg.term === server.term, `an answer of term ${msg.term} is given in term ${server.term}`);
   must(
@@ -109,7 +118,10 @@ function shown({ type, index, reject }: Pick<TraceMessage, "type" | "index" | "r
   return `a ${type} that ${reject ? "refuses" : "acknowledges"} ${index}`;
 }
 
-/** How `server`, before the effect of `msg`, must answer it if it does. */
+/**
+ * Returns the only valid response to `msg`, based on the state of `server` before it processes the
+ * message.
+ */
 export function answerTo(
   server: Server,
   msg: TraceMessage,
@@ -136,7 +148,7 @@ export function answerTo(
   }
 }
 
-/** A candidate must tell the end of its own log. */
+/** Checks that a candidate's vote request reports the end of its own log. */
 export function sendVoteRequest(server: Server, msg: TraceMessage): TracedEntry | null {
   must(server.role === "candidate" && msg.term === server.term, "only a candidate asks for votes");
   must(
@@ -146,7 +158,10 @@ export function sendVoteRequest(server: Server, msg: TraceMessage): TracedEntry 
   return null;
 }
 
-/** A leader notes what a peer has: it must be the same as its own. */
+/**
+ * Records a peer's acknowledgment at the leader. The acknowledged entry must match the leader's
+ * log.
+ */
 export function receiveAppendResponse(server: Server, { msg, last }: Received): void {
   if (msg.type !== "MsgAppResp" || msg.reject || msg.term !== server.term) return;
   if (server.role !== "leader") return;
@@ -160,11 +175,11 @@ export function receiveAppendResponse(server: Server, { msg, last }: Received): 
 export interface Effect {
   readonly log: TracedEntry[];
   readonly commit: number;
-  /** Whether the membership came with it. */
+  /** True if the outcome restored a snapshot, including its membership. */
   readonly restored: boolean;
 }
 
-/** Possible effects of `msg` on a follower, likeliest first. */
+/** Returns the possible effects of `msg` on a follower, most likely first. */
 export function outcomesOf(server: Server, msg: TraceMessage, last: TracedEntry | null): Effect[] {
   const { log, commit: had } = server;
   if (msg.type === "MsgHeartbeat") {

@@ -1,24 +1,30 @@
-/** The cluster as a trace tells it: every peer with its log, rebuilt event by event. */
+/** A model of the cluster in a trace. Each peer and its log are reconstructed event by event. */
 
 import { TRACE_NONE } from "../../src/raft/trace-events.ts";
 import type { PeerId } from "../../src/raft/types.ts";
 
-/** One entry, the same object in every log that has it; `before` makes it the whole log up to it. */
+/**
+ * A log entry. All logs that contain it share this object, and `before` links it to the preceding
+ * entries.
+ */
 export interface TracedEntry {
   readonly index: number;
   readonly term: number;
   readonly before: TracedEntry | null;
-  /** Whether it changes the membership. */
+  /** True if the entry changes the membership. */
   readonly config: boolean;
-  /** Whether it is from the time before the trace. */
+  /** True for a bootstrap entry, which predates the trace. */
   readonly boot: boolean;
-  /** The incoming voters that it makes; null: not known (from the time before the trace), or no config entry. */
+  /**
+   * The incoming voters after this entry. It is null for bootstrap entries, whose voters are
+   * unknown, and for entries that do not change the membership.
+   */
   voters: readonly PeerId[] | null;
 }
 
 export type Conf = readonly [readonly PeerId[], readonly PeerId[]];
 
-/** The state that a Ready asked the disk to keep. */
+/** The state that a Ready requested to be saved. */
 export interface Save {
   readonly term: number;
   readonly vote: PeerId;
@@ -26,7 +32,7 @@ export interface Save {
   readonly last: TracedEntry | null;
 }
 
-/** How a received append, heartbeat or snapshot is to be answered. */
+/** The expected response to a received append, heartbeat or snapshot. */
 export interface Answer {
   readonly to: PeerId;
   readonly type: "MsgAppResp" | "MsgHeartbeatResp";
@@ -34,7 +40,7 @@ export interface Answer {
   readonly index: number;
 }
 
-/** A leader's entry that is told, but not yet seen in its log. */
+/** An entry that a leader has announced but that has not appeared in its log yet. */
 export interface PendingEntry {
   readonly config: boolean;
   readonly voters: readonly PeerId[] | null;
@@ -48,21 +54,27 @@ export class Server {
   log: TracedEntry[] = [];
   commit = 0;
   conf: Conf = [[], []];
-  /** The last config entry in effect. */
+  /** The index of the last applied config entry. */
   appliedConf = 0;
-  /** Until its first Ready and message a new peer may still be given the log that it begins with. */
+  /**
+   * True until the peer's first Ready and message. Until then, it may still receive its bootstrap
+   * log.
+   */
   booting = true;
-  /** After a restart: which config entries are in effect again is learnt from what is applied. */
+  /**
+   * True after a restart, when the applied config entries must be inferred from the following
+   * events.
+   */
   confFromAfar = false;
-  /** A snapshot was taken, whose membership is not in effect yet. */
+  /** True if a snapshot was restored but its membership has not been applied yet. */
   restored = false;
-  /** Entries in the last Ready: what is durable at best. */
+  /** The log length at the last Ready, which is an upper bound on what is durable. */
   durable = 0;
-  /** The last Readys, newest last. */
+  /** The saves of the most recent Ready values, oldest first. */
   saves: Save[] = [];
-  /** Candidate: who granted. */
+  /** For a candidate, the peers that granted their vote. */
   granted: Set<PeerId> = new Set();
-  /** Leader: what each peer acknowledged. */
+  /** For a leader, the index that each peer has acknowledged. */
   match: Map<PeerId, number> = new Map();
   pendingEntries: PendingEntry[] = [];
   pendingConf: readonly PeerId[] | null = null;
@@ -80,7 +92,7 @@ export class Server {
     return this.last?.term ?? 0;
   }
 
-  /** The entry at `index`, counted from 1; null when there is none. */
+  /** Returns the entry at the 1-based `index`, or null if there is none. */
   at(index: number): TracedEntry | null {
     return this.log[index - 1] ?? null;
   }
@@ -89,18 +101,18 @@ export class Server {
     return index === 0 ? 0 : (this.at(index)?.term ?? null);
   }
 
-  /** Whether a committed change of membership is not in effect yet. */
+  /** Returns true if a committed membership change has not been applied yet. */
   hasUnappliedConf(): boolean {
     if (this.confFromAfar || this.restored || this.pendingConf !== null) return true;
     return this.nextConf() !== null;
   }
 
-  /** The first committed config entry that is not in effect. */
+  /** Returns the first committed config entry that has not been applied. */
   nextConf(): TracedEntry | null {
     return this.confAfter(this.appliedConf, () => true);
   }
 
-  /** The last committed config entry. */
+  /** Returns the last committed config entry. */
   lastConf(): TracedEntry | null {
     for (let index = this.commit; index > 0; index -= 1) {
       const entry = this.at(index);
@@ -109,7 +121,7 @@ export class Server {
     return null;
   }
 
-  /** The first committed config entry behind `after` that is `wanted`. */
+  /** Returns the first committed config entry after index `after` that matches `wanted`. */
   confAfter(after: number, wanted: (entry: TracedEntry) => boolean): TracedEntry | null {
     for (let index = after + 1; index <= this.commit; index += 1) {
       const entry = this.at(index);
@@ -121,13 +133,16 @@ export class Server {
 
 export class TracedCluster {
   readonly servers: Map<PeerId, Server> = new Map();
-  /** Every entry ever made, by index and term. */
+  /** Every entry that was ever created, by index and term. */
   readonly #entries = new Map<string, TracedEntry>();
   readonly #votes = new Map<string, PeerId>();
   readonly #leaders = new Map<number, PeerId>();
   termMax = 0;
 
-  /** A new entry behind `before`, or null when there is another one of the same index and term. */
+  /**
+   * Creates an entry that follows `before`. Returns null if another entry has the same index and
+   * term.
+   */
   create(
     before: TracedEntry | null,
     term: number,
@@ -142,7 +157,7 @@ export class TracedCluster {
     return entry;
   }
 
-  /** The entries 1 to `count` of `term` that peers begin with; the same for all. */
+  /** Returns the bootstrap entries 1 to `count` of `term`, which all peers share. */
   bootLog(count: number, term: number): TracedEntry[] {
     const log: TracedEntry[] = [];
     for (let index = 1; index <= count; index += 1) {
@@ -154,12 +169,15 @@ export class TracedCluster {
     return log;
   }
 
-  /** Notes a vote that was counted; false when `voter` had another one counted in that term. */
+  /**
+   * Records a counted vote. Returns false if a different vote from `voter` was counted in that
+   * term.
+   */
   noteVote(voter: PeerId, term: number, candidate: PeerId): boolean {
     return noteOnce(this.#votes, `${term} ${voter}`, candidate);
   }
 
-  /** Notes a leader; false when its term had another one, be it long ago. */
+  /** Records a leader. Returns false if the term ever had a different leader. */
   noteLeader(term: number, leader: PeerId): boolean {
     return noteOnce(this.#leaders, term, leader);
   }
@@ -171,14 +189,17 @@ function noteOnce<K>(map: Map<K, PeerId>, key: K, value: PeerId): boolean {
   return before === undefined || before === value;
 }
 
-/** The log that ends with `last`. */
+/** Returns the log that ends with `last`. */
 export function logUpTo(last: TracedEntry | null): TracedEntry[] {
   const log: TracedEntry[] = [];
   for (let entry = last; entry !== null; entry = entry.before) log.push(entry);
   return log.reverse();
 }
 
-/** Whether `ids` hold a majority in each half of `conf` that has voters. Nobody makes no quorum. */
+/**
+ * Returns true if `ids` selects a majority of each non-empty voter set in `conf`. A configuration
+ * without voters has no quorum.
+ */
 export function isQuorum(conf: Conf, ids: (id: PeerId) => boolean): boolean {
   if (conf[0].length === 0) return false;
   return conf.every((half) => half.length === 0 || half.filter(ids).length * 2 > half.length);

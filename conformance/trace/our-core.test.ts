@@ -1,4 +1,7 @@
-/** Goal: what our own core traces is accepted, in every kind of run. How: clusters under loss, crashes, partitions and changes of membership, from seeds. */
+/**
+ * Verifies that the trace checker accepts the traces of Shoal's Raft core. Runs seeded clusters
+ * with message loss, crashes, partitions and membership changes.
+ */
 import { describe, expect, test } from "vitest";
 import { assert } from "../../src/lib/assert.ts";
 import { EMPTY_STATE } from "../../src/raft/bootstrap.ts";
@@ -10,9 +13,9 @@ import type { MembershipChange, PeerId } from "../../src/raft/types.ts";
 import { checkTrace, describeViolation, OUR_RULES, type Violation } from "./check.ts";
 
 const ids: readonly PeerId[] = ["a", "b", "c", "d", "e"];
-/** Runs of each kind; $SHOAL_TRACE_SEEDS for more. */
+/** The number of runs of each kind. Set $SHOAL_TRACE_SEEDS for more. */
 const seeds = Number(process.env["SHOAL_TRACE_SEEDS"] ?? 12);
-/** Per run. With saves under way a step does less. */
+/** The number of steps per run. Asynchronous saves need more, because each step does less. */
 const steps = { sync: 1_500, async: 5_000 } as const;
 
 interface Run {
@@ -25,7 +28,7 @@ function check(events: readonly TraceEvent[]): Violation | null {
   return checkTrace(lines.join("\n"), OUR_RULES).violation;
 }
 
-/** A run of five peers, three of them voters at first, under everything that may go wrong. */
+/** Runs five peers, three of them initially voters, with all kinds of faults. */
 function run(seed: number, options: Partial<RaftConfig>): Run {
   const events: TraceEvent[] = [];
   const trace = (event: TraceEvent): number => events.push(structuredClone(event));
@@ -97,7 +100,7 @@ function someChange(below: (limit: number) => number, pick: () => PeerId): Membe
   return { changes: below(2) === 0 ? [change()] : [change(), change()], transition };
 }
 
-describe("our core", () => {
+describe("Shoal's core", () => {
   const kinds: readonly [string, Partial<RaftConfig>][] = [
     ["one save at a time", { asyncStorageWrites: false }],
     ["saves under way", { asyncStorageWrites: true }],
@@ -128,8 +131,8 @@ describe("our core", () => {
   });
 });
 
-/** Faults of a core, as they would show in its trace: each turns one kind of event into another. */
-describe("a core of ours with a fault is rejected", () => {
+/** Simulates bugs in the core by rewriting one kind of event in its trace. */
+describe("the trace of a faulty core is rejected", () => {
   const faults: readonly [string, (event: TraceEvent) => TraceEvent | null][] = [
     [
       "commits without asking anybody",
@@ -188,7 +191,7 @@ const allNames: readonly string[] = [
   "SendSnapshot",
 ];
 
-/** The last events of the peer that went wrong. */
+/** Formats the last events of the peer that caused the violation. */
 function around(events: readonly TraceEvent[], line: number): string {
   const wrong = events[line - 1];
   assert(wrong !== undefined, "a violation is at an event");

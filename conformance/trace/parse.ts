@@ -1,13 +1,13 @@
-/** Lines of a trace as events: they come from outside, so every field is looked at. */
+/** Parses trace lines into events. The input is external, so every field is validated. */
 import type { TraceEvent } from "../../src/raft/trace-events.ts";
 
 export type ParsedLine =
   | { readonly kind: "event"; readonly event: TraceEvent }
-  /** A line of another part of the log. */
+  /** A log line that is not part of the trace. */
   | { readonly kind: "other" }
   | { readonly kind: "bad"; readonly why: string };
 
-/** One line of etcd's NDJSON. */
+/** Parses one line of etcd's NDJSON. */
 export function parseTraceLine(line: string): ParsedLine {
   let parsed: unknown;
   try {
@@ -19,7 +19,7 @@ export function parseTraceLine(line: string): ParsedLine {
   if (parsed["tag"] !== "trace") return { kind: "other" };
   const event = parsed["event"];
   const why = isObject(event) ? complaint(event) : "event is no object";
-  // Every field was looked at just now.
+  // The cast is safe, because every field has just been validated.
   return why === null ? { kind: "event", event: event as unknown as TraceEvent } : bad(why);
 }
 
@@ -63,7 +63,7 @@ const types: readonly string[] = [
 ] satisfies readonly NonNullable<TraceEvent["msg"]>["type"][];
 const actions: readonly string[] = ["AddNewServer", "RemoveServer", "AddLearner"];
 
-/** The error of an event, or null. */
+/** Returns the validation error of an event, or null if it is valid. */
 function complaint(event: Fields): string | null {
   const { name, nid, state, role, log, conf, msg, prop } = event;
   if (!oneOf(names, name)) return `${JSON.stringify(name)} is the name of no event`;

@@ -1,4 +1,6 @@
-/** The steps of a trace: which state an event may follow, and how it changes the cluster. */
+/**
+ * The state transitions of a trace: the preconditions of each event, and its effect on the cluster.
+ */
 import { TRACE_NONE, type TraceEvent, type TraceMessage } from "../../src/raft/trace-events.ts";
 import type { PeerId } from "../../src/raft/types.ts";
 import {
@@ -14,32 +16,35 @@ import {
 import { isQuorum, logUpTo, Server, type TracedCluster, type TracedEntry } from "./model.ts";
 import { ImpossibleStep, must } from "./must.ts";
 
-/** Readys that are remembered for a restart; more are never under way at once. */
+/**
+ * The number of saves that are kept for checking a restart. No more than this are ever in flight.
+ */
 const savesMax = 64;
 
 interface Sent {
-  /** How often it is under way. */
+  /** The number of copies of the message that are in flight. */
   count: number;
   readonly last: TracedEntry | null;
 }
 export interface FollowOptions {
   /**
-   * Whether refusals of votes, which are told without it, carry what their sender has committed (RaftConfig
-   * rejectionsCarryCommit): then who does not lead may learn a commit index from one, if it is that of some other peer.
+   * True if vote rejections carry the sender's commit index (RaftConfig.rejectionsCarryCommit),
+   * which the trace does not show. A non-leader may then advance its commit index to that of
+   * another peer.
    */
   readonly rejectionsCarryCommit: boolean;
-  /** Whether the network may hand over a message more than once. */
+  /** True if the network may deliver a message more than once. */
   readonly networkDuplicates: boolean;
 }
 
-/** Follows a trace in a cluster, which the invariants look at between steps. */
+/** Replays a trace on a cluster model, so that the invariants can be checked between steps. */
 export class Follower {
   readonly #cluster: TracedCluster;
-  /** Messages that each peer sends with its next Ready. */
+  /** The messages that each peer will send with its next Ready. */
   readonly #pending = new Map<PeerId, Received[]>();
-  /** Every message that was sent, and how often it may still arrive. */
+  /** Every message that was sent, and how many more times it may be delivered. */
   readonly #sent = new Map<string, Sent>();
-  /** Messages that each peer received and has not shown the effect of. */
+  /** The message that each peer has received but whose effect has not appeared yet. */
   readonly #received = new Map<PeerId, Received>();
 
   readonly #options: FollowOptions;
@@ -49,7 +54,10 @@ export class Follower {
     this.#options = options;
   }
 
-  /** Takes one event; answers whose state it changed. Throws ImpossibleStep. */
+  /**
+   * Applies one event and returns the server that it changed. Throws ImpossibleStep if the event is
+   * invalid.
+   */
   step(event: TraceEvent): Server {
     const known = this.#cluster.servers.get(event.nid);
     if (event.name === "InitState") return this.#start(event, known ?? null);
@@ -66,7 +74,7 @@ export class Follower {
     return known;
   }
 
-  /** A first start, or one after a crash: with what some Ready had given to the disk. */
+  /** Handles a first start, or a restart from the state that an earlier Ready saved. */
   #start({ nid, state, role, log, conf, prop }: TraceEvent, before: Server | null): Server {
     must(role === "StateFollower", "a peer starts as a follower");
     must(state.commit <= log, `commit ${state.commit} is beyond the log, which ends at ${log}`);
@@ -96,7 +104,10 @@ export class Follower {
     return server;
   }
 
-  /** Brings in what the events before this one announced, now that this one shows whether it happened. */
+  /**
+   * Applies the changes that earlier events announced, now that this event shows whether they
+   * happened.
+   */
   #settle(server: Server, event: TraceEvent): void {
     if (server.pendingConf !== null) {
       must(
@@ -109,7 +120,7 @@ export class Follower {
     const inLog = !tellsEntry(event) || event.log > server.log.length;
     if (server.pendingEntries.length > 0 && inLog) this.#append(server, event.log);
     if (server.booting) this.#boot(server, event);
-    // A pre-campaign is not told; it ends a campaign that nobody won.
+    // The trace has no event for a pre-campaign, which ends an election that had no winner.
     if (event.role === "StatePreCandidate" && server.role === "candidate") server.role = "follower";
     if (event.name !== "BecomeFollower") this.#takeEffect(server, event);
     if (this.#options.rejectionsCarryCommit) this.#learnFromRefusal(server, event.state.commit);
@@ -125,7 +136,10 @@ export class Follower {
     }
   }
 
-  /** The entries that a leader told of are in its log now; changes of membership may have been dropped. */
+  /**
+   * Moves the entries that a leader announced into its log. Membership changes may have been
+   * dropped.
+   */
   #append(server: Server, logNow: number): void {
     const told = server.pendingEntries;
     server.pendingEntries = [];
@@ -151,7 +165,7 @@ export class Follower {
     server.commit = event.state.commit;
   }
 
-  /** Applies the effect of a received append, heartbeat or snapshot; a peer may also have ignored it. */
+  /** Applies a received append, heartbeat or snapshot. The peer may also have ignored it. */
   #takeEffect(server: Server, event: TraceEvent): void {
     const received = this.#received.get(server.id);
     if (received === undefined) return;
@@ -282,7 +296,7 @@ export class Follower {
     this.#pending.set(server.id, pending);
   }
 
-  /** A Ready hands the messages to the network. */
+  /** Sends the pending messages, as a Ready does. */
   #sendPending(server: Server): void {
     for (const { msg, last } of this.#pending.get(server.id) ?? []) {
       const key = JSON.stringify(msg);
@@ -347,7 +361,7 @@ export class Follower {
     if (server.role === "candidate") server.granted.add(msg.from);
   }
 
-  /** Checks the state of its peer that the event shows. */
+  /** Checks that the state in the event matches the model of its peer. */
   #compare(server: Server, event: TraceEvent): void {
     const { state, role, log, conf } = event;
     const roles = {
@@ -357,7 +371,7 @@ export class Follower {
       StateLeader: "leader",
     };
     must(state.term === server.term, `its term is ${server.term}, not ${state.term}`);
-    // A vote is noted just before or just after it is told.
+    // A vote is recorded either just before or just after it is sent.
     const early = event.name === "SendRequestVoteResponse" && state.vote === TRACE_NONE;
     must(early || state.vote === server.vote, `its vote is ${server.vote}, not ${state.vote}`);
     must(
@@ -374,12 +388,17 @@ export class Follower {
   }
 }
 
-/** Several entries of one proposal are told before any of them is in the log. */
+/**
+ * Returns true if the event announces an entry. All entries of a proposal are announced before any
+ * of them is in the log.
+ */
 function tellsEntry({ name }: TraceEvent): boolean {
   return name === "Replicate" || name === "ChangeConf";
 }
 
-/** The log of a peer that starts again: a part of what some Ready gave to its disk, under a term and vote of one. */
+/**
+ * Returns the log of a restarting peer. Its entries, term and vote must come from earlier saves.
+ */
 function restartLog(
   before: Server,
   state: TraceEvent["state"],
@@ -398,7 +417,10 @@ function restartLog(
   throw new ImpossibleStep(`a log of ${length} entries was never saved`);
 }
 
-/** A new commit index of a leader: an entry of its own term that a quorum has. */
+/**
+ * Advances a leader's commit index. The entry must be from the leader's term and stored on a
+ * quorum.
+ */
 function commit(server: Server, index: number): void {
   must(server.role === "leader", "only a leader advances the commit index by itself");
   must(index >= server.commit, `the commit index falls from ${server.commit} to ${index}`);
@@ -412,7 +434,7 @@ function commit(server: Server, index: number): void {
     entry.term === server.term,
     `entry ${index} of term ${entry.term} is committed by counting in term ${server.term}`,
   );
-  // Its own entries count as soon as they are given to its disk.
+  // The leader's own entries count as soon as it starts saving them.
   const has = (id: PeerId): boolean =>
     (server.match.get(id) ?? 0) >= index || (id === server.id && server.durable >= index);
   must(
@@ -422,7 +444,7 @@ function commit(server: Server, index: number): void {
   server.commit = index;
 }
 
-/** The incoming voters after the change in a ChangeConf. */
+/** Returns the incoming voters after the change in a ChangeConf event. */
 function changed(server: Server, event: TraceEvent): PeerId[] {
   const voters = new Set(server.conf[0]);
   for (const { nid, action } of event.prop?.cc?.changes ?? []) {
@@ -433,8 +455,8 @@ function changed(server: Server, event: TraceEvent): PeerId[] {
 }
 
 /**
- * A change of membership takes effect: that of the next committed config entry; with a snapshot, that of the last one;
- * after a restart, which may go back, that of one which was committed.
+ * Applies a membership change. Normally this is the next committed config entry. After a snapshot
+ * it is the last one, and after a restart it may be any committed one.
  */
 function applyConf(server: Server, voters: readonly PeerId[]): void {
   const none = `no committed change makes (${voters.join(" ")}) the voters`;
@@ -452,7 +474,7 @@ function applyConf(server: Server, voters: readonly PeerId[]): void {
     server.appliedConf = found.index;
     if (server.nextConf() === null) server.confFromAfar = false;
   } else {
-    // etcd applies the entries that a peer begins with twice.
+    // etcd applies a peer's bootstrap entries twice.
     must(sameIds(voters, server.conf[0]), none);
   }
   server.pendingConf = voters;

@@ -1,4 +1,4 @@
-/** Security measures of a container's id. */
+/** Mutants that remove the validation of container IDs. */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const runtime = testsOf("shoal-runtime", "--lib");

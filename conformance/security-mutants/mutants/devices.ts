@@ -1,4 +1,4 @@
-/** Security measures of devices: which nodes there are, and who may use them. */
+/** Mutants that remove restrictions on which device nodes exist and how they can be accessed. */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const security = testsOf("shoal-core", "security");

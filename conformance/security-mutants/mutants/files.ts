@@ -1,4 +1,7 @@
-/** Security measures of what a container sees as its files: root, mounts, masks, terminals, devices, and what is written to /proc for it. */
+/**
+ * Mutants that remove protections of a container's file system: its root, mounts, masked paths,
+ * terminals, devices, and writes to /proc.
+ */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 import { deviceMutants } from "./devices.ts";
 

@@ -1,4 +1,4 @@
-/** Security measures of system call filters: what they let through, and how they are loaded. */
+/** Mutants that weaken what seccomp filters block, or how they are loaded. */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const hostile = testsOf("shoal-core", "hostile");

@@ -1,4 +1,4 @@
-/** Every measure of the security list, each with the test that fails without it. */
+/** All security mutants, each with the test that must fail when it is applied. */
 import type { SecurityMutant } from "../mutant.ts";
 import { coreMutants } from "./core.ts";
 import { fileMutants } from "./files.ts";

@@ -1,4 +1,4 @@
-/** Security measures of unpacking: what an archive may write, where, and how much. */
+/** Mutants that remove limits on what a layer archive can write, where, and how much. */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 
 const hostile = testsOf("shoal-layers", "hostile");

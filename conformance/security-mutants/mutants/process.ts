@@ -1,4 +1,7 @@
-/** Security measures of what a process of a container may do and see: privilege, filters, descriptors, its own binary, keys, limits, labels. */
+/**
+ * Mutants that remove restrictions on container processes: privileges, filters, file descriptors,
+ * the runtime's binary, keyrings, limits and labels.
+ */
 import { type SecurityMutant, testsOf } from "../mutant.ts";
 import { filterMutants } from "./filters.ts";
 
