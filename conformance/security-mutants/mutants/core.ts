@@ -8,7 +8,7 @@ export const coreMutants: readonly SecurityMutant[] = [
   {
     name: "id-is-a-path",
     item: "container id",
-    what: "a container's id with slashes names files and groups outside its own",
+    what: "a container ID with slashes refers to files and cgroups outside the container's own",
     removals: [
       {
         file: "runtime/src/id.rs",
@@ -21,7 +21,7 @@ export const coreMutants: readonly SecurityMutant[] = [
   {
     name: "id-begins-with-a-dot",
     item: "container id",
-    what: "a container's id may be .., or a name of the core's own",
+    what: "a container ID can be .. or a name that the core reserves",
     removals: [
       {
         file: "runtime/src/id.rs",
@@ -34,7 +34,7 @@ export const coreMutants: readonly SecurityMutant[] = [
   {
     name: "oci-id-leads-out",
     item: "container id",
-    what: "commands take an id that leads to a state out of --root",
+    what: "commands accept an ID that refers to state outside --root",
     removals: [
       {
         file: "oci/src/store.rs",
@@ -47,7 +47,7 @@ export const coreMutants: readonly SecurityMutant[] = [
   {
     name: "oci-id-made-outside",
     item: "container id",
-    what: "create makes its state where an id leads out of --root",
+    what: "create writes its state outside --root for a crafted ID",
     removals: [
       {
         file: "oci/src/store.rs",
@@ -56,7 +56,7 @@ export const coreMutants: readonly SecurityMutant[] = [
       },
       { file: "oci/src/create.rs", find: "    check_id(&request.id)?;\n", replace: "" },
     ],
-    because: "the id is checked before the bundle is read, and where its directory is made",
+    because: "the ID is validated both before the bundle is read and when its directory is created",
     test: oci("an_id_that_is_a_path_is_refused_by_every_command"),
   },
 ];

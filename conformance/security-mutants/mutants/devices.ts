@@ -11,7 +11,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "devices-open-v1",
     item: "devices",
-    what: "every device of the host can be opened by a node that the container makes (v1)",
+    what: "the container can open any host device by creating a device node (v1)",
     removals: [
       {
         file: "runtime/src/cgroup/devices.rs",
@@ -25,7 +25,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "devices-open-v2",
     item: "devices",
-    what: "every device of the host can be opened by a node that the container makes (v2)",
+    what: "the container can open any host device by creating a device node (v2)",
     removals: [
       {
         file: "runtime/src/cgroup/ebpf.rs",
@@ -38,7 +38,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "devices-that-no-rule-names",
     item: "devices",
-    what: "what no rule speaks of is open (v2)",
+    what: "devices that match no rule are allowed (v2)",
     removals: [
       {
         file: "runtime/src/cgroup/ebpf.rs",
@@ -51,7 +51,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "device-rights-joined",
     item: "devices",
-    what: "a rule that gives reading gives writing too (v2)",
+    what: "a rule that allows reads also allows writes (v2)",
     removals: [
       {
         file: "runtime/src/cgroup/ebpf.rs",
@@ -64,7 +64,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "devices-without-rules",
     item: "devices",
-    what: "where no device rule can be had, a node of the image opens the host's device",
+    what: "if device rules are unavailable, a device node in the image opens the host's device",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
@@ -77,7 +77,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "tmpfs-devices-without-rules",
     item: "devices",
-    what: "where no device rule can be had, a node on a tmpfs opens the host's device",
+    what: "if device rules are unavailable, a device node on a tmpfs opens the host's device",
     removals: [
       {
         file: "runtime/src/mounts/fs_mount.rs",
@@ -90,7 +90,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "bound-device-not-proven",
     item: "devices",
-    what: "where nodes are bound, another device of the host than the one asked for may be",
+    what: "if device nodes are bind-mounted, the wrong host device can be mounted",
     removals: [
       {
         file: "runtime/src/devices.rs",
@@ -103,7 +103,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "images-own-device",
     item: "devices",
-    what: "a node of the image stands for the device that the configuration asks for",
+    what: "a device node in the image is used instead of the configured device",
     removals: [
       {
         file: "runtime/src/devices.rs",
@@ -116,7 +116,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "images-own-ptmx",
     item: "devices",
-    what: "/dev/ptmx of the image opens the host's terminals",
+    what: "the image's /dev/ptmx opens the host's terminals",
     removals: [
       {
         file: "runtime/src/devices.rs",
@@ -129,7 +129,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
   {
     name: "copied-up-devices",
     item: "devices",
-    what: "tmpcopyup copies what is behind a link, or the content of a device, into the container",
+    what: "tmpcopyup copies a symlink's target or a device's contents into the container",
     removals: [
       {
         file: "runtime/src/mounts/copy_up.rs",
@@ -142,7 +142,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
         replace: "                libc::O_RDONLY | libc::O_NONBLOCK,",
       },
     ],
-    because: "a link is told from a file before and while it is opened",
+    because: "symlinks are detected both before and while a file is opened",
     test: files("a_tmpfs_copies_the_mode_and_contents_on_request"),
   },
 ];

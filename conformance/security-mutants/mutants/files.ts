@@ -17,7 +17,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "old-root-stays",
     item: "the root",
-    what: "after the pivot the host's files are still mounted in the container's namespace",
+    what: "after pivot_root, the host's files are still mounted in the container's namespace",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
@@ -30,7 +30,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "procfs-under-moved-root",
     item: "the root",
-    what: "without a pivot a whole procfs of the host stays in the container's namespace",
+    what: "without pivot_root, an unmasked host procfs remains in the container's namespace",
     removals: [
       {
         file: "runtime/src/filesystem/no_pivot.rs",
@@ -43,7 +43,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "mounts-reach-the-host",
     item: "the root",
-    what: "what is mounted in the container appears on the host",
+    what: "mounts in the container propagate to the host",
     removals: [
       {
         file: "runtime/src/filesystem/plan.rs",
@@ -56,7 +56,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "volume-tells-the-host",
     item: "the root",
-    what: "a volume that was opened outside tells the host of mounts that the container makes in it",
+    what: "mounts under a volume that was opened outside the container propagate to the host",
     removals: [
       {
         file: "runtime/src/mounts/bind.rs",
@@ -82,7 +82,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "root-of-the-host",
     item: "the root",
-    what: "root.path / makes the host's files the container's",
+    what: "a root.path of / exposes the host's files to the container",
     removals: [
       {
         file: "runtime/src/root.rs",
@@ -96,7 +96,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "group-climbs",
     item: "limits",
-    what: "cgroupsPath /../x is a group outside the hierarchy's mount",
+    what: "a cgroupsPath of /../x escapes the cgroup mount",
     removals: [
       {
         file: "runtime/src/plan.rs",
@@ -109,7 +109,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "mounts-without-limit",
     item: "limits",
-    what: "a configuration fills the kernel with mounts",
+    what: "a configuration can create an unlimited number of mounts",
     removals: [
       {
         file: "runtime/src/mounts/planned.rs",
@@ -125,7 +125,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "host-beneath-the-root",
     item: "the root",
-    what: "a container that takes its root away has the host's beneath it",
+    what: "a container that unmounts its root reaches the host's root",
     removals: [
       {
         file: "runtime/src/empty_mount_ns.rs",
@@ -138,7 +138,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "other-groups-shown",
     item: "the root",
-    what: "a container sees the control groups of the others",
+    what: "a container sees the cgroups of other containers",
     removals: [
       {
         file: "runtime/src/mounts/cgroup.rs",
@@ -164,7 +164,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "groups-of-the-host",
     item: "the root",
-    what: "what is mounted over a container's view of its groups is mounted on the host",
+    what: "a mount over the container's cgroup mount propagates to the host",
     removals: [
       {
         file: "runtime/src/mounts/cgroup.rs",
@@ -177,7 +177,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "masks-of-the-host",
     item: "CVE-2025-31133 masked paths",
-    what: "what is mounted over a container's mask is mounted over the host's /dev/null",
+    what: "a mount over a masked path propagates to the host's /dev/null",
     removals: [
       {
         file: "runtime/src/masks.rs",
@@ -190,7 +190,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "nothing-masked",
     item: "CVE-2025-31133 masked paths",
-    what: "masked paths show what they hold",
+    what: "masked paths expose their contents",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
@@ -203,7 +203,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "powercap-shown",
     item: "CVE-2025-31133 masked paths",
-    what: "a container of the sample configuration reads secrets off the machine's power meter",
+    what: "a container with the sample configuration can use the host's power meter as a side channel",
     removals: [
       {
         file: "oci/src/commands/sample.json",
@@ -216,7 +216,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "null-not-proven",
     item: "CVE-2025-31133 masked paths",
-    what: "whatever is at /dev/null of the host covers a masked path, or is a program's stdin",
+    what: "the host's /dev/null is used for masked paths or stdin without verifying that it is the null device",
     removals: [
       {
         file: "runtime/src/devices.rs",
@@ -230,7 +230,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "mask-directory-writable",
     item: "CVE-2025-31133 masked paths",
-    what: "the empty directory over a masked one takes files, in memory that nobody counts",
+    what: "the empty directory over a masked one is writable and uses unaccounted memory",
     removals: [
       {
         file: "runtime/src/masks.rs",
@@ -243,13 +243,13 @@ const masks: readonly SecurityMutant[] = [
         replace: "NOSUID_NODEV_NOEXEC",
       },
     ],
-    because: "it is read-only, and has room for itself alone",
+    because: "the mount is both read-only and too small to hold any file",
     test: security("masked_paths_are_empty_and_read_only_paths_reject_writes"),
   },
   {
     name: "mask-changes-the-hosts-null",
     item: "CVE-2025-31133 masked paths",
-    what: "by a masked file the container changes mode and owner of the host's /dev/null",
+    what: "the container changes the mode and owner of the host's /dev/null through a masked file",
     removals: [
       {
         file: "runtime/src/masks.rs",
@@ -262,7 +262,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "read-only-paths-writable",
     item: "CVE-2025-31133 masked paths",
-    what: "read-only paths take writes",
+    what: "read-only paths are writable",
     removals: [
       {
         file: "runtime/src/masks.rs",
@@ -275,7 +275,7 @@ const masks: readonly SecurityMutant[] = [
   {
     name: "read-only-paths-shallow",
     item: "CVE-2025-31133 masked paths",
-    what: "a mount below a read-only path takes writes",
+    what: "a mount under a read-only path is writable",
     removals: [
       {
         file: "runtime/src/masks.rs",
@@ -291,7 +291,7 @@ const console: readonly SecurityMutant[] = [
   {
     name: "console-through-a-link",
     item: "CVE-2025-52565 /dev/console",
-    what: "/dev/console of the image leads the terminal's bind elsewhere",
+    what: "the image's /dev/console redirects the terminal's bind mount",
     removals: [
       {
         file: "runtime/src/devices.rs",
@@ -304,7 +304,7 @@ const console: readonly SecurityMutant[] = [
   {
     name: "terminal-by-its-path",
     item: "CVE-2025-52565 /dev/console",
-    what: "the terminal that belongs to a ptmx is looked up by a path of whoever made /dev",
+    what: "the terminal of a ptmx is opened through a path that the creator of /dev controls",
     removals: [
       {
         file: "runtime/src/console.rs",
@@ -317,7 +317,7 @@ const console: readonly SecurityMutant[] = [
   {
     name: "terminal-of-any-directory",
     item: "CVE-2025-52565 /dev/console",
-    what: "/dev/pts of the image need not be a devpts for a terminal to be opened in it",
+    what: "a terminal is opened in the image's /dev/pts even if it is not a devpts",
     removals: [
       {
         file: "runtime/src/console.rs",
@@ -330,7 +330,7 @@ const console: readonly SecurityMutant[] = [
   {
     name: "pts-through-a-link",
     item: "CVE-2025-52565 /dev/console",
-    what: "/dev/pts of the image leads to another container's or the host's terminals",
+    what: "the image's /dev/pts redirects to the terminals of the host or another container",
     removals: [
       {
         file: "runtime/src/console.rs",
@@ -346,7 +346,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "sysctl-by-the-containers-proc",
     item: "CVE-2025-52881 writes to /proc",
-    what: "settings are written to whatever the image has at /proc",
+    what: "settings are written to the image's own files at /proc",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
@@ -386,7 +386,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "sysctl-to-another-file-system",
     item: "CVE-2025-52881 writes to /proc",
-    what: "a setting is written to a file that is not procfs's",
+    what: "a setting is written to a file that is not on procfs",
     removals: [
       {
         file: "runtime/src/sysctl.rs",
@@ -412,7 +412,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "label-to-another-file-system",
     item: "CVE-2025-52881 writes to /proc",
-    what: "an LSM label is written to a file that is not procfs's, and the program runs without",
+    what: "an LSM label is written to a file that is not on procfs, and the process runs unlabeled",
     removals: [
       {
         file: "runtime/src/sysctl.rs",
@@ -425,7 +425,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "proc-is-anything",
     item: "CVE-2025-52881 writes to /proc",
-    what: "a directory of the host is mounted at /proc, and what relies on it is led astray",
+    what: "a host directory is mounted at /proc and misleads code that trusts procfs",
     removals: [
       {
         file: "runtime/src/mounts/bind.rs",
@@ -438,7 +438,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "mounts-inside-proc",
     item: "CVE-2025-52881 writes to /proc",
-    what: "a mount of the configuration covers files of /proc",
+    what: "a configured mount covers files in /proc",
     removals: [
       {
         file: "runtime/src/mounts/planned.rs",
@@ -451,7 +451,7 @@ const proc: readonly SecurityMutant[] = [
   {
     name: "mounts-inside-proc-by-a-link",
     item: "CVE-2025-52881 writes to /proc",
-    what: "a link of the image leads a mount into /proc (CVE-2019-19921)",
+    what: "a symlink in the image redirects a mount into /proc (CVE-2019-19921)",
     removals: [
       {
         file: "runtime/src/mounts/mod.rs",
@@ -467,7 +467,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "dev-is-a-link",
     item: "CVE-2026-41579 /dev symlink",
-    what: "/dev, /proc or /sys of the image leads what is mounted there elsewhere",
+    what: "the image's /dev, /proc or /sys redirects the mount at that path",
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
@@ -480,7 +480,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "dev-above-a-mount-is-a-link",
     item: "CVE-2026-41579 /dev symlink",
-    what: "/dev of the image leads a mount below it elsewhere",
+    what: "the image's /dev redirects a mount under it",
     removals: [
       {
         file: "runtime/src/mounts/mod.rs",
@@ -493,7 +493,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "image-resolved-by-string",
     item: "bind targets",
-    what: "links of the image lead mounts to the host's files",
+    what: "symlinks in the image redirect mounts to the host's files",
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
@@ -506,7 +506,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "target-looked-up-again",
     item: "bind targets",
-    what: "between a target's check and its mount somebody puts a link in its place (CVE-2021-30465)",
+    what: "a mount target is replaced with a symlink between the check and the mount (CVE-2021-30465)",
     removals: [
       {
         file: "runtime/src/mounts/bind.rs",
@@ -520,7 +520,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "missing-target-made-by-string",
     item: "bind targets",
-    what: "a mount point is made where a link that appeared meanwhile leads",
+    what: "a mount point is created through a symlink that was added concurrently",
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",
@@ -533,7 +533,7 @@ const links: readonly SecurityMutant[] = [
   {
     name: "destination-climbs",
     item: "bind targets",
-    what: "`..` in a destination is interpreted",
+    what: "`..` in a mount destination is followed",
     removals: [
       {
         file: "runtime/src/rootfs_path.rs",

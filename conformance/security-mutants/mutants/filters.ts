@@ -9,7 +9,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "filter-not-loaded",
     item: "seccomp",
-    what: "the program may make every system call",
+    what: "the process can make any system call",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -22,7 +22,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "exec-without-filter",
     item: "seccomp",
-    what: "an exec process makes calls that the first one may not",
+    what: "an exec process can make system calls that the main process cannot",
     removals: [
       {
         file: "oci/src/commands/exec.rs",
@@ -35,7 +35,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "core-exec-without-filter",
     item: "seccomp",
-    what: "an exec process of the core makes calls that the first one may not",
+    what: "an exec process started by the core can make system calls that the main process cannot",
     removals: [
       {
         file: "core/src/monitor/execs.rs",
@@ -48,7 +48,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "filter-before-the-last-steps",
     item: "seccomp",
-    what: "a profile must allow what the runtime itself does on its way to the program",
+    what: "a profile has to allow the system calls that the runtime makes before it starts the process",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -62,7 +62,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "default-filter-left-out",
     item: "seccomp",
-    what: "a container that was to have the default filter has none",
+    what: "a container that should have the default filter has none",
     removals: [
       {
         file: "core/src/seccomp.rs",
@@ -76,7 +76,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "new-calls-denied-not-missing",
     item: "seccomp",
-    what: "calls newer than the profile answer EPERM, which programs take for an answer",
+    what: "system calls newer than the profile return EPERM, so programs do not fall back to older ones",
     removals: [
       {
         file: "seccomp/src/compile.rs",
@@ -89,7 +89,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "foreign-architecture-allowed",
     item: "seccomp",
-    what: "32-bit calls, whose numbers mean something else, pass by the filter",
+    what: "32-bit system calls, which are numbered differently, bypass the filter",
     removals: [
       {
         file: "seccomp/src/compile.rs",
@@ -102,7 +102,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "x32-allowed",
     item: "seccomp",
-    what: "x32's calls, which have numbers of their own, pass by the filter",
+    what: "x32 system calls, which have their own numbers, bypass the filter",
     removals: [
       {
         file: "seccomp/src/compile.rs",
@@ -115,7 +115,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "clone-makes-namespaces",
     item: "seccomp",
-    what: "a program makes itself a user namespace and is root in it",
+    what: "a process creates a user namespace and becomes root in it",
     removals: [
       {
         file: "seccomp/src/default.json",
@@ -128,7 +128,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "clone3-allowed",
     item: "seccomp",
-    what: "clone3, whose flags no filter sees, makes what clone may not",
+    what: "clone3, whose flags seccomp cannot inspect, bypasses the restrictions on clone",
     removals: [
       {
         file: "seccomp/src/default.json",
@@ -141,7 +141,7 @@ export const filterMutants: readonly SecurityMutant[] = [
   {
     name: "capability-calls-for-all",
     item: "seccomp",
-    what: "calls that come with a capability are open to who has it not",
+    what: "system calls that require a capability are allowed without it",
     removals: [
       {
         file: "seccomp/src/docker.rs",

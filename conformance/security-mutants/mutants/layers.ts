@@ -10,7 +10,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-name-climbs",
     item: "layers",
-    what: "a name with more `..` than directories is taken",
+    what: "a path that escapes the layer with `..` is accepted",
     removals: [
       {
         file: "layers/src/paths.rs",
@@ -23,7 +23,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-links-followed-out",
     item: "layers",
-    what: "what is written by a link of the archive lands outside the layer",
+    what: "a write through a symlink in the archive lands outside the layer",
     removals: [
       {
         file: "layers/src/sys.rs",
@@ -36,7 +36,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-hard-link-follows",
     item: "layers",
-    what: "a hard link to a link of the archive is one to the host's file behind it",
+    what: "a hard link to a symlink in the archive links to its target on the host",
     removals: [
       {
         file: "layers/src/sys.rs",
@@ -49,7 +49,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-owner-follows",
     item: "layers",
-    what: "the owner of a link is given to the host's file behind it",
+    what: "a symlink's owner is applied to its target on the host",
     removals: [
       {
         file: "layers/src/sys.rs",
@@ -62,7 +62,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-mode-follows",
     item: "layers",
-    what: "the mode of a link is given to the host's file behind it",
+    what: "a symlink's mode is applied to its target on the host",
     removals: [
       {
         file: "layers/src/extract.rs",
@@ -75,7 +75,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-time-follows",
     item: "layers",
-    what: "the time of a link is given to the host's file behind it",
+    what: "a symlink's timestamp is applied to its target on the host",
     removals: [
       {
         file: "layers/src/sys.rs",
@@ -88,7 +88,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-file-over-a-link",
     item: "layers",
-    what: "a file in the place of a link is written to the host's file behind it",
+    what: "a file that replaces a symlink is written to its target on the host",
     removals: [
       {
         file: "layers/src/extract.rs",
@@ -101,13 +101,13 @@ export const layerMutants: readonly SecurityMutant[] = [
         replace: "open_flags(libc::O_CREAT | libc::O_WRONLY)",
       },
     ],
-    because: "what is in the way is removed first, and files are only made anew",
+    because: "an existing entry is removed first, and files are also created exclusively",
     test: unpack("later_entries_replace_earlier_ones"),
   },
   {
     name: "layer-attributes-of-overlayfs",
     item: "layers",
-    what: "a layer redirects its directories to others by overlayfs's own attributes",
+    what: "a layer uses overlayfs attributes to redirect its directories",
     removals: [
       {
         file: "layers/src/attributes.rs",
@@ -120,7 +120,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-whiteout-of-the-parent",
     item: "layers",
-    what: "a whiteout of `..` or of no name is one of something else",
+    what: "a whiteout for `..` or an empty name affects the wrong path",
     removals: [
       {
         file: "layers/src/extract.rs",
@@ -133,7 +133,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-replaces-its-root",
     item: "layers",
-    what: "an entry of another kind takes the place of the layer's root",
+    what: "an entry that is not a directory replaces the layer's root",
     removals: [
       {
         file: "layers/src/extract.rs",
@@ -146,7 +146,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-of-another-digest",
     item: "layers",
-    what: "an archive is taken for the one that was asked for though its digest is another",
+    what: "an archive with the wrong digest is accepted",
     removals: [
       {
         file: "layers/src/lib.rs",
@@ -159,7 +159,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-deep-without-limit",
     item: "layers",
-    what: "directories are nested until nothing can remove them any more",
+    what: "directories are nested too deeply to be removed",
     removals: [
       {
         file: "layers/src/dir_cache.rs",
@@ -172,7 +172,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-header-without-limit",
     item: "layers",
-    what: "an extended header makes the node take as much memory as it says",
+    what: "an extended header makes the node allocate an arbitrary amount of memory",
     removals: [
       {
         file: "layers/src/tar.rs",
@@ -185,7 +185,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-device-nodes",
     item: "layers",
-    what: "a layer brings device nodes where nobody has allowed them",
+    what: "a layer creates device nodes although they are not allowed",
     removals: [
       {
         file: "layers/src/extract.rs",
@@ -198,7 +198,7 @@ export const layerMutants: readonly SecurityMutant[] = [
   {
     name: "layer-sparse-without-limit",
     item: "layers",
-    what: "a sparse file of a few bytes says that it is larger than any layer may be",
+    what: "a tiny sparse file declares a size that exceeds the layer size limit",
     removals: [
       {
         file: "layers/src/sparse.rs",

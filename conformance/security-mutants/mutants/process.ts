@@ -15,7 +15,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "bounding-set-kept",
     item: "capabilities",
-    what: "a setuid program of the image gets every capability that the parent has",
+    what: "a setuid binary in the image gains all of the parent's capabilities",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -28,7 +28,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "inheritable-kept",
     item: "capabilities",
-    what: "what the parent could hand on is handed on to programs with inheritable file capabilities (CVE-2022-24769)",
+    what: "the parent's inheritable capabilities pass to binaries with inheritable file capabilities (CVE-2022-24769)",
     removals: [
       {
         file: "runtime/src/caps.rs",
@@ -54,7 +54,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "groups-kept",
     item: "capabilities",
-    what: "the program keeps the supplementary groups of its parent",
+    what: "the process keeps the supplementary groups of its parent",
     removals: [
       {
         file: "runtime/src/sys/process.rs",
@@ -68,7 +68,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "new-privileges",
     item: "no_new_privs",
-    what: "a setuid program of the image gains privilege though none was promised",
+    what: "a setuid binary in the image gains privileges despite no-new-privileges",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -81,7 +81,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "uid-of-minus-one",
     item: "CVE-2026-30892 exec -u",
-    what: "user 4294967295 of a configuration leaves the program root, as setresuid(2) reads -1",
+    what: "user 4294967295 leaves the process running as root, because setresuid(2) treats it as -1",
     removals: [
       {
         file: "runtime/src/plan.rs",
@@ -94,7 +94,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "exec-user-minus-one",
     item: "CVE-2026-30892 exec -u",
-    what: "exec -u 4294967295 is root",
+    what: "exec -u 4294967295 runs as root",
     removals: [
       {
         file: "runtime/src/user.rs",
@@ -107,7 +107,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "exec-user-with-a-sign",
     item: "CVE-2026-30892 exec -u",
-    what: "+0 and the like are numbers to one parser and names to another",
+    what: "values such as +0 are numbers to one parser and names to another",
     removals: [
       {
         file: "runtime/src/user.rs",
@@ -120,7 +120,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "exec-user-unknown-is-root",
     item: "CVE-2026-30892 exec -u",
-    what: "a user that /etc/passwd does not have is user 0",
+    what: "a user that is missing from /etc/passwd becomes root",
     removals: [
       {
         file: "runtime/src/user.rs",
@@ -134,7 +134,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "passwd-of-the-host",
     item: "CVE-2026-30892 exec -u",
-    what: "/etc/passwd of the image may be a link to the host's",
+    what: "the image's /etc/passwd can be a symlink to the host's",
     removals: [
       {
         file: "runtime/src/user.rs",
@@ -147,7 +147,7 @@ const privilege: readonly SecurityMutant[] = [
   {
     name: "passwd-that-is-a-pipe",
     item: "CVE-2026-30892 exec -u",
-    what: "/etc/passwd of the image may be anything, a pipe or a device",
+    what: "the image's /etc/passwd can be a pipe or a device",
     removals: [
       {
         file: "runtime/src/user.rs",
@@ -163,7 +163,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "binary-not-protected",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "the command line runs from the very file that a container can reach by /proc/PID/exe",
+    what: "the CLI runs from the host's binary, which a container can reach through /proc/PID/exe",
     removals: [
       {
         file: "oci/src/cloned_binary.rs",
@@ -176,7 +176,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "binary-mount-writable",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "the mount that the command line runs from can be written through",
+    what: "the mount that the CLI runs from is writable",
     removals: [
       {
         file: "oci/src/cloned_binary.rs",
@@ -189,7 +189,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "binary-copy-not-sealed",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "the copy in memory, where mounts are forbidden, can be written to",
+    what: "the in-memory copy of the binary, used where mounts are forbidden, is writable",
     removals: [
       {
         file: "runtime/src/sys/cloned_binary.rs",
@@ -202,7 +202,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "zygote-not-sealed",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "the copy from which all inits of the core come can be written to once nobody executes it",
+    what: "the binary copy that the core's init processes run from is writable while no process executes it",
     removals: [
       {
         file: "runtime/src/sys/cloned_binary.rs",
@@ -215,7 +215,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "init-dumpable",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "a container looks into an init of ours that shares its pid namespace",
+    what: "a container can inspect a runtime init process that shares its PID namespace",
     removals: [
       {
         file: "runtime/src/init.rs",
@@ -228,7 +228,7 @@ const binary: readonly SecurityMutant[] = [
   {
     name: "exec-dumpable",
     item: "CVE-2019-5736 /proc/self/exe",
-    what: "a container looks into a process of ours that is on its way to be an exec in it (CVE-2016-9962)",
+    what: "a container can inspect the runtime process that is setting up an exec (CVE-2016-9962)",
     removals: [
       {
         file: "runtime/src/exec.rs",
@@ -244,7 +244,7 @@ const descriptors: readonly SecurityMutant[] = [
   {
     name: "descriptors-kept",
     item: "CVE-2024-21626 descriptors",
-    what: "what the core's own caller left open is open in the program",
+    what: "file descriptors of the core's caller leak into the container",
     removals: [
       {
         file: "runtime/src/init.rs",
@@ -257,13 +257,13 @@ const descriptors: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    because: "init closes what is not its own, and everything is close-on-exec before the program",
+    because: "init closes inherited descriptors, and also marks all descriptors close-on-exec",
     test: security("no_host_descriptor_leaks_into_the_container"),
   },
   {
     name: "exec-descriptors-kept",
     item: "CVE-2024-21626 descriptors",
-    what: "what the caller of exec left open is open in the process",
+    what: "file descriptors of the exec caller leak into the process",
     removals: [
       {
         file: "runtime/src/exec.rs",
@@ -277,13 +277,13 @@ const descriptors: readonly SecurityMutant[] = [
       },
     ],
     because:
-      "the process closes what is not its own, and everything is close-on-exec before the program",
+      "the process closes inherited descriptors, and also marks all descriptors close-on-exec",
     test: hostile("no_descriptor_of_the_caller_reaches_an_exec"),
   },
   {
     name: "cwd-not-checked",
     item: "CVE-2024-21626 descriptors",
-    what: "a working directory by way of a descriptor of the host is entered",
+    what: "the working directory escapes through a host file descriptor",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -296,7 +296,7 @@ const descriptors: readonly SecurityMutant[] = [
   {
     name: "exec-cwd-not-checked",
     item: "CVE-2024-21626 descriptors",
-    what: "exec --cwd by way of a descriptor of the host is entered",
+    what: "exec --cwd escapes through a host file descriptor",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -309,7 +309,7 @@ const descriptors: readonly SecurityMutant[] = [
         replace: "",
       },
     ],
-    because: "a process that has closed what is not its own has no descriptor to be led by",
+    because: "closing inherited descriptors also prevents the escape",
     test: containers("an_exec_does_not_leak_or_escape_by_cwd"),
   },
 ];
@@ -318,7 +318,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "keyring-of-the-host",
     item: "keyring",
-    what: "a container reads and uses the keys of its parent's session",
+    what: "a container reads and uses the keys in its parent's session keyring",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -331,7 +331,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "oom-score-kept",
     item: "limits",
-    what: "the kernel spares a container for memory as it spares its parent",
+    what: "a container inherits its parent's protection from the OOM killer",
     removals: [
       {
         file: "runtime/src/create.rs",
@@ -344,7 +344,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "rlimits-kept",
     item: "limits",
-    what: "a program has its parent's resource limits",
+    what: "a process inherits its parent's resource limits",
     removals: [
       {
         file: "runtime/src/program.rs",
@@ -357,7 +357,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "rlimit-above-ours-left-alone",
     item: "limits",
-    what: "a limit that the machine forbids to be raised leaves also its soft half as it was",
+    what: "if the host forbids raising a hard limit, the soft limit is not applied either",
     removals: [
       {
         file: "runtime/src/rlimits.rs",
@@ -370,7 +370,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "rlimit-soft-above-hard",
     item: "limits",
-    what: "a soft limit above its hard one is found out only when the container is half made",
+    what: "a soft limit above its hard limit is detected only after the container is partly created",
     removals: [
       {
         file: "runtime/src/rlimits.rs",
@@ -383,7 +383,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "sysctl-of-the-host",
     item: "sysctl",
-    what: "a setting that no namespace holds, core_pattern say, is set for the whole machine",
+    what: "a non-namespaced sysctl such as core_pattern is set for the whole host",
     removals: [
       {
         file: "runtime/src/sysctl.rs",
@@ -397,7 +397,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "sysctl-of-a-shared-namespace",
     item: "sysctl",
-    what: "a container that shares the host's network sets the host's network",
+    what: "a container on the host's network changes the host's network sysctls",
     removals: [
       {
         file: "runtime/src/sysctl.rs",
@@ -410,7 +410,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "sysctl-climbs",
     item: "sysctl",
-    what: "net/../kernel/core_pattern is taken for a setting of the network",
+    what: "net/../kernel/core_pattern is accepted as a network sysctl",
     removals: [
       {
         file: "runtime/src/sysctl.rs",
@@ -423,7 +423,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "label-without-module",
     item: "labels",
-    what: "a container that was to be confined by a module that the machine lacks runs unconfined",
+    what: "a container runs unconfined if the host lacks its requested security module",
     removals: [
       {
         file: "runtime/src/labels.rs",
@@ -436,7 +436,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "label-not-written",
     item: "labels",
-    what: "the program runs without the label that it was promised",
+    what: "the process runs without its requested label",
     removals: [
       {
         file: "runtime/src/labels.rs",
@@ -449,7 +449,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "device-given-away",
     item: "streams",
-    what: "a device node of the host that is a program's stream becomes its user's for ever",
+    what: "a host device node that is used for stdio is permanently chowned to the container's user",
     removals: [
       {
         file: "runtime/src/streams.rs",
@@ -462,7 +462,7 @@ const rest: readonly SecurityMutant[] = [
   {
     name: "fifo-given-away",
     item: "streams",
-    what: "a named pipe of the host that is a program's stream becomes its user's for ever",
+    what: "a host FIFO that is used for stdio is permanently chowned to the container's user",
     removals: [
       {
         file: "runtime/src/streams.rs",
