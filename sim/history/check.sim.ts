@@ -165,15 +165,15 @@ describe("long histories", () => {
       // The operation takes effect now. Its call is up to 30 time units earlier, and its response
       // up to 30 later.
       if (call >= time) continue;
-      const asked = Math.max(call + 0.1, time - random(30));
+      const calledAt = Math.max(call + 0.1, time - random(30));
       const returned = time + random(30);
       free[client] = returned;
       const unknown = random(10) === 0;
       if (random(2) === 0) {
-        history.push(read(asked, returned, value));
+        history.push(read(calledAt, returned, value));
       } else {
         if (!unknown || random(2) === 0) value = history.length;
-        history.push(write(asked, unknown ? null : returned, history.length));
+        history.push(write(calledAt, unknown ? null : returned, history.length));
       }
     }
     expect(checkLinearizable(history, register)).toBe(yes);

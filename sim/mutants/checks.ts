@@ -16,10 +16,10 @@ export type Verdict =
        * the check uses no seeds.
        */
       readonly seeds: number | null;
-      readonly said: string;
+      readonly message: string;
     }
   /** The check timed out or exited without a verdict. */
-  | { readonly kind: "broken"; readonly said: string };
+  | { readonly kind: "broken"; readonly message: string };
 
 /**
  * Runs the seeds `from` to `through` of a scenario in the copy at `folder`, and stops at the first
@@ -36,11 +36,11 @@ export async function simulate(
   const result = await run(folder, ["sim/run.js", "--scenario", scenario, ...seeds], limitMs);
   const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(result.out);
   if (found !== null) {
-    const said = found[2] ?? "";
-    return { kind: "caught", by: "simulator", seeds: Number(found[1]), said };
+    const message = found[2] ?? "";
+    return { kind: "caught", by: "simulator", seeds: Number(found[1]), message };
   }
   if (result.code === 0) return { kind: "clean", seeds: through };
-  return { kind: "broken", said: result.exitReason };
+  return { kind: "broken", message: result.exitReason };
 }
 
 /** Runs the quorum, membership change and interaction transcripts (levels 1 and 2) in the copy. */
@@ -56,10 +56,10 @@ export async function runConformance(
   const failed = /^ {2}(\S+): (\d+)\/(\d+)$/gm;
   for (const [, file, passed, all] of result.out.matchAll(failed)) {
     if (passed === all) continue;
-    const said = `${file}: ${passed} of ${all} commands pass`;
-    return { kind: "caught", by: "conformance", seeds: null, said };
+    const message = `${file}: ${passed} of ${all} commands pass`;
+    return { kind: "caught", by: "conformance", seeds: null, message };
   }
-  return { kind: "broken", said: result.exitReason };
+  return { kind: "broken", message: result.exitReason };
 }
 
 interface ProcessResult {

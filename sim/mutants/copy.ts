@@ -62,8 +62,8 @@ export function applyMutant(mutant: Mutant, text: string | undefined): string {
       `the mutant ${mutant.name} no longer matches ${mutant.file}: ${reason}. Update sim/mutants/mutants.ts.`,
     );
   if (text === undefined) throw staleError("the simulator does not import that file");
-  const why = findStaleReason(mutant, text);
-  if (why !== null) throw staleError(why);
+  const staleReason = findStaleReason(mutant, text);
+  if (staleReason !== null) throw staleError(staleReason);
   return applyChange(mutant, text);
 }
 

@@ -14,7 +14,7 @@ import { formatMarkdown, summarize } from "./table.ts";
  * Mutants that are caught in the first seeds, one each for votes, commits, log conflicts, reads and
  * the disk.
  */
-const handful = [
+const sampleMutants = [
   "vote-before-save",
   "leader-counts-itself-early",
   "conflict-kept",
@@ -68,7 +68,7 @@ test("rejects a mutant that changes nothing", () => {
 
 test("the table shows which check caught each mutant, and which mutants survived", () => {
   const mutant = createMutant({});
-  const caught = { kind: "caught", by: "simulator", seeds: 3, said: "a | b" } as const;
+  const caught = { kind: "caught", by: "simulator", seeds: 3, message: "a | b" } as const;
   const outcomes = [
     { mutant, verdict: caught },
     { mutant, verdict: { kind: "clean", seeds: 9 } as const },
@@ -84,8 +84,8 @@ test("an unmodified copy passes the checks", { timeout: limitMs }, async () => {
   expect(await simulate(original.folder, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
 });
 
-test.each(handful)("%s is caught", { timeout: limitMs }, async (name) => {
-  const mutant = mutants.find((one) => one.name === name);
+test.each(sampleMutants)("%s is caught", { timeout: limitMs }, async (name) => {
+  const mutant = mutants.find((candidate) => candidate.name === name);
   expect(mutant).toBeDefined();
   const folder = join(base, name);
   createMutatedCopy(original, mutant as Mutant, folder);
@@ -101,7 +101,7 @@ test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async 
   const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "silence");
   expect(verdict).toMatchObject({
     kind: "caught",
-    said: expect.stringContaining(mutant.violation),
+    message: expect.stringContaining(mutant.violation),
   });
 });
 

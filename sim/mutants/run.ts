@@ -117,7 +117,7 @@ async function checkBaseline(original: Copy, quick: boolean): Promise<boolean> {
   if (!quick) runs.push(runConformance(original.folder, dataFolder(), limitMs));
   for (const verdict of await Promise.all(runs)) {
     if (verdict.kind === "clean") continue;
-    printLine(`unmodified source: ${verdict.said}`);
+    printLine(`unmodified source: ${verdict.message}`);
     return false;
   }
   printLine(

@@ -48,14 +48,14 @@ export function summarize(outcomes: readonly Outcome[]): string {
   return `${caught} of ${outcomes.length} mutants caught${seedSummary}`;
 }
 
-function cells(verdict: Verdict): readonly [by: string, seeds: string, said: string] {
+function cells(verdict: Verdict): readonly [by: string, seeds: string, message: string] {
   switch (verdict.kind) {
     case "caught":
-      return [verdict.by, String(verdict.seeds ?? "-"), verdict.said];
+      return [verdict.by, String(verdict.seeds ?? "-"), verdict.message];
     case "clean":
       return ["NOT CAUGHT", String(verdict.seeds ?? "-"), ""];
     case "broken":
-      return ["NO VERDICT", "-", verdict.said];
+      return ["NO VERDICT", "-", verdict.message];
     default:
       return verdict satisfies never;
   }

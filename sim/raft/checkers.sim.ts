@@ -21,7 +21,7 @@ const entry = (index: number, term: number): Entry => ({
   data: nothing,
 });
 
-function world() {
+function setUp() {
   const durability = new Map(membership.voters.map((id) => [id, new DurabilityModel()]));
   const checker = new SafetyChecker(
     membership,
@@ -38,9 +38,9 @@ function world() {
   const ready = (of: Watch, part: Partial<Ready>): void =>
     checker.onReady(of, { ...empty, ...part }, () => membership);
   const save = (id: string, change: Partial<Pick<Ready, "hardState" | "entries">>): void => {
-    const whole = { hardState: null, entries: [], snapshot: null, ...change };
-    durability.get(id)?.saveStarted(whole);
-    durability.get(id)?.saveCompleted(whole);
+    const fullChange = { hardState: null, entries: [], snapshot: null, ...change };
+    durability.get(id)?.saveStarted(fullChange);
+    durability.get(id)?.saveCompleted(fullChange);
   };
   return { checker, watch, ready, save };
 }
@@ -61,7 +61,7 @@ const empty: Ready = {
 const hard = (term: number, vote: string | null, commit: number) => ({ term, vote, commit });
 /** Creates a checker in which `a` is the leader of term 1 and has one entry from that term. */
 function setUpLeader() {
-  const it = world();
+  const it = setUp();
   const a = it.watch("a");
   it.ready(a, { role: "leader", leader: "a", hardState: hard(1, "a", 0), entries: [entry(1, 1)] });
   return { ...it, a };
@@ -175,10 +175,10 @@ test("detects votes that are sent before they are durable, and double votes", ()
     term: 2,
     granted: true,
   });
-  const early = world();
+  const early = setUp();
   early.checker.onSend(early.watch("b"), vote("a"));
   expect(early.checker.violation).toMatch(/before it is durable/);
-  const { checker, watch, save } = world();
+  const { checker, watch, save } = setUp();
   save("b", { hardState: hard(2, "a", 0) });
   checker.onSend(watch("b"), vote("a"));
   expect(checker.violation).toBeNull();
@@ -187,7 +187,7 @@ test("detects votes that are sent before they are durable, and double votes", ()
 });
 
 test("detects an acknowledgment of an entry that is not on disk", () => {
-  const { checker, watch, save } = world();
+  const { checker, watch, save } = setUp();
   save("b", { hardState: hard(1, null, 0) });
   checker.onSend(watch("b"), {
     kind: "append-reply",
@@ -209,13 +209,13 @@ test("detects different states after the same entry, and a command that is appli
   checker.onApply(a, entry(1, 1), 7);
   checker.onApply(watch("b"), entry(1, 1), 8);
   expect(checker.violation).toMatch(/different state/);
-  const twice = world().checker;
+  const twice = setUp().checker;
   twice.onEffect(1, 5, 1, 1);
   twice.onEffect(2, 5, 1, 1);
   expect(twice.violation).toMatch(/took effect twice/);
-  const told = world().checker;
-  told.onAcknowledged(5, 1, 1);
-  expect(told.violation).toMatch(/but the actual result was nothing/);
+  const ackChecker = setUp().checker;
+  ackChecker.onAcknowledged(5, 1, 1);
+  expect(ackChecker.violation).toMatch(/but the actual result was nothing/);
 });
 
 test("detects the loss of a completed save, but accepts any prefix of the pending saves", () => {
@@ -229,7 +229,7 @@ test("detects the loss of a completed save, but accepts any prefix of the pendin
     entries: [entry(index, 1)],
     snapshot: null,
   });
-  for (const [loaded, wrong] of [
+  for (const [loaded, isViolation] of [
     [1, true],
     [2, false],
     [3, false],
@@ -239,6 +239,6 @@ test("detects the loss of a completed save, but accepts any prefix of the pendin
     const changes = [1, 2, 3].map(change);
     for (const each of changes) durability.saveStarted(each);
     for (const each of changes.slice(0, 2)) expect(durability.saveCompleted(each)).toBe(true);
-    expect(durability.checkLoaded(saved(loaded)) !== null).toBe(wrong);
+    expect(durability.checkLoaded(saved(loaded)) !== null).toBe(isViolation);
   }
 });

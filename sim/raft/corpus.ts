@@ -5,16 +5,18 @@
 
 export interface RegressionSeed {
   readonly seed: number;
-  readonly what: string;
+  readonly description: string;
 }
 
 export const corpus: readonly RegressionSeed[] = [
   {
     seed: 20409,
-    what: "a checker false positive: an earlier version won and lost leadership while compacting on a slow disk, before its first Ready as leader",
+    description:
+      "a checker false positive: an earlier version won and lost leadership while compacting on a slow disk, before its first Ready as leader",
   },
   {
     seed: 30136,
-    what: "a checker false positive: an earlier version that demoted itself to learner still used the previous membership while saving the commit of that change",
+    description:
+      "a checker false positive: an earlier version that demoted itself to learner still used the previous membership while saving the commit of that change",
   },
 ];

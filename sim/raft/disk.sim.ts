@@ -27,7 +27,7 @@ async function until<T>(eventQueue: EventQueue, work: Promise<T>): Promise<T> {
   return ended;
 }
 
-async function made(eventQueue: EventQueue, log: LogDisk, name: string, bytes: number) {
+async function createFile(eventQueue: EventQueue, log: LogDisk, name: string, bytes: number) {
   await until(eventQueue, log.create(name, new Uint8Array(0), bytes));
   await until(eventQueue, log.syncDirectory());
   return until(eventQueue, log.open(name));
@@ -38,7 +38,7 @@ const read = (sim: SimDisk, name: string): Promise<Uint8Array> => sim.view().rea
 test("synced data survives a power failure, regardless of other writes", async () => {
   for (let seed = 1; seed <= 50; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
-    const file = await made(eventQueue, log, "a", 4096);
+    const file = await createFile(eventQueue, log, "a", 4096);
     file.write(new Uint8Array(1000).fill(1), 0);
     await until(eventQueue, file.sync());
     file.write(new Uint8Array(1000).fill(2), 1000);
@@ -53,7 +53,7 @@ test("a power failure may keep none, some or all of the unsynced pages", async (
   const seen = new Set<number>();
   for (let seed = 1; seed <= 60; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
-    const file = await made(eventQueue, log, "a", 4096);
+    const file = await createFile(eventQueue, log, "a", 4096);
     file.write(new Uint8Array(1024).fill(7), 512);
     sim.powerOff();
     const bytes = await read(sim, "a");
@@ -66,7 +66,7 @@ test("a file name is durable only after its directory is synced", async () => {
   let kept = 0;
   for (let seed = 1; seed <= 40; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
-    await made(eventQueue, log, "a", 512);
+    await createFile(eventQueue, log, "a", 512);
     await until(eventQueue, log.rename("a", "b"));
     sim.powerOff();
     const names = await sim.view().list();
@@ -81,7 +81,7 @@ test("a failed sync loses pages that remain in the cache, and a later sync does 
   let lost = 0;
   for (let seed = 1; seed <= 40; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
-    const file = await made(eventQueue, log, "a", 512);
+    const file = await createFile(eventQueue, log, "a", 512);
     file.write(new Uint8Array(100).fill(9), 0);
     sim.failNext = "sync";
     await expect(until(eventQueue, file.sync())).rejects.toThrow(/EIO/);
@@ -98,7 +98,7 @@ test("a failed sync loses pages that remain in the cache, and a later sync does 
 test("a page that is rewritten after a failed sync is durable after the next sync", async () => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const { eventQueue, sim, log } = disk(seed);
-    const file = await made(eventQueue, log, "a", 512);
+    const file = await createFile(eventQueue, log, "a", 512);
     file.write(new Uint8Array(100).fill(9), 0);
     sim.failNext = "sync";
     await expect(until(eventQueue, file.sync())).rejects.toThrow(/EIO/);
@@ -111,7 +111,7 @@ test("a page that is rewritten after a failed sync is durable after the next syn
 
 test("a full disk rejects allocations, and a dead process receives no results", async () => {
   const { eventQueue, sim, process, log } = disk(1);
-  await made(eventQueue, log, "a", 512);
+  await createFile(eventQueue, log, "a", 512);
   sim.fill(100);
   await expect(until(eventQueue, log.create("b", new Uint8Array(0), 512))).rejects.toThrow(
     /ENOSPC/,

@@ -43,9 +43,9 @@ interface NameChange {
 }
 interface Operation {
   /** Applies the complete operation. */
-  readonly whole: () => void;
+  readonly applyFully: () => void;
   /** Applies part of the operation, for when its process dies while it is in flight. */
-  readonly part: () => void;
+  readonly applyPartially: () => void;
 }
 
 export class SimDisk {
@@ -134,10 +134,10 @@ export class SimDisk {
    * at all.
    */
   kill(): void {
-    for (const { whole, part } of this.#inFlight) {
+    for (const { applyFully, applyPartially } of this.#inFlight) {
       const outcome = this.#random.below(4);
-      if (outcome < 2) part();
-      else if (outcome === 2) runIgnoringDiskErrors(whole);
+      if (outcome < 2) applyPartially();
+      else if (outcome === 2) runIgnoringDiskErrors(applyFully);
     }
     this.#inFlight.clear();
     if (this.traits.lostPagesLookClean) return;
@@ -288,7 +288,7 @@ export class SimDisk {
     // Requests from a dead process never reach the disk.
     if (!process.alive) return new Promise(() => {});
     return new Promise((resolve, reject) => {
-      const operation: Operation = { whole: applyFully, part: applyPartially };
+      const operation: Operation = { applyFully, applyPartially };
       this.#inFlight.add(operation);
       const latencyMsMax = this.slowMsMax > 0 ? this.slowMsMax : this.traits.latencyMsMax;
       this.#eventQueue.after(this.#random.below(latencyMsMax + 1), () => {

@@ -291,8 +291,8 @@ export class Nemesis {
     const { random, hosts, note } = this.#context;
     const n = hosts.length;
     if (n < 2) return;
-    const one = random.below(n);
-    const leader = this.leader()?.number ?? one;
+    const randomHost = random.below(n);
+    const leader = this.leader()?.number ?? randomHost;
     const side = hosts.map(() => random.chance(500));
     const kind = random.pick([
       "split",
@@ -311,7 +311,7 @@ export class Nemesis {
         break;
       case "isolate":
         this.#count("partitions, one isolated");
-        this.#cut((from, to) => from === one || to === one);
+        this.#cut((from, to) => from === randomHost || to === randomHost);
         break;
       case "leader":
         this.#count("partitions, leader isolated");
@@ -319,7 +319,7 @@ export class Nemesis {
         break;
       case "one-way": {
         this.#count("partitions, one-way");
-        const target = random.chance(500) ? leader : one;
+        const target = random.chance(500) ? leader : randomHost;
         const dropsInbound = random.chance(500);
         this.#cut((from, to) => (dropsInbound ? to === target : from === target));
         break;
@@ -332,7 +332,9 @@ export class Nemesis {
       }
       case "bridge":
         this.#count("partitions, bridge");
-        this.#cut((from, to) => from !== one && to !== one && side[from] !== side[to]);
+        this.#cut(
+          (from, to) => from !== randomHost && to !== randomHost && side[from] !== side[to],
+        );
         break;
       default: {
         this.#count("partitions, leader and bridge (openraft #2080)");

@@ -69,7 +69,7 @@ const root: readonly SecurityMutant[] = [
   {
     name: "read-only-root-writable",
     item: "the root",
-    what: "a root that was to be read-only takes writes",
+    what: "a read-only root is writable",
     removals: [
       {
         file: "runtime/src/filesystem/mod.rs",
