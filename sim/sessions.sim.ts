@@ -78,8 +78,8 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
     ["crashes", ({ follower }) => follower.crash()],
     ["is frozen", ({ follower }) => follower.pause(8_000)],
     ["is cut off from the leader", ({ follower, leader, cut }) => cut(follower, leader)],
-    ["is not heard by the leader", (s) => s.network.cut(s.follower.host, s.leader.host)],
-    ["does not hear the leader", (s) => s.network.cut(s.leader.host, s.follower.host)],
+    ["cannot send to the leader", (s) => s.network.cut(s.follower.host, s.leader.host)],
+    ["cannot receive from the leader", (s) => s.network.cut(s.leader.host, s.follower.host)],
   ])("a follower that %s does not cause other nodes to be marked Down", async (_, fault) => {
     const swarm = await createSwarm(seed);
     const moved = await swarm.moveWorkersTo(swarm.follower);
@@ -92,7 +92,10 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
   test.each<[string, (swarm: Swarm) => void]>([
     ["crashes", ({ leader }) => leader.crash()],
     ["loses power", ({ leader }) => leader.powerOff()],
-    ["hands over", (s) => s.leader.manager?.raft.transferLeadership(s.follower.raftId ?? "")],
+    [
+      "transfers leadership",
+      (s) => s.leader.manager?.raft.transferLeadership(s.follower.raftId ?? ""),
+    ],
   ])(
     "nodes whose sessions are relayed keep their connections when the leader %s",
     async (_, fault) => {

@@ -32,12 +32,16 @@ const no = "not-linearizable";
 
 describe("handwritten histories", () => {
   const cases: readonly [string, readonly Op[], Verdict][] = [
-    ["nothing happened", [], yes],
-    ["a first read finds nothing", [read(1, 2, null)], yes],
-    ["a read of what nobody wrote", [read(1, 2, 7)], no],
+    ["an empty history", [], yes],
+    ["a first read returns null", [read(1, 2, null)], yes],
+    ["a read of a value that was never written", [read(1, 2, 7)], no],
     ["a read after a write", [write(1, 2, 1), read(3, 4, 1)], yes],
     ["a stale read", [write(1, 2, 1), write(3, 4, 2), read(5, 6, 1)], no],
-    ["a read beside a write finds either", [write(1, 2, 1), write(3, 6, 2), read(4, 5, 1)], yes],
+    [
+      "a read concurrent with a write may return the old value",
+      [write(1, 2, 1), write(3, 6, 2), read(4, 5, 1)],
+      yes,
+    ],
     [
       "two reads that go back in time",
       [write(1, 2, 1), write(3, 10, 2), read(4, 5, 2), read(6, 7, 1)],
@@ -72,7 +76,7 @@ describe("handwritten histories", () => {
       yes,
     ],
     [
-      "an unknown write does not take effect before it is asked",
+      "an unknown write does not take effect before it is invoked",
       [read(1, 2, 2), write(3, null, 2)],
       no,
     ],
@@ -83,7 +87,7 @@ describe("handwritten histories", () => {
       no,
     ],
     [
-      "a chain of unknown cas, asked in the wrong order",
+      "a chain of unknown cas operations invoked out of order",
       [write(1, 2, 1), cas(3, null, 2, 3), cas(4, null, 1, 2), read(5, 6, 3)],
       yes,
     ],
@@ -95,13 +99,17 @@ describe("handwritten histories", () => {
       yes,
     ],
     [
-      "one of two cas wins",
+      "one of two concurrent cas operations succeeds",
       [write(1, 2, 1), cas(3, 6, 1, 2), cas(4, 5, 1, 3, false), read(7, 8, 2)],
       yes,
     ],
-    ["two cas win once", [write(1, 2, 1), cas(3, 6, 1, 2), cas(4, 5, 1, 3)], no],
-    ["call and answer at the same time overlap", [write(1, 3, 1), read(3, 4, null)], yes],
-    ["an answer of another kind", [{ ...read(1, 2, null), result: { kind: "write" } }], no],
+    [
+      "two cas operations on the same value cannot both succeed",
+      [write(1, 2, 1), cas(3, 6, 1, 2), cas(4, 5, 1, 3)],
+      no,
+    ],
+    ["a call and a response at the same time overlap", [write(1, 3, 1), read(3, 4, null)], yes],
+    ["a result of the wrong kind", [{ ...read(1, 2, null), result: { kind: "write" } }], no],
   ];
   test.each(cases)("%s", (_name, history, verdict) => {
     expect(checkLinearizable(history, register)).toBe(verdict);

@@ -49,8 +49,11 @@ describe("parsing", () => {
 
   test.each([
     ["an operation that timed out", log("0 :invoke :write 3", "0 :info :write :timed-out")],
-    ["one that timed out as a failure", log("0 :invoke :write 3", "0 :fail :write :timed-out")],
-    ["one that was cut off", log("0 :invoke :write 3")],
+    [
+      "a timeout that is logged as a failure",
+      log("0 :invoke :write 3", "0 :fail :write :timed-out"),
+    ],
+    ["an operation without a response", log("0 :invoke :write 3")],
   ])("the outcome of %s is unknown", (_name, text) => {
     const expected = {
       process: 0,

@@ -15,7 +15,7 @@ const total = createCounts();
 test.each(blocks)("twenty seeds starting at %i pass", async (first) => {
   for (let seed = first; seed < first + BLOCK; seed += 1) {
     const run = await runRaftSeed(seed);
-    expect(run.violation, again(seed)).toBeNull();
+    expect(run.violation, reproduceHint(seed)).toBeNull();
     expect(run.nodeTicks).toBeGreaterThan(0);
     addCounts(total, run.counts);
   }
@@ -31,10 +31,10 @@ test.runIf(count >= 200)("the seeds cover every kind of fault", () => {
 test.runIf(corpus.length > 0).each(corpus)(
   "regression seed $seed: $description",
   async ({ seed }) => {
-    expect((await runRaftSeed(seed)).violation, again(seed)).toBeNull();
+    expect((await runRaftSeed(seed)).violation, reproduceHint(seed)).toBeNull();
   },
 );
 
-function again(seed: number): string {
+function reproduceHint(seed: number): string {
   return `reproduce: script/sim --from ${seed} --seeds 1`;
 }
