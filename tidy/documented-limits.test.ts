@@ -47,7 +47,7 @@ const constants: Readonly<Record<string, string>> = {
   "Placement preferences": "model/spec-limits.ts#preferencesMax",
   "Constraints, platforms, generic resources or networks":
     "model/spec-limits.ts#placementEntriesMax",
-  "Value of a service's `shoal.*` label": "model/spec-limits.ts#ownLabelLengthMax",
+  "Value of a service's `shoal.*` label": "model/spec-limits.ts#shoalLabelLengthMax",
   "Name of a service or network": "model/validate.ts#nameLengthMax",
   "Name of a secret or config": "model/validate-secret.ts#nameLengthMax",
   "Join tokens that were created": "manager/control/join-tokens.ts#tokensMax",

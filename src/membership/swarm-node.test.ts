@@ -338,7 +338,9 @@ test("a node that the swarm rejects reports that for every request, and can leav
   expect(node.local()).toMatchObject({ state: "active", error: "no manager answers" });
   unreachable = null;
   agent?.onRefused("removed");
-  expect(() => node.manager()).toThrow("this node was removed from the swarm; `docker swarm leave");
+  expect(() => node.manager()).toThrow(
+    "this node was removed from the swarm; run `docker swarm leave",
+  );
   await node.leave(false);
   expect(node.local().state).toBe("inactive");
 }, 20_000);

@@ -194,9 +194,17 @@ describe("load", () => {
   const good = async () => (await dockerArchive(["a:1"], await layerOf("x"))).archive;
   test.each<readonly [string, () => Promise<Uint8Array>, string | RegExp]>([
     ["nothing", async () => new Uint8Array(), "the archive is empty"],
-    ["noise", async () => randomBytes(5_000), "it is corrupt or not a tar archive"],
-    ["a cut archive", async () => (await good()).subarray(0, 3_000), "it is corrupt"],
-    ["a cut gzip", async () => gzipSync(await good()).subarray(0, 200), "it is corrupt"],
+    ["noise", async () => randomBytes(5_000), "corrupt or not a tar archive"],
+    [
+      "a cut archive",
+      async () => (await good()).subarray(0, 3_000),
+      "the tar archive is truncated",
+    ],
+    [
+      "a cut gzip",
+      async () => gzipSync(await good()).subarray(0, 200),
+      "the tar archive is truncated",
+    ],
     ["no manifest", () => packTar([file("x", "y")]), "neither manifest.json"],
     [
       "a docker before 1.10",

@@ -139,7 +139,7 @@ test.each<[string, Partial<NetworkSpec>, (string | null | undefined)[], string |
     "no node that can",
     {},
     ["it has no ESP"],
-    "not supported by any node of this swarm: host says that it has no ESP",
+    "not supported by any node of this swarm: host reports that it has no ESP",
   ],
   ["one node that can", {}, ["it has no ESP", null], 1416],
   [

@@ -41,8 +41,8 @@ test("pending syncs are rejected when the thread exits", async () => {
   );
   await thread.close();
   const outcomes = await Promise.all(waiting);
-  expect(outcomes.every((it) => it === undefined || String(it).includes("has ended"))).toBe(true);
-  await expect(thread.sync(fd)).rejects.toThrow("has ended");
+  expect(outcomes.every((it) => it === undefined || String(it).includes("has exited"))).toBe(true);
+  await expect(thread.sync(fd)).rejects.toThrow("has exited");
 });
 
 test("blocking syncs return the same results and errors, in the same order", async () => {
