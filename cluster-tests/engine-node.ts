@@ -110,7 +110,7 @@ export async function open(root: string): Promise<EngineNode> {
     get: (reference) => engine.get(reference),
     records,
     mountDirectory: join(root, "exec", "roots"),
-    holdVolumes: (container) => engine.volumes.hold(container),
+    holdVolumes: (container) => engine.volumes.mountForCopy(container),
   });
   const commit = createCommit({
     native,

@@ -227,7 +227,7 @@ describe.skipIf(process.getuid?.() !== 0)("populating a volume (needs: root)", (
         };
         await store.save(volume);
         const directory = volume.mountpoint;
-        await store.fill(volume, { directory, layers: [low, high], path, when: "empty" });
+        await store.populate(volume, { directory, layers: [low, high], path, copyMode: "empty" });
         return volume.mountpoint;
       };
       for (const path of ["/srv/data", "/link/"]) {

@@ -291,7 +291,7 @@ export interface ContainerControl {
   usage(reference: string): Promise<ContainerUsage | null>;
   attach(reference: string, request: AttachRequest): Promise<ProcessStream>;
   /** Reports that a client detached from the container with the detach keys. */
-  detached(reference: string): void;
+  publishDetach(reference: string): void;
   resize(reference: string, size: TerminalSize): Promise<void>;
 }
 export interface ExecBackend {

@@ -163,7 +163,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     get: (reference) => engine.get(reference),
     records,
     mountDirectory: join(execRoot, "roots"),
-    holdVolumes: (container) => engine.volumes.hold(container),
+    holdVolumes: (container) => engine.volumes.mountForCopy(container),
   });
 
   const commit = createCommit({

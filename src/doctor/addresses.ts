@@ -8,7 +8,8 @@ import type { Finding, HostFacts } from "./types.ts";
 /** The ranges from which a replacement pool is proposed. They avoid the default pools of bridge networks. */
 const spareRanges = ["10.192.0.0/10", "172.16.0.0/16", "198.18.0.0/15"];
 /**
- * A cloud network is commonly a /16, although a host has a route only to its own subnet within it.
+ * The size of a suggested pool. A cloud network is commonly a /16, although a host has a route only
+ * to its own subnet within it.
  */
 const sitePrefixLength = 16;
 
@@ -32,20 +33,20 @@ export function addressFindings(
   facts: Pick<HostFacts, "inSwarm" | "network" | "settings">,
 ): readonly Finding[] {
   const { namedDevices, nameServers } = facts.network;
-  const destinations = (isOwn: boolean) =>
+  const routeDestinations = (belongsToShoal: boolean) =>
     parseBlocks(
       facts.network.routes
         .filter(
           ({ device }) =>
-            isOwn === (device.startsWith(uplinkPrefix) || namedDevices.includes(device)),
+            belongsToShoal === (device.startsWith(uplinkPrefix) || namedDevices.includes(device)),
         )
         .map(({ destination }) => destination),
     ).filter(({ prefixLength }) => prefixLength > 0);
-  const routes = destinations(false);
+  const routes = routeDestinations(false);
   const servers = parseBlocks(nameServers.map((address) => `${address}/32`)).filter(
     (server) => overlapping([server], routes).length === 0,
   );
-  const blocks = { own: destinations(true), routes, servers };
+  const blocks = { own: routeDestinations(true), routes, servers };
   return [
     nameServerFinding(blocks),
     // The pool is chosen when the swarm is created.
@@ -62,37 +63,37 @@ function suggestPool({ own, routes, servers }: Blocks): string {
 
 function nameServerFinding(blocks: Blocks): Finding {
   const check = "name servers";
-  const hidden = overlapping(blocks.servers, blocks.own);
-  if (hidden.length === 0) {
+  const shadowedServers = overlapping(blocks.servers, blocks.own);
+  if (shadowedServers.length === 0) {
     return { check, status: "ok", message: "No Shoal network on this host hides a name server." };
   }
   return {
     check,
     status: "failed",
-    message: `The host routes ${formatBlocks(hidden)} into Shoal's network ${formatBlocks(overlapping(blocks.own, hidden))}.`,
+    message: `The host routes ${formatBlocks(shadowedServers)} into Shoal's network ${formatBlocks(overlapping(blocks.own, shadowedServers))}.`,
     advice: `Recreate that network with another --subnet, or set "bip" if it is the default bridge network.`,
   };
 }
 
 function swarmPoolFinding(blocks: Blocks): Finding {
   const check = "swarm address pool";
-  const clashes = overlapping(
+  const conflicts = overlapping(
     [...blocks.routes, ...blocks.servers],
     parseBlocks([defaultAddressPool]),
   );
-  if (clashes.length === 0) {
+  if (conflicts.length === 0) {
     const message = `The host's routes and name servers are outside ${defaultAddressPool}.`;
     return { check, status: "ok", message };
   }
   const risk =
     "Shoal avoids the nodes' routes, but containers on an overlay network cannot reach other hosts that have addresses in its subnet.";
-  const spare = suggestPool(blocks);
+  const suggestedPool = suggestPool(blocks);
   return {
     check,
     status: "warning",
-    message: `The host uses ${formatBlocks(clashes)}, which overlaps the default pool ${defaultAddressPool}.`,
+    message: `The host uses ${formatBlocks(conflicts)}, which overlaps the default pool ${defaultAddressPool}.`,
     advice: `${risk} Create the swarm with a pool that your network does not use, for example:`,
-    commands: [`shoal swarm init --default-addr-pool ${spare}`],
+    commands: [`shoal swarm init --default-addr-pool ${suggestedPool}`],
   };
 }
 

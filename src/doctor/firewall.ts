@@ -18,8 +18,10 @@ const defaultInterfaces = ["docker0", "docker_gwbridge"];
 export function firewallFindings(facts: Facts): readonly Finding[] {
   const rulesets = facts.firewall.filter((ruleset) => "chains" in ruleset);
   const unreadable = facts.firewall.filter((ruleset) => "unavailable" in ruleset);
-  const findingsOrOk = (found: readonly Finding[], check: string, message: string) =>
-    found.length > 0 || unreadable.length > 0 ? found : [{ check, status: "ok", message } as const];
+  const findingsOrOk = (findings: readonly Finding[], check: string, message: string) =>
+    findings.length > 0 || unreadable.length > 0
+      ? findings
+      : [{ check, status: "ok", message } as const];
   return [
     ...unreadable.map((reason) => skipped("firewall", reason)),
     ...findingsOrOk(
@@ -51,12 +53,12 @@ function forwardFindings(allRulesets: readonly Ruleset[], facts: Facts): readonl
     rulesets,
     interfaces: hasInterfaces ? network.ownDevices : defaultInterfaces,
     uplink: network.uplink,
-    key: "iptables",
-    managed: settings.iptables,
-  }).map(({ certain, kind, ...texts }) => ({
+    settingName: "iptables",
+    managesFirewall: settings.iptables,
+  }).map(({ certain, kind, ...details }) => ({
     check: kind === "dropped" ? "firewall forward" : "firewall published ports",
     status: kind === "dropped" && certain ? "failed" : "warning",
-    ...texts,
+    ...details,
   }));
 }
 
@@ -66,13 +68,13 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
     { protocol: "tcp", port: settings.clusterPort },
     { protocol: "udp", port: settings.dataPathPort },
   ] as const;
-  const closed = ports.filter((port) => {
+  const blockedPorts = ports.filter((port) => {
     const packet = { ...port, in: network.uplink ?? "", out: "", states: ["new"] };
     return computeVerdict(ruleset, chain, packet) === "dropped";
   });
-  if (closed.length === 0) return [];
+  if (blockedPorts.length === 0) return [];
   const manager = detectFirewallManager(filter);
-  const commands = closed.map(({ port, protocol }) => {
+  const commands = blockedPorts.map(({ port, protocol }) => {
     if (manager === "ufw")
       return `ufw allow from NODE_SUBNET to any port ${port} proto ${protocol}`;
     if (manager === "firewalld") {
@@ -82,7 +84,7 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
       ? `nft 'insert rule ${ruleset.table} ${chain.name} ip saddr NODE_SUBNET ${protocol} dport ${port} accept'`
       : `${ruleset.tool} -I INPUT -s NODE_SUBNET -p ${protocol} --dport ${port} -j ACCEPT`;
   });
-  const names = closed.map(({ port, protocol }) => `${protocol} ${port}`).join(" and ");
+  const names = blockedPorts.map(({ port, protocol }) => `${protocol} ${port}`).join(" and ");
   const advice =
     "If other nodes connect through this interface, open the ports to them only, because VXLAN is not authenticated. Replace NODE_SUBNET with their subnet.";
   return [
@@ -97,9 +99,9 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
 }
 
 function dockerUserFindings({ chains, tool }: Ruleset, facts: Facts): readonly Finding[] {
-  const rules = (chain: string) => chains.find(({ name }) => name === chain)?.rules ?? [];
-  if (rules("DOCKER-USER").every(({ action }) => action === "return")) return [];
-  if (rules("FORWARD").some(({ target }) => target === "DOCKER-USER")) return [];
+  const chainRules = (chain: string) => chains.find(({ name }) => name === chain)?.rules ?? [];
+  if (chainRules("DOCKER-USER").every(({ action }) => action === "return")) return [];
+  if (chainRules("FORWARD").some(({ target }) => target === "DOCKER-USER")) return [];
   const { iptables } = facts.settings;
   if (iptables && facts.daemonPid === null) return [];
   return [

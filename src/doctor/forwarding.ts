@@ -14,9 +14,11 @@ export interface ForwardingFacts {
   /** Shoal's host interfaces. */
   readonly interfaces: readonly string[];
   readonly uplink: string | null;
-  /** The name and the value of the setting that lets Shoal change the firewall. */
-  readonly key: string;
-  readonly managed: boolean;
+  /**
+   * The name of the setting that lets Shoal change the firewall. `managesFirewall` is its value.
+   */
+  readonly settingName: string;
+  readonly managesFirewall: boolean;
 }
 
 export interface Problem {
@@ -54,15 +56,15 @@ export function describeFilter(filter: Filter): string {
   return detectFirewallManager(filter) ?? `The ${chain.name} chain of ${owner}`;
 }
 
-const connection = { protocol: "tcp", port: null, states: ["new"] } as const;
+const newTcpConnection = { protocol: "tcp", port: null, states: ["new"] } as const;
 const outgoingPacket = (device: string, uplink: string | null): Packet => ({
-  ...connection,
+  ...newTcpConnection,
   in: device,
   out: uplink ?? "",
   inGroup: String(deviceGroup),
 });
 const publishedPortPacket = (device: string, uplink: string | null): Packet => ({
-  ...connection,
+  ...newTcpConnection,
   in: uplink ?? "",
   out: device,
   outGroup: String(deviceGroup),
@@ -76,13 +78,13 @@ const publishedPortPacket = (device: string, uplink: string | null): Packet => (
 function passesByDefault(rulesets: readonly Ruleset[], packet: Packet): boolean {
   return findFilters(rulesets, "forward").every(
     ({ chain, ruleset }) =>
-      computeVerdict(ruleset, chain, { ...packet, typical: true }) === "accepted",
+      computeVerdict(ruleset, chain, { ...packet, failsUnknownMatches: true }) === "accepted",
   );
 }
 
 /** Returns true if the firewall forwards packets between interfaces that it has no rules for. */
 export function forwardsUnrelatedTraffic(rulesets: readonly Ruleset[]): boolean {
-  return passesByDefault(rulesets, { ...connection, in: "", out: "" });
+  return passesByDefault(rulesets, { ...newTcpConnection, in: "", out: "" });
 }
 
 export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
@@ -98,11 +100,11 @@ export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
 }
 
 function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[] {
-  const { interfaces, managed, uplink } = facts;
+  const { interfaces, managesFirewall: managed, uplink } = facts;
   // With "iptables": false, the operator decides which published ports are reachable.
-  const packets = managed ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
+  const packetBuilders = managed ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
   const verdicts = (device: string, chain = filter.chain) =>
-    packets.map((packet) => computeVerdict(filter.ruleset, chain, packet(device, uplink)));
+    packetBuilders.map((packet) => computeVerdict(filter.ruleset, chain, packet(device, uplink)));
   const affected = interfaces
     .slice(0, interfacesMax)
     .filter((device) => verdicts(device).some((verdict) => verdict !== "accepted"));
@@ -141,7 +143,7 @@ function suggestRemedy(
   filter: Filter,
   devices: readonly string[],
   canAppend: boolean,
-  { key, managed }: ForwardingFacts,
+  { settingName: key, managesFirewall: managed }: ForwardingFacts,
 ): Pick<Problem, "advice" | "commands"> {
   const { chain, ruleset } = filter;
   const manager = detectFirewallManager(filter);
@@ -182,14 +184,15 @@ function suggestRemedy(
 }
 
 /**
- * Reports published ports that bypass the input rules. With "iptables": false, dockerd subjects
- * published ports to the rules for incoming traffic, but Shoal forwards those connections.
+ * Reports published ports that bypass the input rules. With "iptables": false, dockerd applies the
+ * rules for incoming traffic to published ports. Shoal forwards connections to those ports instead,
+ * so the rules do not apply.
  */
 function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
-  const { interfaces, key, managed, rulesets, uplink } = facts;
+  const { interfaces, settingName: key, managesFirewall: managed, rulesets, uplink } = facts;
   if (managed) return [];
-  const incoming = { ...connection, in: uplink ?? "", out: "" };
-  const input = findFilters(rulesets, "input").find(
+  const incoming = { ...newTcpConnection, in: uplink ?? "", out: "" };
+  const inputFilter = findFilters(rulesets, "input").find(
     ({ chain, ruleset }) => computeVerdict(ruleset, chain, incoming) !== "accepted",
   );
   // The empty name represents the interface of a network that is created later.
@@ -197,15 +200,15 @@ function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
   const isOpen = devices.some((device) =>
     passesByDefault(rulesets, publishedPortPacket(device, uplink)),
   );
-  if (input === undefined || !isOpen) return [];
+  if (inputFilter === undefined || !isOpen) return [];
   return [
     {
       kind: "bypassed",
       certain: true,
-      message: `${describeFilter(input)} does not protect published ports, although "${key}" is false.`,
+      message: `${describeFilter(inputFilter)} does not protect published ports, although "${key}" is false.`,
       advice:
         "Shoal has no userland proxy, so connections to published ports are forwarded, and rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
-      commands: detectFirewallManager(input) === "ufw" ? ["ufw default deny routed"] : [],
+      commands: detectFirewallManager(inputFilter) === "ufw" ? ["ufw default deny routed"] : [],
     },
   ];
 }

@@ -41,16 +41,17 @@ export function moduleState(
   module: string,
   option: string,
 ): "present" | "loadable" | "missing" | "unknown" {
-  const file = new RegExp(`(^|/)${module}\\.ko`, "m");
-  const value = new RegExp(`^CONFIG_${option}=(.)`, "m").exec(config ?? "")?.[1];
-  if (loaded.includes(module) || value === "y" || file.test(builtIn ?? "")) return "present";
-  if (file.test(installed ?? "")) return "loadable";
+  const moduleFilePattern = new RegExp(`(^|/)${module}\\.ko`, "m");
+  const configValue = new RegExp(`^CONFIG_${option}=(.)`, "m").exec(config ?? "")?.[1];
+  if (loaded.includes(module) || configValue === "y" || moduleFilePattern.test(builtIn ?? ""))
+    return "present";
+  if (moduleFilePattern.test(installed ?? "")) return "loadable";
   return config !== null || (builtIn !== null && installed !== null) ? "missing" : "unknown";
 }
 
 function featureFinding(
   kernel: KernelFacts,
-  [module, option, use]: (typeof features)[number],
+  [module, option, purpose]: (typeof features)[number],
 ): Finding {
   const check = `kernel ${module}`;
   switch (moduleState(kernel, module, option)) {
@@ -68,7 +69,7 @@ function featureFinding(
       return {
         check,
         status: module === "esp4" ? "note" : "failed",
-        message: `The kernel lacks ${module}, which is required for ${use}.`,
+        message: `The kernel lacks ${module}, which is required for ${purpose}.`,
         advice: `Install the modules of Linux ${kernel.release}, or boot a kernel with CONFIG_${option}.`,
       };
   }

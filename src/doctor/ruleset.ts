@@ -57,7 +57,7 @@ export interface Packet {
    * If true, the packet is assumed to fail every match that the model does not evaluate, so the
    * verdict is never conditional.
    */
-  readonly typical?: boolean;
+  readonly failsUnknownMatches?: boolean;
 }
 
 /** `conditional` means that the verdict depends on a match that the model does not evaluate. */
@@ -65,31 +65,31 @@ export type Verdict = "accepted" | "dropped" | "conditional";
 
 type Outcome = "accept" | "drop" | "return";
 
-export function computeVerdict({ chains }: Ruleset, base: Chain, packet: Packet): Verdict {
+export function computeVerdict({ chains }: Ruleset, baseChain: Chain, packet: Packet): Verdict {
   const byName = new Map(chains.map((chain) => [chain.name, chain]));
   const outcomeCache = new Map<Chain, ReadonlySet<Outcome>>();
-  const enter = (name: string | undefined, depth: number): ReadonlySet<Outcome> => {
+  const evaluateTarget = (name: string | undefined, depth: number): ReadonlySet<Outcome> => {
     const chain = byName.get(name ?? "");
     if (chain === undefined || depth > depthMax) return new Set(["return"]);
-    const outcomes = outcomeCache.get(chain) ?? walk(chain, depth);
+    const outcomes = outcomeCache.get(chain) ?? evaluateChain(chain, depth);
     outcomeCache.set(chain, outcomes);
     return outcomes;
   };
-  const walk = ({ rules }: Chain, depth: number): ReadonlySet<Outcome> => {
+  const evaluateChain = ({ rules }: Chain, depth: number): ReadonlySet<Outcome> => {
     const outcomes = new Set<Outcome>();
     for (const { action, conditions, target } of rules) {
       const matches = conditions.map((condition) => evaluateCondition(condition, packet));
       if (matches.includes(false)) continue;
       const isCall = action === "jump" || action === "goto";
-      const results = new Set(isCall ? enter(target, depth + 1) : [action]);
+      const results = new Set(isCall ? evaluateTarget(target, depth + 1) : [action]);
       const continues = action === "jump" && results.delete("return");
       for (const result of results) outcomes.add(result);
       if (!continues && !matches.includes(null)) return outcomes;
     }
     return outcomes.add("return");
   };
-  const verdicts = [...walk(base, 0)].map((outcome) =>
-    outcome === "return" ? base.policy : outcome,
+  const verdicts = [...evaluateChain(baseChain, 0)].map((outcome) =>
+    outcome === "return" ? baseChain.policy : outcome,
   );
   if (!verdicts.includes("drop")) return "accepted";
   return verdicts.includes("accept") ? "conditional" : "dropped";
@@ -102,7 +102,7 @@ export function computeVerdict({ chains }: Ruleset, base: Chain, packet: Packet)
 function evaluateCondition({ field, negated, values }: Condition, packet: Packet): boolean | null {
   const { port } = packet;
   if (field === "other" || (field === "port" && port === null)) {
-    return packet.typical ? negated : null;
+    return packet.failsUnknownMatches ? negated : null;
   }
   const found = values.some((value) => {
     if (field === "state") return packet.states.includes(value);

@@ -25,7 +25,10 @@ export interface KernelFacts {
   readonly release: string;
   /** The names in /sys/module. */
   readonly loaded: readonly string[];
-  /** The contents of the build configuration, modules.builtin and modules.dep. Each is null if it is unreadable. */
+  /**
+   * The contents of the kernel's build configuration (`config`), modules.builtin (`builtIn`) and
+   * modules.dep (`installed`). Each is null if it is unreadable.
+   */
   readonly config: string | null;
   readonly builtIn: string | null;
   readonly installed: string | null;

@@ -105,20 +105,20 @@ export class ContainerOperations implements ContainerControl {
     const entry = this.#find(reference);
     const { id } = entry.container;
     if (!isActive(entry.container)) return false;
-    const name = signal && signalName(signal);
+    const signalText = signal && signalName(signal);
     if (await this.#markStoppedByUser(entry)) {
       this.#publish(entry, "stop", {});
       return true;
     }
     const graceMs =
       timeoutSeconds === null ? null : timeoutSeconds < 0 ? Infinity : timeoutSeconds * 1_000;
-    await this.#options.engine.stop(id, graceMs, name);
+    await this.#options.engine.stop(id, graceMs, signalText);
     return true;
   }
 
   async restart(reference: string, request: StopRequest): Promise<void> {
-    const { id, host } = this.#find(reference).container;
-    if (host === undefined) {
+    const { id, host: hostConfig } = this.#find(reference).container;
+    if (hostConfig === undefined) {
       if (!(await this.stop(reference, request))) await this.start(reference);
       return;
     }
@@ -177,19 +177,19 @@ export class ContainerOperations implements ContainerControl {
     signal: AbortSignal,
   ): Promise<ContainerExitResult> {
     const entry = this.#find(reference);
-    const before = entry.exit;
+    const previousExit = entry.exit;
     const hasExited = condition === "not-running" && !isActive(entry.container);
     try {
-      await this.#options.table.until(entry.container.id, signal, ({ container, exit }) => {
+      await this.#options.table.waitUntil(entry.container.id, signal, ({ container, exit }) => {
         if (condition === "removed") return null;
-        if (hasExited || (exit !== null && exit !== before)) return container;
+        if (hasExited || (exit !== null && exit !== previousExit)) return container;
         // The pending restart was canceled, so there will be no further exit.
         return condition === "not-running" && !isActive(container) ? container : null;
       });
     } catch (error) {
       if (signal.aborted) throw error;
-      // The container was removed, which also ends the wait successfully. A start error has already
-      // been returned to the client that requested the start.
+      // The container was removed, which also ends the wait successfully. If the container failed
+      // to start, that error was already returned to the client that requested the start.
       return { exitCode: entry.container.exitCode, error: "" };
     }
     const { exitCode, error } = entry.container;
@@ -214,17 +214,17 @@ export class ContainerOperations implements ContainerControl {
     }
     await this.#applyAndSave(entry, { name });
     this.#publish(entry, "rename", { oldName: `/${oldName}` });
-    await this.#options.endpoints.renamed(entry.container.id, oldName);
+    await this.#options.endpoints.handleRename(entry.container.id, oldName);
   }
 
-  async update(reference: string, requested: ResourceChange): Promise<readonly string[]> {
+  async update(reference: string, requestedChange: ResourceChange): Promise<readonly string[]> {
     const entry = this.#find(reference);
     const { id, state } = entry.container;
-    const weights = { blockWeight: requested.blockWeight ?? 0, blockWeightDevices: [] };
+    const weights = { blockWeight: requestedChange.blockWeight ?? 0, blockWeightDevices: [] };
     const ioLimits = await dropUnsupportedIoWeights(weights, this.#options.host);
-    const support = this.#options.host.cgroupSupport();
-    checkNanoCpus(requested.nanoCpus, support);
-    const supported = supportedChange(requested, support);
+    const cgroupSupport = this.#options.host.cgroupSupport();
+    checkNanoCpus(requestedChange.nanoCpus, cgroupSupport);
+    const supported = supportedChange(requestedChange, cgroupSupport);
     const change = { ...supported.value, blockWeight: ioLimits.resources.blockWeight || null };
     const { container, resources } = computeResourceUpdate(entry.container, change);
     if (state === "running") {
@@ -297,7 +297,7 @@ export class ContainerOperations implements ContainerControl {
     const attachment =
       container.host !== undefined && container.state !== "running"
         ? this.#options.attachments.add(id, spec.tty, attachRequest)
-        : await this.#attachNow(id, attachRequest);
+        : await this.#attachToProcess(id, attachRequest);
     this.#publish(entry, "attach", {});
     return { ...attachment, untilRecorded: () => this.#untilExitRecorded(entry) };
   }
@@ -322,10 +322,10 @@ export class ContainerOperations implements ContainerControl {
     const timeout = AbortSignal.timeout(exitRecordedMsMax);
     // The wait is rejected when the container is removed or the timeout expires. The stream closes
     // in either case.
-    await table.until(containerId, timeout, () => isRecorded() || null).catch(() => {});
+    await table.waitUntil(containerId, timeout, () => isRecorded() || null).catch(() => {});
   }
 
-  detached(reference: string): void {
+  publishDetach(reference: string): void {
     this.#publish(this.#find(reference), "detach", {});
   }
 
@@ -339,7 +339,7 @@ export class ContainerOperations implements ContainerControl {
     this.#publish(entry, "resize", { height: String(size.rows), width: String(size.columns) });
   }
 
-  async #attachNow(containerId: string, request: AttachRequest): Promise<ProcessStream> {
+  async #attachToProcess(containerId: string, request: AttachRequest): Promise<ProcessStream> {
     const { native } = this.#options;
     const { value, stream } = await native.stream("attach", { containerId, ...request });
     return { terminal: value.terminal, stream };

@@ -26,7 +26,7 @@ import { ContainerRuns } from "./containers/runs.ts";
 import { Stopper } from "./containers/stopper.ts";
 import { type ContainerExit, ContainerTable } from "./containers/table.ts";
 import { TaskContainers } from "./containers/task-containers.ts";
-import { listProcesses, type Top } from "./containers/top.ts";
+import { listProcesses, type ProcessTable } from "./containers/top.ts";
 import { UserContainers } from "./containers/user-containers.ts";
 import { createEventLog, type EventLog } from "./event-log.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
@@ -147,7 +147,7 @@ export interface Engine {
   list(): Promise<readonly Container[]>;
   get(reference: string): Promise<Container>;
   logs(reference: string, query: ContainerLogsQuery): AsyncIterable<EngineLogLine>;
-  top(reference: string, psArguments: string): Promise<Top>;
+  top(reference: string, psArguments: string): Promise<ProcessTable>;
 }
 
 /** Creates the engine. Call `open` before using it. */
@@ -173,7 +173,7 @@ class NativeEngine implements Engine {
   #reconciling: Promise<void> = Promise.resolve();
   #hasReconciled = false;
   /** The PIDs of running containers that have no record in the data root, keyed by container ID. */
-  readonly #unrecorded = new Map<string, number>();
+  readonly #unrecordedPids = new Map<string, number>();
   readonly #readyListeners = new Set<() => void>();
 
   constructor(options: EngineOptions) {
@@ -190,7 +190,7 @@ class NativeEngine implements Engine {
     const { images, host } = options;
     const native = retryingCore(options.native, options.clock);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
-    const shared = {
+    const sharedOptions = {
       ...options,
       native,
       table: this.#table,
@@ -201,22 +201,22 @@ class NativeEngine implements Engine {
       onExit: (id: string) => this.execs.markAllKilled(id),
     };
     this.#tasks = new TaskContainers({
-      ...shared,
+      ...sharedOptions,
       // Tasks use the core without retries, because the task runner retries failed calls itself.
       native: options.native,
-      requests: options,
+      requestContext: options,
       logDriver: options.logDriver ?? null,
     });
-    const runs = new ContainerRuns(shared);
-    this.#standalone = new UserContainers({ ...shared, runs });
+    const runs = new ContainerRuns(sharedOptions);
+    this.#standalone = new UserContainers({ ...sharedOptions, runs });
     this.control = new ContainerOperations({
-      ...shared,
+      ...sharedOptions,
       host,
       engine: this,
       standalone: this.#standalone,
-      endpoints: new ContainerEndpoints(shared),
+      endpoints: new ContainerEndpoints(sharedOptions),
       creator: new ContainerCreator({
-        ...shared,
+        ...sharedOptions,
         context: options,
         logDriver: options.logDriver ?? null,
       }),
@@ -262,11 +262,11 @@ class NativeEngine implements Engine {
           case "oom":
             return this.#table.publish(containerId, "oom", {});
           case "exit":
-            return this.#runInBackground(this.#exited(containerId, event));
+            return this.#runInBackground(this.#handleExit(containerId, event));
           case "exec-exit":
             return this.execs.recordExit(event.execId, event.exitCode);
           case "health":
-            return this.#healthChanged(containerId, event.status);
+            return this.#handleHealthChange(containerId, event.status);
           default:
             return event satisfies never;
         }
@@ -298,7 +298,7 @@ class NativeEngine implements Engine {
   }
 
   warnings(): readonly string[] {
-    return [...this.#unrecorded]
+    return [...this.#unrecordedPids]
       .filter(([id]) => this.#table.find(id) === undefined)
       .map(
         ([id, pid]) =>
@@ -332,17 +332,17 @@ class NativeEngine implements Engine {
   }
 
   async wait(id: string, signal: AbortSignal): Promise<ContainerExit> {
-    return await this.#table.until(id, signal, (entry) => entry.exit);
+    return await this.#table.waitUntil(id, signal, (entry) => entry.exit);
   }
 
   async waitUntilHealthKnown(id: string, signal: AbortSignal): Promise<Container> {
-    return await this.#table.until(id, signal, ({ container, exit }) =>
+    return await this.#table.waitUntil(id, signal, ({ container, exit }) =>
       exit === null && container.health?.status === "starting" ? null : container,
     );
   }
 
   async waitUntilUnhealthy(id: string, signal: AbortSignal): Promise<Container> {
-    return await this.#table.until(id, signal, ({ container, exit }) =>
+    return await this.#table.waitUntil(id, signal, ({ container, exit }) =>
       exit === null && container.health?.status !== "unhealthy" ? null : container,
     );
   }
@@ -408,7 +408,7 @@ class NativeEngine implements Engine {
     }
   }
 
-  async top(reference: string, psArguments: string): Promise<Top> {
+  async top(reference: string, psArguments: string): Promise<ProcessTable> {
     const container = await this.get(reference);
     if (container.state !== "running") {
       throw failure("conflict", `container ${container.id} is not running`);
@@ -428,20 +428,23 @@ class NativeEngine implements Engine {
       (entry) => entry.operationsInFlight === 0 && !standalone.includes(entry),
     );
     const { containers } = await native.call("list", {});
-    const coreContainers = new Map(containers.map((item) => [item.containerId, item]));
-    this.#unrecorded.clear();
-    for (const item of containers) {
-      const entry = this.#table.find(item.containerId);
+    const coreContainers = new Map(
+      containers.map((coreContainer) => [coreContainer.containerId, coreContainer]),
+    );
+    this.#unrecordedPids.clear();
+    for (const coreContainer of containers) {
+      const entry = this.#table.find(coreContainer.containerId);
       if (entry !== undefined) {
-        if (entry.container.host === undefined) await this.#tasks.applyCoreState(entry, item);
+        if (entry.container.host === undefined)
+          await this.#tasks.applyCoreState(entry, coreContainer);
         continue;
       }
       // The record may be in another data root, or on a disk that is not mounted yet. Delete the
       // container only if it never ran, because then it has no data.
-      const { containerId, status, pid } = item;
+      const { containerId, status, pid } = coreContainer;
       log.warn({ containerId, status }, "the core has a container without a record");
-      if (status === "running" || status === "paused") this.#unrecorded.set(containerId, pid);
-      if (item.startedAtMs !== null || this.#unrecorded.has(containerId)) continue;
+      if (status === "running" || status === "paused") this.#unrecordedPids.set(containerId, pid);
+      if (coreContainer.startedAtMs !== null || this.#unrecordedPids.has(containerId)) continue;
       await native.call("delete", { containerId, force: true }).catch((error: unknown) => {
         if (!isNativeError(error, "not-found")) throw error;
       });
@@ -452,29 +455,31 @@ class NativeEngine implements Engine {
         continue;
       await this.#tasks.handleMissing(entry);
     }
-    const isFirst = !this.#hasReconciled;
-    await Promise.all(standalone.map((entry) => this.#standalone.reconcile(entry, isFirst)));
+    const isFirstReconcile = !this.#hasReconciled;
+    await Promise.all(
+      standalone.map((entry) => this.#standalone.reconcile(entry, isFirstReconcile)),
+    );
     this.#hasReconciled = true;
   }
 
-  async #exited(id: string, exit: NativeExit): Promise<void> {
-    this.#unrecorded.delete(id);
+  async #handleExit(id: string, exit: NativeExit): Promise<void> {
+    this.#unrecordedPids.delete(id);
     const entry = this.#table.find(id);
     if (entry === undefined) return;
-    const { host, health, startedAt } = entry.container;
+    const { host: hostConfig, health, startedAt } = entry.container;
     if (health !== null) {
-      // Save the health check results before the core discards them with the container, because
-      // they explain why it was stopped.
+      // Fetch the health check results now, because the core discards them when it deletes the
+      // container. They explain why an unhealthy container was stopped.
       const coreState = await this.#options.native
         .call("state", { containerId: id })
         .catch(() => null);
       if (this.#table.find(id) !== entry || entry.container.startedAt !== startedAt) return;
       if (coreState?.health) this.#table.change(entry, { health: coreState.health });
     }
-    await (host === undefined ? this.#tasks : this.#standalone).exited(entry, exit);
+    await (hostConfig === undefined ? this.#tasks : this.#standalone).exited(entry, exit);
   }
 
-  #healthChanged(id: string, status: ContainerHealth["status"]): void {
+  #handleHealthChange(id: string, status: ContainerHealth["status"]): void {
     const entry = this.#table.find(id);
     if (entry === undefined || entry.container.health?.status === status) return;
     const previous = entry.container.health ?? { failingStreak: 0, results: [] };

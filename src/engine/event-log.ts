@@ -51,21 +51,21 @@ export function createEventLog(clock: Clock): EventLog {
       const queue = sinceNs === null ? [] : history.filter((event) => event.timeNs >= sinceNs);
       let wake: () => void = () => {};
       let isDone = signal.aborted;
-      const end = () => {
+      const stopReading = () => {
         isDone = true;
         wake();
       };
       const enqueue = (event: EngineEvent) => {
-        if (queue.length >= queuedMax) return end();
+        if (queue.length >= queuedMax) return stopReading();
         queue.push(event);
         wake();
       };
       listeners.add(enqueue);
-      signal.addEventListener("abort", end);
+      signal.addEventListener("abort", stopReading);
       const cancel =
         untilNs === null
           ? () => {}
-          : clock.wakeAt(Number((untilNs + nsPerMs - 1n) / nsPerMs) as InstantMs, end);
+          : clock.wakeAt(Number((untilNs + nsPerMs - 1n) / nsPerMs) as InstantMs, stopReading);
       try {
         for (;;) {
           const event = queue.shift();
@@ -81,7 +81,7 @@ export function createEventLog(clock: Clock): EventLog {
       } finally {
         cancel();
         listeners.delete(enqueue);
-        signal.removeEventListener("abort", end);
+        signal.removeEventListener("abort", stopReading);
       }
     },
   };

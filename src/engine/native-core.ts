@@ -41,7 +41,7 @@ export interface NativeCore {
    * The number of connections established so far. An increase means that the core has crashed and
    * restarted.
    */
-  readonly connections: number;
+  readonly connectionCount: number;
   /**
    * Subscribes to events, which arrive in order. Exit events are repeated on each new connection
    * until the container is deleted. Returns a function that unsubscribes.

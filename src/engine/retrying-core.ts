@@ -25,8 +25,8 @@ export function retryingCore(native: NativeCore, clock: Clock): NativeCore {
     get connected() {
       return native.connected;
     },
-    get connections() {
-      return native.connections;
+    get connectionCount() {
+      return native.connectionCount;
     },
     onEvent: (listener) => native.onEvent(listener),
     onConnected: (listener) => native.onConnected(listener),
@@ -52,11 +52,11 @@ export async function retryOnCoreCrash<T>(
 ): Promise<T> {
   for (let crashes = 0; ; crashes++) {
     await untilConnected(native, clock);
-    const { connections } = native;
+    const { connectionCount: connections } = native;
     try {
       return await step();
     } catch (error) {
-      const hasCrashed = !native.connected || native.connections !== connections;
+      const hasCrashed = !native.connected || native.connectionCount !== connections;
       if (!hasCrashed || crashes === crashRetriesMax) throw error;
     }
   }

@@ -174,7 +174,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       }
     }
     if (processStream === null) return void client.output.end();
-    if (await connectStreams(processStream, client, keys)) control.detached(container.id);
+    if (await connectStreams(processStream, client, keys)) control.publishDetach(container.id);
   }
 }
 

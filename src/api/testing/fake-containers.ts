@@ -102,7 +102,7 @@ export function fakeControl(record: (name: string, value: unknown) => void): Con
     wait: async () => ({ exitCode: 5, error: "" }),
     usage: async () => null,
     attach: async () => ({ terminal: false, stream: echo(false) }),
-    detached: (id) => void record("containers.detached", id),
+    publishDetach: (id) => void record("containers.detached", id),
   };
 }
 

@@ -67,20 +67,23 @@ export class ContainerCreator {
       checkNameIsFree(requestedName, table.containers());
     }
     const { image, warnings } = await this.#findImage(request);
-    const { spec, inherited, ...resolved } =
-      await this.#resolve(request).catch(rethrowNotFoundAsInvalid);
-    const support = context.host.cgroupSupport();
-    checkNanoCpus(request.limits.nanoCpus, support);
-    const supported = supportedLimits(request.limits, resolved.host.resources, support);
+    const {
+      spec,
+      inherited: inheritedMounts,
+      ...resolved
+    } = await this.#resolve(request).catch(rethrowNotFoundAsInvalid);
+    const cgroupSupport = context.host.cgroupSupport();
+    checkNanoCpus(request.limits.nanoCpus, cgroupSupport);
+    const supported = supportedLimits(request.limits, resolved.host.resources, cgroupSupport);
     const ioLimits = await dropUnsupportedIoWeights(supported.resources, context.host);
-    const host = {
+    const hostConfig = {
       ...withDefaultModes(resolved.host, context.defaults),
       resources: ioLimits.resources,
     };
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
-    const appArmorWarnings = await this.#checkAppArmor(host);
+    const appArmorWarnings = await this.#checkAppArmor(hostConfig);
     // There is no `await` between these checks and the insert, so the image cannot be removed and
     // the name cannot be taken in between.
     if (context.images.find(image.id) === null) {
@@ -91,7 +94,10 @@ export class ContainerCreator {
     checkNameIsFree(name, table.containers());
     const id = randomBytes(idBytes).toString("hex");
     const container = buildContainerRecord(
-      { ...context, ...(context.defaults && { defaults: defaultsFor(host, context.defaults) }) },
+      {
+        ...context,
+        ...(context.defaults && { defaults: defaultsFor(hostConfig, context.defaults) }),
+      },
       {
         id,
         name,
@@ -101,20 +107,25 @@ export class ContainerCreator {
         logDriver: request.logDriver,
         networks: [],
         files: () => [],
-        hostNetwork: host.networkMode === "host",
+        hostNetwork: hostConfig.networkMode === "host",
         ports: [],
       },
       image,
-      inherited,
+      inheritedMounts,
     );
-    await this.#options.containerLocks.run(id, () => this.#register({ ...container, host }, image));
+    await this.#options.containerLocks.run(id, () =>
+      this.#register({ ...container, host: hostConfig }, image),
+    );
     return {
       id,
       warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...appArmorWarnings],
     };
   }
 
-  /** Refuses a custom profile that the host lacks. Returns a warning if the default profile was named but cannot be applied. */
+  /**
+   * Throws if the container requests a custom AppArmor profile that is not loaded on the host.
+   * Returns a warning if it explicitly requests the default profile and AppArmor is unavailable.
+   */
   async #checkAppArmor({ securityOptions }: HostConfig): Promise<readonly string[]> {
     const profile = namedAppArmorProfile(securityOptions);
     if (profile === "" || profile === unconfinedProfile) return [];
@@ -136,22 +147,28 @@ export class ContainerCreator {
   }
 
   /** Finds the containers and networks that the request names. */
-  async #resolve({ spec, host }: CreateRequest): Promise<{
+  async #resolve({ spec, host: hostConfig }: CreateRequest): Promise<{
     readonly host: HostConfig;
     readonly spec: ContainerSpec;
     readonly inherited: readonly Mount[];
   }> {
     const { table, networks } = this.#options;
-    const joined = withJoinedIds(host, table.containers());
-    const endpoints = await networks.resolve(host.endpoints, { allowMissing: true });
+    const withResolvedModes = withJoinedIds(hostConfig, table.containers());
+    const endpoints = await networks.resolve(hostConfig.endpoints, { allowMissing: true });
     const containers = table.containers();
-    const owner = containers.find(({ id }) => id === joinedContainerId(joined.networkMode));
-    const domainname = owner?.host?.domainname ?? joined.domainname;
-    const { own, inherited } = resolveVolumesFrom(host.volumesFrom, spec.mounts, containers);
+    const networkOwner = containers.find(
+      ({ id }) => id === joinedContainerId(withResolvedModes.networkMode),
+    );
+    const domainname = networkOwner?.host?.domainname ?? withResolvedModes.domainname;
+    const { own, inherited: inheritedMounts } = resolveVolumesFrom(
+      hostConfig.volumesFrom,
+      spec.mounts,
+      containers,
+    );
     return {
-      host: resolveLinks({ ...joined, endpoints, domainname }, containers),
-      spec: { ...spec, mounts: own, hostname: owner?.hostname ?? spec.hostname },
-      inherited,
+      host: resolveLinks({ ...withResolvedModes, endpoints, domainname }, containers),
+      spec: { ...spec, mounts: own, hostname: networkOwner?.hostname ?? spec.hostname },
+      inherited: inheritedMounts,
     };
   }
 

@@ -28,12 +28,12 @@ export interface ContainerDefaults {
  * Fills in the default namespace modes and /dev/shm size. They are stored with the container, so
  * changing the defaults later does not affect it.
  */
-export function withDefaultModes(host: HostConfig, defaults?: ContainerDefaults): HostConfig {
+export function withDefaultModes(hostConfig: HostConfig, defaults?: ContainerDefaults): HostConfig {
   return {
-    ...host,
-    ipcMode: host.ipcMode || (defaults?.ipcMode ?? ""),
-    cgroupnsMode: host.cgroupnsMode || (defaults?.cgroupnsMode ?? ""),
-    shmBytes: host.shmBytes || (defaults?.shmBytes ?? 0),
+    ...hostConfig,
+    ipcMode: hostConfig.ipcMode || (defaults?.ipcMode ?? ""),
+    cgroupnsMode: hostConfig.cgroupnsMode || (defaults?.cgroupnsMode ?? ""),
+    shmBytes: hostConfig.shmBytes || (defaults?.shmBytes ?? 0),
   };
 }
 
@@ -52,19 +52,27 @@ export function withDefaults(spec: ContainerSpec, defaults: ContainerDefaults): 
   };
 }
 
-/** Returns the defaults for a standalone container, whose own no-new-privileges option overrides the daemon's. */
-export function defaultsFor(host: HostConfig, defaults: ContainerDefaults): ContainerDefaults {
-  const hasOverride = host.securityOptions.some((option) => /^no-new-privileges[=:]/.test(option));
+/**
+ * Returns the defaults for a standalone container. If the container sets no-new-privileges itself,
+ * the daemon's setting is ignored.
+ */
+export function defaultsFor(
+  hostConfig: HostConfig,
+  defaults: ContainerDefaults,
+): ContainerDefaults {
+  const hasOverride = hostConfig.securityOptions.some((option) =>
+    /^no-new-privileges[=:]/.test(option),
+  );
   return hasOverride ? { ...defaults, noNewPrivileges: false } : defaults;
 }
 
 /** Replaces each `host-gateway` entry with one entry for each configured address. */
 export function withHostGateways(
-  hosts: readonly string[],
+  extraHosts: readonly string[],
   defaults?: ContainerDefaults,
 ): readonly string[] {
   const addresses = defaults?.hostGatewayIps ?? [];
-  return hosts.flatMap((line) => {
+  return extraHosts.flatMap((line) => {
     const names = /^\s*host-gateway(\s.*)$/s.exec(line)?.[1];
     if (names === undefined || addresses.length === 0) return line;
     return addresses.map((address) => `${address}${names}`);

@@ -40,8 +40,8 @@ export class ContainerEndpoints {
   async connect(id: string, requested: EndpointConfig): Promise<void> {
     await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = requireHostConfig(entry.container);
-      if (host.networkMode === "host" || host.networkMode.startsWith("container:")) {
+      const hostConfig = requireHostConfig(entry.container);
+      if (hostConfig.networkMode === "host" || hostConfig.networkMode.startsWith("container:")) {
         throw failure(
           "invalid",
           "container sharing network namespace with another container or host cannot be connected to any other network",
@@ -52,8 +52,10 @@ export class ContainerEndpoints {
         allowMissing: !isRunning,
       });
       const network = { id: endpoint.networkId, name: endpoint.networkName };
-      const before = host.endpoints.find((candidate) => isEndpointOf(network, candidate));
-      if (before !== undefined && isRunning) {
+      const existingEndpoint = hostConfig.endpoints.find((candidate) =>
+        isEndpointOf(network, candidate),
+      );
+      if (existingEndpoint !== undefined && isRunning) {
         throw failure(
           "forbidden",
           `endpoint with name ${entry.container.name} already exists in network ${endpoint.networkName}`,
@@ -61,32 +63,35 @@ export class ContainerEndpoints {
       }
       // For a stopped container, the new endpoint settings replace the old ones. Legacy links
       // belong to the container, so they are kept.
-      const kept = network.name === "bridge" ? (before?.links ?? []) : [];
-      const next = { ...endpoint, links: [...new Set([...kept, ...endpoint.links])] };
+      const keptLinks = network.name === "bridge" ? (existingEndpoint?.links ?? []) : [];
+      const newEndpoint = { ...endpoint, links: [...new Set([...keptLinks, ...endpoint.links])] };
       const endpoints =
-        before === undefined
-          ? [...host.endpoints, next]
-          : host.endpoints.map((candidate) => (candidate === before ? next : candidate));
-      await this.#applyEndpoints(entry, host, byGatewayPriority(endpoints));
+        existingEndpoint === undefined
+          ? [...hostConfig.endpoints, newEndpoint]
+          : hostConfig.endpoints.map((candidate) =>
+              candidate === existingEndpoint ? newEndpoint : candidate,
+            );
+      await this.#applyEndpoints(entry, hostConfig, byGatewayPriority(endpoints));
     });
   }
 
   async disconnect(id: string, network: NetworkName): Promise<void> {
     await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = requireHostConfig(entry.container);
-      const remaining = host.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
-      if (remaining.length < host.endpoints.length)
-        return await this.#applyEndpoints(entry, host, remaining);
-      if (host.networkMode === network.name && network.name === "host") {
+      const hostConfig = requireHostConfig(entry.container);
+      const remaining = hostConfig.endpoints.filter((endpoint) => !isEndpointOf(network, endpoint));
+      if (remaining.length < hostConfig.endpoints.length)
+        return await this.#applyEndpoints(entry, hostConfig, remaining);
+      if (hostConfig.networkMode === network.name && network.name === "host") {
         throw failure(
           "invalid",
           "cannot disconnect container from host network - container was created in host network mode",
         );
       }
       // Scripts disconnect a container from `none` before they connect it to another network.
-      const isOnNone = host.networkMode === "none" && host.endpoints.length === 0;
-      if (isOnNone && network.name === "none") return;
+      const isOnNoneNetwork =
+        hostConfig.networkMode === "none" && hostConfig.endpoints.length === 0;
+      if (isOnNoneNetwork && network.name === "none") return;
       const article = entry.container.state === "running" ? "" : "the ";
       throw failure(
         "internal",
@@ -99,21 +104,21 @@ export class ContainerEndpoints {
   async unlink(id: string, alias: string): Promise<void> {
     await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.require(id);
-      const host = requireHostConfig(entry.container);
+      const hostConfig = requireHostConfig(entry.container);
       let isFound = false;
-      const endpoints = host.endpoints.map((endpoint) => {
+      const endpoints = hostConfig.endpoints.map((endpoint) => {
         if (endpoint.networkName !== "bridge") return endpoint;
         const links = endpoint.links.filter((link) => linkAlias(link) !== alias);
         isFound ||= links.length < endpoint.links.length;
         return { ...endpoint, links };
       });
-      if (isFound) return await this.#applyEndpoints(entry, host, endpoints);
+      if (isFound) return await this.#applyEndpoints(entry, hostConfig, endpoints);
       throw failure("not-found", `No such container: ${entry.container.name}/${alias}`);
     });
   }
 
   /** Updates the container's name on its networks, and in the legacy links that point to it. */
-  async renamed(id: string, oldName: string): Promise<void> {
+  async handleRename(id: string, oldName: string): Promise<void> {
     const { table, containerLocks, context } = this.#options;
     const name = table.find(id)?.container.name ?? oldName;
     for (const parent of table.containers()) {
@@ -131,21 +136,21 @@ export class ContainerEndpoints {
     }
     await this.#options.containerLocks.run(id, async () => {
       const entry = this.#options.table.find(id);
-      const host = entry?.container.host;
-      if (host !== undefined && entry?.container.state === "running") {
-        await this.#applyEndpoints(entry, host, host.endpoints);
+      const hostConfig = entry?.container.host;
+      if (hostConfig !== undefined && entry?.container.state === "running") {
+        await this.#applyEndpoints(entry, hostConfig, hostConfig.endpoints);
       }
     });
   }
 
   async #applyEndpoints(
     entry: Entry,
-    host: HostConfig,
+    hostConfig: HostConfig,
     endpoints: readonly EndpointConfig[],
   ): Promise<void> {
     const { table, networks, context } = this.#options;
     const before = entry.container;
-    const updated = { ...before, host: { ...host, endpoints } };
+    const updated = { ...before, host: { ...hostConfig, endpoints } };
     if (before.state !== "running") {
       table.change(entry, { host: updated.host });
     } else {
@@ -162,7 +167,7 @@ export class ContainerEndpoints {
         await updateEtcFiles(context, before, after);
       } catch (error) {
         const { networks: previousNetworks, ports = [] } = before;
-        table.change(entry, { host, networks: previousNetworks, ports });
+        table.change(entry, { host: hostConfig, networks: previousNetworks, ports });
         await networks.connect(before);
         // Roll back the kernel state too. Ignore a failure here, so that the original error is
         // reported.
@@ -182,8 +187,8 @@ function isEndpointOf(network: NetworkName, { networkId, networkName }: Endpoint
   return networkId === "" ? networkName === network.name : networkId === network.id;
 }
 
-function requireHostConfig({ id, host }: Container): HostConfig {
-  if (host !== undefined) return host;
+function requireHostConfig({ id, host: hostConfig }: Container): HostConfig {
+  if (hostConfig !== undefined) return hostConfig;
   throw failure(
     "not-implemented",
     `container ${id} belongs to a service; change the networks of the service instead`,

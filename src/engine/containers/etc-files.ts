@@ -37,14 +37,14 @@ export function hostNames(hostname: string, domain: string): string {
 export function hostsFile(
   hostname: string,
   addresses: readonly string[],
-  extra: readonly string[],
+  extraHosts: readonly string[],
   gateway: string,
   hasIpv6 = true,
 ): string {
   return joinLines([
     "127.0.0.1\tlocalhost",
     ...(hasIpv6 ? ipv6Hosts : []),
-    ...extra.map((line) =>
+    ...extraHosts.map((line) =>
       truncateAtControlChar(line.trim()).replace(hostGatewayPattern, gateway).replace(/\s+/, "\t"),
     ),
     ...addresses.map((address) => `${address}\t${truncateAtControlChar(hostname)}`),
@@ -81,8 +81,8 @@ export function mergeResolvConf(requested: ResolvConf | null, nodeConfig: Resolv
 }
 
 /**
- * Returns true if a container can query all of these name servers directly, without the embedded
- * resolver.
+ * Returns true if a container can query every server in `nameservers` directly, without the
+ * embedded resolver.
  */
 export function canQueryDirectly(nameservers: readonly string[]): boolean {
   return (
@@ -110,7 +110,7 @@ export function resolvConfFile(usesResolver: boolean, dns: ResolvConf): string {
 
 /** Parses a resolv.conf(5) file and ignores unknown lines. */
 export function parseResolvConf(text: string): ResolvConf {
-  const words = text
+  const tokenizedLines = text
     .split("\n")
     .map((line) =>
       line
@@ -119,7 +119,7 @@ export function parseResolvConf(text: string): ResolvConf {
         .split(/\s+/),
     )
     .filter((line) => line.length > 1);
-  const linesWithKey = (key: string) => words.filter((line) => line[0] === key);
+  const linesWithKey = (key: string) => tokenizedLines.filter((line) => line[0] === key);
   return {
     nameservers: linesWithKey("nameserver").flatMap((line) => line[1] ?? []),
     search: linesWithKey("search").at(-1)?.slice(1) ?? [],
@@ -135,10 +135,10 @@ export function mergeLines(
   position: "append" | "prepend",
 ): string {
   const split = (text: string) => (text === "" ? [] : text.replace(/\n$/, "").split("\n"));
-  const [old, next] = [new Set(split(before)), new Set(split(after))];
-  const kept = split(current).filter((line) => next.has(line) || !old.has(line));
+  const [oldLines, newLines] = [new Set(split(before)), new Set(split(after))];
+  const kept = split(current).filter((line) => newLines.has(line) || !oldLines.has(line));
   const present = new Set(kept);
-  const added = [...next].filter((line) => !old.has(line) && !present.has(line));
+  const added = [...newLines].filter((line) => !oldLines.has(line) && !present.has(line));
   return joinLines(position === "append" ? [...kept, ...added] : [...added, ...kept]);
 }
 

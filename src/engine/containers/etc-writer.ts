@@ -32,16 +32,16 @@ export async function writeEtcFiles(
   container: Container,
 ): Promise<OciInput["etc"]> {
   const { records } = context;
-  const owner = joinedContainerId(container.host?.networkMode ?? "");
-  if (owner !== null) {
-    const ownerFilePath = (name: string) => `${records.containerDirectory(owner)}/${name}`;
+  const networkOwnerId = joinedContainerId(container.host?.networkMode ?? "");
+  if (networkOwnerId !== null) {
+    const ownerFilePath = (name: string) => `${records.containerDirectory(networkOwnerId)}/${name}`;
     return {
       hosts: ownerFilePath("hosts"),
       hostname: ownerFilePath("hostname"),
       resolvConf: ownerFilePath("resolv.conf"),
     };
   }
-  const paths = await records.writeFiles(container.id, await render(context, container));
+  const paths = await records.writeFiles(container.id, await renderEtcFiles(context, container));
   return { hosts: paths.hosts, hostname: paths.hostname, resolvConf: paths["resolv.conf"] };
 }
 
@@ -55,29 +55,32 @@ export async function updateEtcFiles(
   after: Container,
 ): Promise<void> {
   const { records } = context;
-  const [old, next] = await Promise.all([render(context, before), render(context, after)]);
+  const [oldFiles, newFiles] = await Promise.all([
+    renderEtcFiles(context, before),
+    renderEtcFiles(context, after),
+  ]);
   const aliases = (container: Container) => legacyLinks(container).map(({ alias }) => alias);
   const unlinked = aliases(before).filter((alias) => !aliases(after).includes(alias));
   // A link's line is identified by its alias, because the address of the linked container may have
   // changed.
   const isUnlinked = (line: string) => unlinked.includes(line.split(/\s+/)[1] ?? "");
-  if (old.hosts !== next.hosts || unlinked.length > 0) {
+  if (oldFiles.hosts !== newFiles.hosts || unlinked.length > 0) {
     await records.editFile(after.id, "hosts", (text) => {
       const remainingText = text
         .split("\n")
         .filter((line) => !isUnlinked(line))
         .join("\n");
-      return mergeLines(remainingText, old.hosts, next.hosts, "append");
+      return mergeLines(remainingText, oldFiles.hosts, newFiles.hosts, "append");
     });
   }
-  if (old["resolv.conf"] !== next["resolv.conf"]) {
+  if (oldFiles["resolv.conf"] !== newFiles["resolv.conf"]) {
     await records.editFile(after.id, "resolv.conf", (text) =>
-      mergeLines(text, old["resolv.conf"], next["resolv.conf"], "prepend"),
+      mergeLines(text, oldFiles["resolv.conf"], newFiles["resolv.conf"], "prepend"),
     );
   }
 }
 
-async function render(
+async function renderEtcFiles(
   { defaults, host }: EtcContext,
   container: Container,
 ): Promise<Record<"hosts" | "hostname" | "resolv.conf", string>> {
@@ -97,14 +100,14 @@ async function render(
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyOnDefaultBridge = networks.every(({ networkName }) => networkName === "bridge");
   const names = hostNames(hostname, container.host?.domainname ?? "");
-  const extra = withHostGateways(spec.hosts, defaults);
+  const extraHosts = withHostGateways(spec.hosts, defaults);
   return {
     hosts: usesNodeHostsFile
       ? await host.hostsFile()
       : hostsFile(
           names,
           addresses,
-          extra,
+          extraHosts,
           hostNetwork && gateway === uplinkHostAddress ? "127.0.0.1" : gateway,
           hasIpv6,
         ),

@@ -28,8 +28,8 @@ const execsMax = 1_000;
 /**
  * The shell's exit codes for a command that is not executable and for a command that is not found.
  */
-const notExecutable = 126;
-const notFound = 127;
+const notExecutableExitCode = 126;
+const notFoundExitCode = 127;
 
 export interface ExecsOptions {
   readonly native: NativeCore;
@@ -94,7 +94,7 @@ export class Execs implements ExecBackend {
     const { request } = exec;
     const process = await this.#buildProcess(container, request).catch((error: unknown) => {
       // The user may have been removed since the exec was created.
-      this.recordExit(id, notExecutable);
+      this.recordExit(id, notExecutableExitCode);
       throw error;
     });
     const params = {
@@ -107,12 +107,12 @@ export class Execs implements ExecBackend {
     try {
       return await this.#spawn(params, request, attached !== null);
     } catch (error) {
-      const text = error instanceof NativeError ? error.reason : errorMessage(error);
-      const code = isNotExecutableError(text) ? notExecutable : notFound;
+      const reason = error instanceof NativeError ? error.reason : errorMessage(error);
+      const code = isNotExecutableError(reason) ? notExecutableExitCode : notFoundExitCode;
       this.#update(id, { startFailed: true });
       this.recordExit(id, code);
       if (!(error instanceof ShoalError) || error.code === "unavailable") throw error;
-      throw failure("invalid", `OCI runtime exec failed: ${text}`, error);
+      throw failure("invalid", `OCI runtime exec failed: ${reason}`, error);
     }
   }
 
@@ -175,9 +175,10 @@ export class Execs implements ExecBackend {
     const { host, resolveUser } = this.#options;
     const { terminal, env, privileged } = request;
     const user = await resolveUser(container, request.user);
-    const { hostname, spec, host: options } = container;
+    const { hostname, spec, host: hostConfig } = container;
     const linkEnv = linkVariables(container, this.#options.table.containers());
-    // An exec runs under its container's profile, even with --privileged. The profile may have been unloaded.
+    // An exec runs under its container's AppArmor profile, even with --privileged. Check the
+    // profile again, because it may have been unloaded since the container started.
     const { appArmorProfile } = container;
     if (appArmorProfile) await host.appArmorProfile(appArmorProfile);
     return ociProcess({
@@ -194,7 +195,7 @@ export class Execs implements ExecBackend {
       terminal,
       capabilities: privileged
         ? resolveCapabilities(["ALL"], [])
-        : containerCapabilities(spec, options),
+        : containerCapabilities(spec, hostConfig),
       openFilesMax: await host.openFilesMax(),
     });
   }

@@ -21,10 +21,10 @@ export async function dropUnsupportedIoWeights<R extends Weights>(
   const { blockWeight, blockWeightDevices } = resources;
   const hasWeights = blockWeight !== 0 || blockWeightDevices.length > 0;
   if (!hasWeights || !(await exists(blkioCgroupPath))) return { resources, warnings: [] };
-  const files = ["blkio.weight", "blkio.bfq.weight"].map((name) =>
+  const weightFileChecks = ["blkio.weight", "blkio.bfq.weight"].map((name) =>
     exists(`${blkioCgroupPath}/${name}`),
   );
-  if ((await Promise.all(files)).includes(true)) return { resources, warnings: [] };
+  if ((await Promise.all(weightFileChecks)).includes(true)) return { resources, warnings: [] };
   const discardWarning = (feature: string, name: string) =>
     `Your kernel does not support Block I/O ${feature} or the cgroup is not mounted. ${name} discarded.`;
   return {

@@ -64,8 +64,8 @@ export function linkVariables(
  * Replaces the target of each legacy link with the name of the target container. Throws if a target
  * is missing or uses the host network.
  */
-export function resolveLinks(host: HostConfig, containers: readonly Container[]): HostConfig {
-  return withLinkTargets(host, (reference) => {
+export function resolveLinks(hostConfig: HostConfig, containers: readonly Container[]): HostConfig {
+  return withLinkTargets(hostConfig, (reference) => {
     const target = findTarget(containers, reference);
     if (target.hostNetwork) {
       throw failure(
@@ -94,19 +94,21 @@ function buildLinkVariables(
   alias: string,
   path: string,
   address: string,
-  { host, env }: Container,
+  { host: hostConfig, env }: Container,
 ): readonly string[] {
   const prefix = alias.replaceAll("-", "_").toUpperCase();
   // The lowest TCP port comes first, because `ALIAS_PORT` refers to it.
-  const ports = (host?.exposedPorts ?? [])
+  const ports = (hostConfig?.exposedPorts ?? [])
     .map((text) => text.split("/") as [string, string])
     .toSorted(
       ([portA, protocolA], [portB, protocolB]) =>
         Number(protocolB === "tcp") - Number(protocolA === "tcp") || Number(portA) - Number(portB),
     );
-  const [first] = ports;
+  const [firstPort] = ports;
   return [
-    ...(first === undefined ? [] : [`${prefix}_PORT=${first[1]}://${address}:${first[0]}`]),
+    ...(firstPort === undefined
+      ? []
+      : [`${prefix}_PORT=${firstPort[1]}://${address}:${firstPort[0]}`]),
     ...ports.flatMap(([port, protocol]) => {
       const name = `${prefix}_PORT_${port}_${protocol.toUpperCase()}`;
       return [
@@ -132,16 +134,16 @@ function rangeVariables(
 ): readonly string[] {
   const exposed = new Set(ports.map(([port, protocol]) => `${port}/${protocol}`));
   return ports.flatMap(([port, protocol]) => {
-    const has = (number: number) => exposed.has(`${number}/${protocol}`);
-    let last = Number(port);
-    if (has(last - 1) || !has(last + 1)) return [];
-    while (has(last + 1)) last++;
+    const isExposed = (number: number) => exposed.has(`${number}/${protocol}`);
+    let lastPort = Number(port);
+    if (isExposed(lastPort - 1) || !isExposed(lastPort + 1)) return [];
+    while (isExposed(lastPort + 1)) lastPort++;
     const name = `${prefix}_PORT_${port}_${protocol.toUpperCase()}`;
     return [
       `${name}_START=${protocol}://${address}:${port}`,
       `${name}_PORT_START=${port}`,
-      `${name}_END=${protocol}://${address}:${last}`,
-      `${name}_PORT_END=${last}`,
+      `${name}_END=${protocol}://${address}:${lastPort}`,
+      `${name}_PORT_END=${lastPort}`,
     ];
   });
 }

@@ -45,7 +45,7 @@ export interface CreateContext {
   readonly defaults?: ContainerDefaults;
 }
 /** The inputs for creating a container that are not stored in its record. */
-export interface CreateParts {
+export interface CreateInputs {
   readonly image: Image;
   readonly user: ContainerUser;
   /** The container's secrets and configs. */
@@ -60,18 +60,18 @@ export interface CreateParts {
 export async function prepareCreate(
   context: CreateContext,
   container: Container,
-  { image, user, files, joins }: CreateParts,
+  { image, user, files, joins }: CreateInputs,
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
   const { id, spec, hostname, hostNetwork = false, devices } = container;
-  const { limits, host: options } = enforceableLimits(context, container);
-  const baseHostConfig = options ?? (devices && { ...plainHostConfig, ...devices });
+  const { limits, host: standaloneConfig } = enforceableLimits(context, container);
+  const baseHostConfig = standaloneConfig ?? (devices && { ...plainHostConfig, ...devices });
   const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
   const log = await buildLogConfig(container, host);
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const layers = images.layerDirectories(image);
-  const mounts = await openMounts(context, container, layers);
+  const mounts = await prepareMounts(context, container, layers);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   return {
     containerId: id,
@@ -98,17 +98,17 @@ export async function prepareCreate(
       ...(await prepareSharedMemory(records, container)),
       ...(hostConfig !== undefined && {
         host: hostConfig,
-        hostParts: await resolveHostDevices(hostConfig, mounts, host),
+        resolvedDevices: await resolveHostDevices(hostConfig, mounts, host),
       }),
     }),
     rootfs: {
       layers: [records.baseLayer, ...layers],
       directory: `${records.containerDirectory(id)}/rootfs`,
-      ...(options !== undefined && { keep: true }),
+      ...(standaloneConfig !== undefined && { keep: true }),
     },
     log,
-    stdin: !spec.openStdin ? "closed" : options?.stdinOnce === true ? "once" : "open",
-    consoleSize: (spec.tty && options?.terminalSize) || null,
+    stdin: !spec.openStdin ? "closed" : standaloneConfig?.stdinOnce === true ? "once" : "open",
+    consoleSize: (spec.tty && standaloneConfig?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
   };
@@ -120,27 +120,27 @@ export async function prepareCreate(
  */
 function enforceableLimits(
   context: CreateContext,
-  { id, name, limits: requested, host }: Container,
+  { id, name, limits: requested, host: hostConfig }: Container,
 ): { readonly limits: Container["limits"]; readonly host: Container["host"] } {
-  const support = context.host.cgroupSupport();
+  const cgroupSupport = context.host.cgroupSupport();
   const { limits, resources, warnings } = supportedLimits(
     requested,
-    host?.resources ?? null,
-    support,
+    hostConfig?.resources ?? null,
+    cgroupSupport,
   );
   for (const warning of warnings) context.log.warn({ id, name }, warning);
-  return { limits, host: host && resources ? { ...host, resources } : host };
+  return { limits, host: hostConfig && resources ? { ...hostConfig, resources } : hostConfig };
 }
 
 /** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */
 function withRuntimeDevices(
-  host: HostConfig | undefined,
+  hostConfig: HostConfig | undefined,
   env: readonly string[],
   defaults: ContainerDefaults | undefined,
 ): HostConfig | undefined {
-  const request = nvidiaDeviceRequest(host?.runtime ?? "", env, defaults);
-  if (request === null || (host?.deviceRequests.length ?? 0) > 0) return host;
-  return { ...(host ?? plainHostConfig), deviceRequests: [request] };
+  const request = nvidiaDeviceRequest(hostConfig?.runtime ?? "", env, defaults);
+  if (request === null || (hostConfig?.deviceRequests.length ?? 0) > 0) return hostConfig;
+  return { ...(hostConfig ?? plainHostConfig), deviceRequests: [request] };
 }
 
 async function buildLogConfig(container: Container, host: HostFacts): Promise<NativeLog | null> {
@@ -173,8 +173,8 @@ async function buildLogAttributes(container: Container): Promise<Pick<NativeLog,
 }
 
 /**
- * Applies the default propagation if none was requested. Unlike a requested mode, the default does
- * not require a shared mount on the host, and falls back to private without one.
+ * Applies the default propagation if none was requested. A requested mode requires a shared mount
+ * on the host. The default does not, and falls back to private if the host's mount is not shared.
  */
 function withEffectivePropagation(mount: MountPoint): Mount {
   return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
@@ -184,24 +184,24 @@ function withEffectivePropagation(mount: MountPoint): Mount {
  * Prepares the mounts for the core, so that the source of every volume and bind mount is an
  * existing host path.
  */
-async function openMounts(
+async function prepareMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
   container: Pick<Container, "id" | "host" | "mounts">,
   layers: readonly string[],
 ): Promise<readonly MountPoint[]> {
-  const opened: MountPoint[] = [];
+  const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
-      opened.push({ ...mount, source: await volumes.attach(container, mount, layers) });
+      preparedMounts.push({ ...mount, source: await volumes.attach(container, mount, layers) });
     } else if (mount.kind === "bind") {
       const source = await host.bindSource(mount.source ?? "");
       if (mount.createSource) await host.createBindSource(source);
-      opened.push({ ...mount, source });
+      preparedMounts.push({ ...mount, source });
     } else {
-      opened.push(mount);
+      preparedMounts.push(mount);
     }
   }
-  return opened;
+  return preparedMounts;
 }
 
 /**
@@ -210,10 +210,12 @@ async function openMounts(
  */
 async function prepareSharedMemory(
   records: ContainerRecords,
-  { id, host }: Container,
+  { id, host: hostConfig }: Container,
 ): Promise<Pick<OciInput, "sharedMemory">> {
-  const owner = joinedContainerId(host?.ipcMode ?? "");
-  if (owner !== null) return { sharedMemory: await records.sharedMemory(owner, null) };
-  if (host?.ipcMode !== "shareable") return {};
-  return { sharedMemory: await records.sharedMemory(id, host.shmBytes || defaultShmSizeBytes) };
+  const ipcOwnerId = joinedContainerId(hostConfig?.ipcMode ?? "");
+  if (ipcOwnerId !== null) return { sharedMemory: await records.sharedMemory(ipcOwnerId, null) };
+  if (hostConfig?.ipcMode !== "shareable") return {};
+  return {
+    sharedMemory: await records.sharedMemory(id, hostConfig.shmBytes || defaultShmSizeBytes),
+  };
 }

@@ -37,7 +37,7 @@ export class PendingAttachments {
   }
 
   /** Closes the output of every pending client, because the container will not start. */
-  end(containerId: string): void {
+  closeAll(containerId: string): void {
     for (const { stream } of this.#getPending(containerId)) {
       this.#remove(containerId, stream);
       stream.push(null);

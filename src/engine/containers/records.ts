@@ -42,7 +42,7 @@ export interface ContainerRecords {
   editFile(containerId: string, name: string, edit: (text: string) => string): Promise<void>;
   /**
    * Stores the files in memory only, for the lifetime of the container. Returns their paths in the
-   * same order.
+   * order of `files`.
    */
   writeInMemory(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
   /**
@@ -99,8 +99,8 @@ export interface HostFacts {
   createBindSource(path: string): Promise<void>;
   /**
    * Resolves the source of a bind mount. On a host without dockerd, the paths of dockerd's socket
-   * and data directories map to this engine's. Throws "unavailable" for this engine's socket if the
-   * API is not listening yet.
+   * and data directories map to Shoal's equivalents. Throws "unavailable" if the source is Shoal's
+   * socket and the API is not listening yet.
    */
   bindSource(path: string): Promise<string>;
   /** Returns the maximum number of open files for a process on this host. */
@@ -122,6 +122,8 @@ export interface HostFacts {
   realPath(path: string): Promise<string>;
   /** Returns the contents of /proc/self/mountinfo. */
   mountInfo(): Promise<string>;
-  /** Returns the output of `ps` with these arguments. Throws "invalid" if `ps` rejects them. */
+  /**
+   * Runs `ps` with `args` and returns its output. Throws "invalid" if `ps` rejects the arguments.
+   */
   ps(args: readonly string[]): Promise<string>;
 }

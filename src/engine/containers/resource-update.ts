@@ -23,7 +23,7 @@ export function computeResourceUpdate(
   container: Pick<Container, "id" | "limits" | "host">,
   change: ResourceChange,
 ): ResourceUpdate {
-  const { limits, host } = container;
+  const { limits, host: hostConfig } = container;
   const problem = findConflict(container, change);
   if (problem !== null) {
     throw failure("conflict", `Cannot update container ${container.id}: ${problem}`);
@@ -33,18 +33,19 @@ export function computeResourceUpdate(
   const memorySwapBytes =
     change.memorySwapBytes ?? (currentSwapLimit(container) || 2 * (change.memoryBytes ?? 0));
   const changesMemory = change.memoryBytes !== null || change.memorySwapBytes !== null;
-  const resources = host && {
-    ...host.resources,
-    memoryReservationBytes: change.memoryReservationBytes ?? host.resources.memoryReservationBytes,
+  const resources = hostConfig && {
+    ...hostConfig.resources,
+    memoryReservationBytes:
+      change.memoryReservationBytes ?? hostConfig.resources.memoryReservationBytes,
     memorySwapBytes,
-    cpuShares: change.cpuShares ?? host.resources.cpuShares,
-    cpuPeriod: change.cpuPeriod ?? host.resources.cpuPeriod,
-    cpuQuota: change.cpuQuota ?? host.resources.cpuQuota,
-    cpuRealtimePeriod: change.cpuRealtimePeriod ?? host.resources.cpuRealtimePeriod,
-    cpuRealtimeRuntime: change.cpuRealtimeRuntime ?? host.resources.cpuRealtimeRuntime,
-    cpusetCpus: change.cpus ?? host.resources.cpusetCpus,
-    cpusetMems: change.memoryNodes ?? host.resources.cpusetMems,
-    blockWeight: change.blockWeight ?? host.resources.blockWeight,
+    cpuShares: change.cpuShares ?? hostConfig.resources.cpuShares,
+    cpuPeriod: change.cpuPeriod ?? hostConfig.resources.cpuPeriod,
+    cpuQuota: change.cpuQuota ?? hostConfig.resources.cpuQuota,
+    cpuRealtimePeriod: change.cpuRealtimePeriod ?? hostConfig.resources.cpuRealtimePeriod,
+    cpuRealtimeRuntime: change.cpuRealtimeRuntime ?? hostConfig.resources.cpuRealtimeRuntime,
+    cpusetCpus: change.cpus ?? hostConfig.resources.cpusetCpus,
+    cpusetMems: change.memoryNodes ?? hostConfig.resources.cpusetMems,
+    blockWeight: change.blockWeight ?? hostConfig.resources.blockWeight,
   };
   return {
     container: {
@@ -55,8 +56,10 @@ export function computeResourceUpdate(
         pids: Math.max(0, change.pids ?? limits.pids),
       },
       ...(change.pids !== null && { hasUpdatedPids: true }),
-      ...(host &&
-        resources && { host: { ...host, resources, restart: change.restart ?? host.restart } }),
+      ...(hostConfig &&
+        resources && {
+          host: { ...hostConfig, resources, restart: change.restart ?? hostConfig.restart },
+        }),
     },
     // cgroup v2 limits swap separately from memory, so the core needs the combined limit again
     // whenever the memory limit changes.
@@ -68,8 +71,11 @@ export function computeResourceUpdate(
 }
 
 /** Returns the container's current limit on memory plus swap, or 0 if no limit was ever set. */
-function currentSwapLimit({ limits, host }: Pick<Container, "limits" | "host">): number {
-  return host?.resources.memorySwapBytes || memorySwapLimit(limits);
+function currentSwapLimit({
+  limits,
+  host: hostConfig,
+}: Pick<Container, "limits" | "host">): number {
+  return hostConfig?.resources.memorySwapBytes || memorySwapLimit(limits);
 }
 
 function findConflict(
@@ -77,7 +83,7 @@ function findConflict(
   change: ResourceChange,
 ): string | null {
   const current: Partial<HostResources> = container.host?.resources ?? {};
-  const swap = currentSwapLimit(container);
+  const swapLimit = currentSwapLimit(container);
   const isPositive = (value: number | null) => (value ?? 0) > 0;
   const conflicts: readonly (readonly [boolean, string])[] = [
     [
@@ -101,7 +107,7 @@ function findConflict(
       "Restart policy cannot be updated because AutoRemove is enabled for the container",
     ],
     [
-      swap > 0 && (change.memoryBytes ?? 0) > swap && change.memorySwapBytes === null,
+      swapLimit > 0 && (change.memoryBytes ?? 0) > swapLimit && change.memorySwapBytes === null,
       "Memory limit should be smaller than already set memoryswap limit, update the memoryswap at the same time",
     ],
   ];

@@ -19,11 +19,11 @@ export interface RunResult {
 
 /** Returns the delay before the next start, or null if the container should not restart. */
 export function restartDelayMs(
-  { host, restartCount = 0, stoppedByUser = false }: Container,
+  { host: hostConfig, restartCount = 0, stoppedByUser = false }: Container,
   { exitCode, ranMs, waitedMs }: RunResult,
 ): number | null {
-  if (host === undefined || stoppedByUser) return null;
-  const { name, maximumRetryCount: retriesMax } = host.restart;
+  if (hostConfig === undefined || stoppedByUser) return null;
+  const { name, maximumRetryCount: retriesMax } = hostConfig.restart;
   const shouldRestart =
     name === "always" ||
     name === "unless-stopped" ||
@@ -32,20 +32,20 @@ export function restartDelayMs(
   return nextDelayMs(ranMs >= backoffResetMs ? 0 : waitedMs);
 }
 
-/** Returns the backoff delay that follows a delay of `waitedMs`. */
+/** Returns the backoff delay that follows `previousDelayMs`. */
 export function nextDelayMs(waitedMs: number): number {
   return waitedMs === 0 ? initialDelayMs : Math.min(2 * waitedMs, delayMsMax);
 }
 
 /** Returns true if a stopped container should be started when the daemon starts. */
 export function startsWithDaemon({
-  host,
+  host: hostConfig,
   startedAt,
   restarting = false,
   stoppedByUser = false,
 }: Container): boolean {
   // A container that has never run is not started automatically.
-  if (host === undefined || startedAt === null) return false;
-  if (host.restart.name === "always") return true;
-  return restarting || (host.restart.name === "unless-stopped" && !stoppedByUser);
+  if (hostConfig === undefined || startedAt === null) return false;
+  if (hostConfig.restart.name === "always") return true;
+  return restarting || (hostConfig.restart.name === "unless-stopped" && !stoppedByUser);
 }

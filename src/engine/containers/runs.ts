@@ -38,16 +38,16 @@ export class ContainerRuns {
   }
 
   /**
-   * Does everything except start the process. After a failure, call `release` to free what was
-   * acquired.
+   * Prepares the container's networks and files and creates it in the core, without starting its
+   * process. After a failure, call `release` to free what was acquired.
    */
   async prepare(entry: Entry): Promise<void> {
     const { native, context, table, networks } = this.#options;
     const { id } = entry.container;
     const joins = resolveJoinedNamespaces(entry.container, table.containers());
     const { image, user } = await this.#resolveImageAndUser(entry.container);
-    const requested = requestedAppArmorProfile(entry.container);
-    const appArmorProfile = await context.host.appArmorProfile(requested);
+    const requestedProfile = requestedAppArmorProfile(entry.container);
+    const appArmorProfile = await context.host.appArmorProfile(requestedProfile);
     await this.#resolveNetworks(entry).catch(rethrowAsNetworkingError);
     const connection = await this.#retryOnCoreCrash(() => networks.connect(entry.container)).catch(
       rethrowAsNetworkingError,
@@ -57,8 +57,8 @@ export class ContainerRuns {
     table.change(entry, { ...connection, appArmorProfile, error: "" });
     // Save the record now, because a restarted daemon also needs the container's networks.
     await context.records.save(entry.container, false);
-    const linked = withLinks(entry.container, table.containers());
-    const request = await prepareCreate(context, linked, {
+    const containerWithLinks = withLinks(entry.container, table.containers());
+    const request = await prepareCreate(context, containerWithLinks, {
       image,
       user,
       joins,
@@ -79,17 +79,19 @@ export class ContainerRuns {
     const { networks, table } = this.#options;
     const configured = entry.container.host?.endpoints ?? [];
     if (configured.every(({ networkId }) => networkId !== "")) return;
-    const found = await Promise.all(
+    const resolvedEndpoints = await Promise.all(
       configured.map((endpoint) =>
         endpoint.networkId === "" ? networks.resolve([endpoint]) : [endpoint],
       ),
     );
     // A name and an ID may resolve to the same network.
     const endpoints = [
-      ...new Map(found.flat().map((endpoint) => [endpoint.networkId, endpoint])).values(),
+      ...new Map(
+        resolvedEndpoints.flat().map((endpoint) => [endpoint.networkId, endpoint]),
+      ).values(),
     ];
-    const { host } = entry.container;
-    if (host !== undefined) table.change(entry, { host: { ...host, endpoints } });
+    const { host: hostConfig } = entry.container;
+    if (hostConfig !== undefined) table.change(entry, { host: { ...hostConfig, endpoints } });
   }
 
   /**

@@ -19,16 +19,19 @@ export function joinedContainerId(mode: string): string | null {
  * Replaces the container references in the namespace modes with full IDs. Throws "not-found" for an
  * unknown container.
  */
-export function withJoinedIds(host: HostConfig, containers: readonly Container[]): HostConfig {
+export function withJoinedIds(
+  hostConfig: HostConfig,
+  containers: readonly Container[],
+): HostConfig {
   const resolveMode = (mode: string) => {
     const reference = joinedContainerId(mode);
     return reference === null ? mode : `${prefix}${findByReference(containers, reference).id}`;
   };
   return {
-    ...host,
-    networkMode: resolveMode(host.networkMode),
-    pidMode: resolveMode(host.pidMode),
-    ipcMode: resolveMode(host.ipcMode),
+    ...hostConfig,
+    networkMode: resolveMode(hostConfig.networkMode),
+    pidMode: resolveMode(hostConfig.pidMode),
+    ipcMode: resolveMode(hostConfig.ipcMode),
   };
 }
 
@@ -37,30 +40,30 @@ export function withJoinedIds(host: HostConfig, containers: readonly Container[]
  * if an owning container is not running.
  */
 export function resolveJoinedNamespaces(
-  { id, host }: Container,
+  { id, host: hostConfig }: Container,
   containers: readonly Container[],
 ): JoinedNamespaces {
   const joins: { -readonly [K in keyof JoinedNamespaces]: JoinedNamespaces[K] } = {};
-  const network = joinedContainerId(host?.networkMode ?? "");
-  if (network === id) throw failure("invalid", "cannot join own network");
-  if (network !== null) {
-    const notRunningMessage = `cannot join network of a non running container: ${network}`;
-    joins.network = namespacePath(containers, network, "net", notRunningMessage);
+  const networkOwnerId = joinedContainerId(hostConfig?.networkMode ?? "");
+  if (networkOwnerId === id) throw failure("invalid", "cannot join own network");
+  if (networkOwnerId !== null) {
+    const notRunningMessage = `cannot join network of a non running container: ${networkOwnerId}`;
+    joins.network = namespacePath(containers, networkOwnerId, "net", notRunningMessage);
   }
-  const pid = joinedContainerId(host?.pidMode ?? "");
-  if (pid !== null) {
-    const notRunningMessage = `failed to join PID namespace: container ${pid} is not running`;
-    joins.pid = namespacePath(containers, pid, "pid", notRunningMessage);
+  const pidOwnerId = joinedContainerId(hostConfig?.pidMode ?? "");
+  if (pidOwnerId !== null) {
+    const notRunningMessage = `failed to join PID namespace: container ${pidOwnerId} is not running`;
+    joins.pid = namespacePath(containers, pidOwnerId, "pid", notRunningMessage);
   }
-  const ipc = joinedContainerId(host?.ipcMode ?? "");
-  if (ipc !== null) {
-    const notRunningMessage = `failed to join IPC namespace: container ${ipc} is not running`;
-    joins.ipc = namespacePath(containers, ipc, "ipc", notRunningMessage);
-    const owner = containers.find((container) => container.id === ipc);
+  const ipcOwnerId = joinedContainerId(hostConfig?.ipcMode ?? "");
+  if (ipcOwnerId !== null) {
+    const notRunningMessage = `failed to join IPC namespace: container ${ipcOwnerId} is not running`;
+    joins.ipc = namespacePath(containers, ipcOwnerId, "ipc", notRunningMessage);
+    const owner = containers.find((container) => container.id === ipcOwnerId);
     if (owner?.host?.ipcMode !== "shareable") {
       throw failure(
         "invalid",
-        `failed to join IPC namespace: container ${ipc}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
+        `failed to join IPC namespace: container ${ipcOwnerId}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
       );
     }
   }
@@ -77,7 +80,7 @@ function namespacePath(
   if (owner.restarting === true) {
     throw failure("conflict", `Container ${id} is restarting, wait until the container is running`);
   }
-  // The status codes are dockerd's, which differ between the namespaces.
+  // The error code matches dockerd's, which depends on the kind of namespace.
   if (owner.state !== "running")
     throw failure(kind === "pid" ? "internal" : "conflict", notRunningMessage);
   return `/proc/${owner.pid}/ns/${kind}`;

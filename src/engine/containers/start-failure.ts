@@ -5,10 +5,10 @@ import { NativeError } from "../native-core.ts";
 /**
  * The shell's exit codes for a command that is not found and for a command that is not executable.
  */
-const notFound = 127;
-const notExecutable = 126;
+const notFoundExitCode = 127;
+const notExecutableExitCode = 126;
 /** The exit code for all other failures. */
-const otherFailure = 128;
+const otherFailureExitCode = 128;
 
 export interface StartFailure {
   readonly exitCode: number;
@@ -26,22 +26,25 @@ export function isNotExecutableError(text: string): boolean {
 export function startFailure(error: unknown): StartFailure {
   // The engine's own errors already use Docker's wording.
   if (error instanceof ShoalError && !(error instanceof NativeError)) {
-    return { exitCode: otherFailure, error };
+    return { exitCode: otherFailureExitCode, error };
   }
   const reason = error instanceof NativeError ? error.reason : errorMessage(error);
   const text = `failed to create task for container: OCI runtime create failed: ${reason}`;
   if (isNotExecutableError(text)) {
     // Older clients exit with 126 only if the message contains "permission denied".
     const suffix = /permission denied/i.test(text) ? "" : ": permission denied";
-    return { exitCode: notExecutable, error: failure("invalid", `${text}${suffix}`, error) };
+    return {
+      exitCode: notExecutableExitCode,
+      error: failure("invalid", `${text}${suffix}`, error),
+    };
   }
   if (/not a directory|ENOTDIR/i.test(text)) {
     const hint =
       "Are you trying to mount a directory onto a file (or vice-versa)? Check if the specified host path exists and is the expected type";
-    return { exitCode: notFound, error: failure("invalid", `${text}: ${hint}`, error) };
+    return { exitCode: notFoundExitCode, error: failure("invalid", `${text}: ${hint}`, error) };
   }
   if (/executable file not found|no such file or directory/i.test(text)) {
-    return { exitCode: notFound, error: failure("invalid", text, error) };
+    return { exitCode: notFoundExitCode, error: failure("invalid", text, error) };
   }
-  return { exitCode: otherFailure, error: failure("internal", text, error) };
+  return { exitCode: otherFailureExitCode, error: failure("internal", text, error) };
 }

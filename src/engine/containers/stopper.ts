@@ -52,9 +52,10 @@ export class Stopper {
     if (entry === undefined || entry.exit !== null || entry.container.state !== "running") {
       return false;
     }
-    const grace = graceMs ?? gracePeriodMs(entry.container);
-    if (grace > 0) await this.#signal(entry, signal ?? entry.container.stopSignal, false);
-    if (grace > 0 && (await this.#exitsWithin(entry, grace))) return true;
+    const effectiveGraceMs = graceMs ?? gracePeriodMs(entry.container);
+    if (effectiveGraceMs > 0)
+      await this.#signal(entry, signal ?? entry.container.stopSignal, false);
+    if (effectiveGraceMs > 0 && (await this.#exitsWithin(entry, effectiveGraceMs))) return true;
     await this.#signal(entry, "SIGKILL", true);
     if (!(await this.#exitsWithin(entry, killTimeoutMs))) {
       throw failure(
@@ -65,11 +66,11 @@ export class Stopper {
     return true;
   }
 
-  async #signal(entry: Entry, signal: string, all: boolean): Promise<void> {
+  async #signal(entry: Entry, signal: string, allProcesses: boolean): Promise<void> {
     const { native, table } = this.#options;
     const containerId = entry.container.id;
     try {
-      await native.call("kill", { containerId, signal, all });
+      await native.call("kill", { containerId, signal, all: allProcesses });
       table.publish(containerId, "kill", { signal: String(signalNumber(signal)) });
       if (entry.container.paused) {
         // A paused process handles the signal only once it is resumed.
@@ -87,7 +88,7 @@ export class Stopper {
     const timeout = new AbortController();
     const cancel = clock.wakeAt(after(clock.now(), durationMs), () => timeout.abort());
     try {
-      await table.until(entry.container.id, timeout.signal, ({ exit }) => exit);
+      await table.waitUntil(entry.container.id, timeout.signal, ({ exit }) => exit);
       return true;
     } catch {
       // A container that was removed concurrently also counts as exited.

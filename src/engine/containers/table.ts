@@ -97,7 +97,11 @@ export class ContainerTable {
    * Calls `check` now and at every change, and resolves with its first non-null result. Rejects
    * with "not-found" if the container is removed first.
    */
-  async until<T>(id: string, signal: AbortSignal, check: (entry: Entry) => T | null): Promise<T> {
+  async waitUntil<T>(
+    id: string,
+    signal: AbortSignal,
+    check: (entry: Entry) => T | null,
+  ): Promise<T> {
     const entry = this.require(id);
     signal.throwIfAborted();
     return await new Promise<T>((resolve, reject) => {
@@ -106,11 +110,11 @@ export class ContainerTable {
         signal.removeEventListener("abort", onAbort);
       };
       const onChange = () => {
-        const found = check(entry);
-        if (found === null && this.#entries.get(id) === entry) return;
+        const result = check(entry);
+        if (result === null && this.#entries.get(id) === entry) return;
         cleanUp();
-        if (found === null) reject(noSuchContainer(id));
-        else resolve(found);
+        if (result === null) reject(noSuchContainer(id));
+        else resolve(result);
       };
       const onAbort = () => {
         cleanUp();

@@ -35,7 +35,7 @@ export interface TaskContainersOptions {
   readonly table: ContainerTable;
   readonly records: ContainerRecords;
   readonly volumes: Volumes;
-  readonly requests: RequestContext;
+  readonly requestContext: RequestContext;
   readonly context: CreateContext;
   readonly clock: Clock;
   readonly log: Log;
@@ -54,7 +54,7 @@ export class TaskContainers {
 
   async check(originalRequest: ContainerRequest): Promise<void> {
     const request = withDefaultLog(originalRequest, this.#options.logDriver);
-    await prepareContainer(this.#options.requests, request);
+    await prepareContainer(this.#options.requestContext, request);
     const freeBytes = await this.#options.records.freeBytes();
     if (freeBytes < freeBytesMin) {
       throw failure(
@@ -71,7 +71,7 @@ export class TaskContainers {
   }
 
   async create(originalRequest: ContainerRequest): Promise<Container> {
-    const { native, records, context, requests, table, logDriver } = this.#options;
+    const { native, records, context, requestContext: requests, table, logDriver } = this.#options;
     const request = withDefaultLog(originalRequest, logDriver);
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;

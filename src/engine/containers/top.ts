@@ -5,7 +5,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { HostFacts } from "./records.ts";
 
-export interface Top {
+export interface ProcessTable {
   readonly titles: readonly string[];
   readonly processes: readonly (readonly string[])[];
 }
@@ -17,7 +17,7 @@ export async function listProcesses(
   psArguments: string,
   pids: readonly number[],
   host: HostFacts,
-): Promise<Top> {
+): Promise<ProcessTable> {
   const args = psArguments.trim() === "" ? "-ef" : psArguments.trim();
   return parsePs(await host.ps(args.split(/\s+/)), pids);
 }
@@ -26,14 +26,14 @@ export async function listProcesses(
  * Returns the column titles and the rows for `pids` from the output of `ps`. Throws if there is no
  * PID column.
  */
-export function parsePs(output: string, pids: readonly number[]): Top {
-  const [head = "", ...rest] = output.split("\n");
-  const titles = head.trim().split(/\s+/);
+export function parsePs(output: string, pids: readonly number[]): ProcessTable {
+  const [headerLine = "", ...rowLines] = output.split("\n");
+  const titles = headerLine.trim().split(/\s+/);
   const pidColumn = titles.indexOf("PID");
   if (pidColumn < 0) throw failure("internal", "Couldn't find PID field in ps output");
   const wanted = new Set(pids.map(String));
   let isWanted = false;
-  const rows = rest
+  const rows = rowLines
     .map((line) => line.trim().split(/\s+/))
     .filter((fields) => {
       const pid = fields[pidColumn] ?? "";

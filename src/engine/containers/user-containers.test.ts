@@ -33,7 +33,7 @@ test("docker run: create, attach, wait and start deliver input that was written 
   stream.write("late");
   const output = text(stream);
   await settle();
-  fixture.core.end(id, 3);
+  fixture.core.simulateExit(id, 3);
   expect(await output).toBe("early late");
   expect(await ended).toEqual({ exitCode: 3, error: "" });
   expect(await fixture.container(id)).toMatchObject({ state: "exited", exitCode: 3, pid: 0 });
@@ -63,7 +63,7 @@ test("a container can be started again, and is removed with its anonymous volume
   const id = await fixture.create({}, { spec });
   expect(fixture.volumes.size).toBe(1);
   await control.start(id);
-  fixture.core.end(id, 0);
+  fixture.core.simulateExit(id, 0);
   await settle();
   expect(await control.start(id)).toBe(true);
   await expect(control.remove(id, { force: false, volumes: true })).rejects.toThrow("is running");
@@ -85,7 +85,7 @@ test.each([
     const fixture = await EngineFixture.open();
     const id = await fixture.create();
     const { stream } = await fixture.engine.control.attach(id, streams);
-    fixture.core.refused.set("start", { code: "system", message });
+    fixture.core.createNativeError.set("start", { code: "system", message });
     await expect(fixture.engine.control.start(id)).rejects.toMatchObject({ code });
     const container = await fixture.container(id);
     expect(container).toMatchObject({ state: "created", exitCode });
@@ -102,12 +102,12 @@ test("--rm: a client that waits for the removal receives the exit code", async (
   const id = await fixture.create({ autoRemove: true });
   const removed = control.wait(id, "removed", never);
   await control.start(id);
-  fixture.core.end(id, 9);
+  fixture.core.simulateExit(id, 9);
   expect(await removed).toEqual({ exitCode: 9, error: "" });
   expect(fixture.records.size).toBe(0);
   const other = await fixture.create({ autoRemove: true });
   const gone = control.wait(other, "removed", never);
-  fixture.core.refused.set("create", { code: "system", message: "no" });
+  fixture.core.createNativeError.set("create", { code: "system", message: "no" });
   await expect(control.start(other)).rejects.toThrow("no");
   expect(await gone).toMatchObject({ exitCode: 128 });
 });
@@ -264,14 +264,14 @@ describe("restart policies", () => {
     const id = await fixture.create(restart("on-failure", 2));
     await fixture.engine.control.start(id);
     for (const waitMs of [100, 200]) {
-      fixture.core.end(id, 1);
+      fixture.core.simulateExit(id, 1);
       expect(await fixture.container(id)).toMatchObject({ state: "exited", restarting: true });
       await fixture.clock.advance(waitMs - 1);
       expect(await fixture.container(id)).toMatchObject({ state: "exited" });
       await fixture.clock.advance(1);
       expect(await fixture.container(id)).toMatchObject({ state: "running", restarting: false });
     }
-    fixture.core.end(id, 1);
+    fixture.core.simulateExit(id, 1);
     await fixture.clock.advance(60_000);
     expect(await fixture.container(id)).toMatchObject({
       state: "exited",
@@ -286,7 +286,7 @@ describe("restart policies", () => {
     const { control } = fixture.engine;
     const id = await fixture.create(restart("always"));
     await control.start(id);
-    fixture.core.end(id, 1);
+    fixture.core.simulateExit(id, 1);
     await settle();
     const ended = control.wait(id, "not-running", never);
     expect(await control.stop(id, { signal: null, timeoutSeconds: null })).toBe(true);
@@ -322,7 +322,7 @@ describe("restart policies", () => {
     const fixture = await EngineFixture.open();
     const id = await fixture.create(restart("always"));
     await fixture.engine.control.start(id);
-    fixture.core.end(id, 1);
+    fixture.core.simulateExit(id, 1);
     await settle();
     fixture.core.disconnect();
     await fixture.clock.advance(100 + 5_000);
@@ -340,7 +340,7 @@ test.each(["create", "start"])("a core crash during %s does not fail the start",
   expect(await fixture.engine.control.start(id)).toBe(true);
   expect(await fixture.container(id)).toMatchObject({ state: "running", error: "" });
   expect(fixture.core.calls.filter((one) => one === "start")).toHaveLength(1);
-  fixture.core.end(id, 3);
+  fixture.core.simulateExit(id, 3);
   expect(await fixture.container(id)).toMatchObject({ state: "exited", exitCode: 3 });
 });
 
@@ -371,7 +371,7 @@ test("an exit that could not be saved on a full disk is reported to the next dae
   const again = await fixture.create(restart("on-failure"), { name: "again" });
   for (const id of [ended, again]) await fixture.engine.control.start(id);
   fixture.diskFull = true;
-  for (const id of [ended, again]) fixture.core.end(id, 7);
+  for (const id of [ended, again]) fixture.core.simulateExit(id, 7);
   expect(await fixture.container(ended)).toMatchObject({ state: "exited", exitCode: 7 });
   // The restart also fails for lack of space, and is retried.
   await fixture.clock.advance(100);
@@ -396,7 +396,7 @@ describe("after a daemon restart", () => {
     for (const id of [runs, ended, fails, gone]) await fixture.engine.control.start(id);
     fixture.stopDaemon();
     for (const [id, record] of before) fixture.records.set(id, record);
-    for (const id of [ended, fails, gone]) fixture.core.end(id, 5);
+    for (const id of [ended, fails, gone]) fixture.core.simulateExit(id, 5);
     await fixture.startDaemon();
     expect(await fixture.container(runs)).toMatchObject({ state: "running", restarting: false });
     expect(fixture.networkCalls.filter((call) => call.startsWith("adopt"))).toEqual(["adopt runs"]);
@@ -429,7 +429,7 @@ describe("after a daemon restart", () => {
     for (const id of ids) await fixture.engine.control.start(id);
     fixture.stopDaemon();
     const [runs = "", ended = "", fails = "", gone = ""] = ids;
-    for (const id of [ended, fails, gone]) fixture.core.end(id, 5);
+    for (const id of [ended, fails, gone]) fixture.core.simulateExit(id, 5);
     await fixture.startDaemon();
     expect(fixture.networkCalls.filter((call) => call.startsWith("adopt"))).toEqual(["adopt runs"]);
     expect(await fixture.container(runs)).toMatchObject({ state: "running" });
@@ -437,7 +437,7 @@ describe("after a daemon restart", () => {
     expect(await fixture.container(gone)).toBeUndefined();
     await fixture.clock.advance(100);
     expect(await fixture.container(fails)).toMatchObject({ state: "running", restartCount: 1 });
-    fixture.core.end(runs, 6);
+    fixture.core.simulateExit(runs, 6);
     expect(await fixture.container(runs)).toMatchObject({ state: "exited", exitCode: 6 });
   });
 

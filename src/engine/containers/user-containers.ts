@@ -58,8 +58,8 @@ interface RunState {
    */
   isRestartRequested: boolean;
   /**
-   * Whether the last exit could not be saved, for example on a full disk. Only the core can then
-   * report it to the next daemon.
+   * Whether the last exit could not be saved, for example on a full disk. The container is then
+   * kept in the core, so that the daemon can recover the exit after a restart.
    */
   isExitUnsaved: boolean;
 }
@@ -149,12 +149,12 @@ export class UserContainers {
   }
 
   /**
-   * Reconciles the container's record with its state in the core. `isFirst` is true for the first
-   * reconciliation since the daemon started. Rejects only if the core is unavailable.
+   * Reconciles the container's record with its state in the core. `isFirstReconcile` is true for
+   * the first reconciliation since the daemon started. Rejects only if the core is unavailable.
    */
-  async reconcile({ container: { id } }: Entry, isFirst: boolean): Promise<void> {
+  async reconcile({ container: { id } }: Entry, isFirstReconcile: boolean): Promise<void> {
     try {
-      await this.#options.containerLocks.run(id, () => this.#reconcile(id, isFirst));
+      await this.#options.containerLocks.run(id, () => this.#reconcile(id, isFirstReconcile));
     } catch (error) {
       if (error instanceof ShoalError && error.code === "unavailable") throw error;
       this.#options.log.error(
@@ -164,17 +164,17 @@ export class UserContainers {
     }
   }
 
-  async #reconcile(id: string, isFirst: boolean): Promise<void> {
+  async #reconcile(id: string, isFirstReconcile: boolean): Promise<void> {
     const entry = this.#options.table.find(id);
     if (entry === undefined) return;
     const coreState = await this.#queryCore(id);
     entry.existsInCore = coreState !== null;
-    if (coreState !== null && isFirst && hasUnknownRun(entry.container, coreState)) {
+    if (coreState !== null && isFirstReconcile && hasUnknownRun(entry.container, coreState)) {
       await this.#recordUnsavedStart(entry, coreState);
     }
     if (entry.container.state === "running") {
       if (coreState?.status === "running" || coreState?.status === "paused") {
-        return this.#resumeTracking(entry, coreState, isFirst);
+        return this.#resumeTracking(entry, coreState, isFirstReconcile);
       }
       await this.#handleExit(entry, coreState?.exit ?? lostExit(this.#options.clock.now()));
     } else if (!this.#getRunState(id).isExitUnsaved) {
@@ -187,7 +187,7 @@ export class UserContainers {
     if (container.host?.autoRemove && (container.state === "exited" || container.error !== "")) {
       await this.#remove(entry, false);
     } else if (
-      isFirst &&
+      isFirstReconcile &&
       this.#getRunState(id).cancelRestart === null &&
       startsWithDaemon(container)
     ) {
@@ -235,14 +235,14 @@ export class UserContainers {
       error: error.message,
     });
     await runs.release(entry, this.#getRunState(before.id).isExitUnsaved);
-    attachments.end(before.id);
+    attachments.closeAll(before.id);
     try {
       if (before.host?.autoRemove) await this.#remove(entry, false);
       else await records.save(entry.container, true);
     } catch (cleanupError) {
       log.warn(
         { id: before.id, error: errorMessage(cleanupError) },
-        "failed to clean up after a container did not start",
+        "failed to clean up a container that could not be started",
       );
     }
     throw error;
@@ -320,9 +320,9 @@ export class UserContainers {
    * Returns true if a failed restart should be retried: the core or a network is unavailable, the
    * disk is full, or a container whose namespace it shares is also restarting.
    */
-  #isTransientFailure({ container: { host } }: Entry, error: unknown): boolean {
-    const namespaceOwners = [host?.networkMode, host?.pidMode, host?.ipcMode].map((mode) =>
-      this.#options.table.find(joinedContainerId(mode ?? "") ?? ""),
+  #isTransientFailure({ container: { host: hostConfig } }: Entry, error: unknown): boolean {
+    const namespaceOwners = [hostConfig?.networkMode, hostConfig?.pidMode, hostConfig?.ipcMode].map(
+      (mode) => this.#options.table.find(joinedContainerId(mode ?? "") ?? ""),
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||
@@ -351,7 +351,7 @@ export class UserContainers {
     } finally {
       entry.removing = false;
     }
-    attachments.end(id);
+    attachments.closeAll(id);
     table.publish(id, "destroy", {});
     table.drop(entry);
     this.#runStates.delete(id);
@@ -384,9 +384,9 @@ export class UserContainers {
   }
 
   /** Resumes tracking a container that kept running while the daemon or the core was down. */
-  #resumeTracking(entry: Entry, coreState: NativeContainer, isFirst: boolean): void {
+  #resumeTracking(entry: Entry, coreState: NativeContainer, isFirstReconcile: boolean): void {
     this.#getRunState(entry.container.id).expectsExit = true;
-    if (isFirst) this.#options.networks.adopt(entry.container);
+    if (isFirstReconcile) this.#options.networks.adopt(entry.container);
     entry.exit = null;
     this.#options.table.change(entry, {
       paused: coreState.status === "paused",

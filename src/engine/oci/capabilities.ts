@@ -78,9 +78,9 @@ export function resolveCapabilities(
  */
 export function containerCapabilities(
   spec: Pick<ContainerSpec, "capabilityAdd" | "capabilityDrop">,
-  host: Pick<HostConfig, "privileged"> | undefined,
+  hostConfig: Pick<HostConfig, "privileged"> | undefined,
 ): readonly string[] {
-  if (host?.privileged) return allCapabilities;
+  if (hostConfig?.privileged) return allCapabilities;
   return resolveCapabilities(spec.capabilityAdd, spec.capabilityDrop);
 }
 
@@ -89,9 +89,9 @@ const allKeyword = "ALL";
 function normalizeName(name: string): string {
   const upper = name.toUpperCase();
   if (upper === allKeyword) return allKeyword;
-  const full = upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
-  if (!allCapabilities.includes(full)) {
+  const prefixedName = upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
+  if (!allCapabilities.includes(prefixedName)) {
     throw failure("invalid", `invalid capability: ${JSON.stringify(name)}`);
   }
-  return full;
+  return prefixedName;
 }

@@ -43,17 +43,20 @@ type Fields = Readonly<Record<string, unknown>>;
  * earlier one.
  */
 export function parseCdiDevices(files: readonly DeviceFile[]): ReadonlyMap<string, CdiEdits> {
-  const found = new Map<string, CdiEdits>();
+  const editsByDevice = new Map<string, CdiEdits>();
   for (const { path, content } of files) {
     const file = expectObject(content, path);
-    const shared = parseEdits(file["containerEdits"], path);
+    const sharedEdits = parseEdits(file["containerEdits"], path);
     for (const item of expectList(file["devices"], path)) {
       const device = expectObject(item, path);
       const name = `${toText(file["kind"])}=${toText(device["name"])}`;
-      found.set(name, mergeEdits([parseEdits(device["containerEdits"], path), shared]));
+      editsByDevice.set(
+        name,
+        mergeEdits([parseEdits(device["containerEdits"], path), sharedEdits]),
+      );
     }
   }
-  return found;
+  return editsByDevice;
 }
 
 /** Merges the edits of several devices and removes duplicates. */

@@ -78,14 +78,14 @@ function resolveGpus(
       .map((name) => name.slice(kind.length + 1));
     if (ids.length === 0) continue;
     const allDevices = request.count < 0 && ids.includes("all") ? ["all"] : null;
-    const chosen =
+    const selectedIds =
       allDevices ??
       selectDeviceIds(
         request,
         ids.filter((id) => id !== "all"),
       );
     return resolveCdiNames(
-      chosen.map((id) => `${kind}=${id}`),
+      selectedIds.map((id) => `${kind}=${id}`),
       cdiDevices,
     );
   }

@@ -26,15 +26,15 @@ const allowAllRule: OciDeviceRule = {
  * Returns the device nodes and rules. Throws "invalid" with Docker's wording for a malformed rule.
  */
 export function buildContainerDevices(
-  host: HostConfig,
-  { devices, requested }: ResolvedDevices,
+  hostConfig: HostConfig,
+  { devices, cdiEdits }: ResolvedDevices,
 ): ContainerDevices {
-  const cdiMappings = (requested?.nodes ?? []).map(({ path, hostPath, permissions }) => ({
+  const cdiMappings = (cdiEdits?.nodes ?? []).map(({ path, hostPath, permissions }) => ({
     pathOnHost: hostPath || path,
     pathInContainer: path,
     permissions,
   }));
-  const mappings = [...host.devices, ...cdiMappings];
+  const mappings = [...hostConfig.devices, ...cdiMappings];
   const expandMapping = (mapping: DeviceMapping) =>
     (devices.get(mapping.pathOnHost) ?? []).map((device) => ({
       device,
@@ -44,12 +44,12 @@ export function buildContainerDevices(
       ),
       access: mapping.permissions || fullAccess,
     }));
-  if (host.privileged) {
+  if (hostConfig.privileged) {
     const remapped = mappings.filter((mapping) => mapping.pathOnHost !== mapping.pathInContainer);
-    const all = devices.get(deviceDirectory) ?? [];
+    const allHostDevices = devices.get(deviceDirectory) ?? [];
     return {
       nodes: [
-        ...all.map((device) => toOciDevice(device, device.path)),
+        ...allHostDevices.map((device) => toOciDevice(device, device.path)),
         ...remapped.flatMap(expandMapping).map(({ node }) => node),
       ],
       rules: [allowAllRule],
@@ -66,7 +66,7 @@ export function buildContainerDevices(
         minor,
         access,
       })),
-      ...host.deviceCgroupRules.map(parseDeviceRule),
+      ...hostConfig.deviceCgroupRules.map(parseDeviceRule),
     ],
   };
 }

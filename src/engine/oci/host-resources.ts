@@ -13,7 +13,7 @@ export interface ResolvedDevices {
   /**
    * The edits that result from the container's device requests. Null if it has no device requests.
    */
-  readonly requested: CdiEdits | null;
+  readonly cdiEdits: CdiEdits | null;
 }
 
 /** The directory that contains all of the host's devices. */
@@ -24,7 +24,7 @@ export const deviceDirectory = "/dev";
  * "invalid" with Docker's wording on failure.
  */
 export async function resolveHostDevices(
-  host: HostConfig,
+  hostConfig: HostConfig,
   mounts: readonly Mount[],
   facts: Pick<HostFacts, "devices" | "deviceFiles" | "mountInfo" | "realPath">,
 ): Promise<ResolvedDevices> {
@@ -37,23 +37,23 @@ export async function resolveHostDevices(
     if (found.length === 0) throw failure("invalid", `${errorPrefix}: not a device node`);
     devices.set(path, found);
   };
-  if (host.privileged) devices.set(deviceDirectory, await facts.devices(deviceDirectory));
-  for (const { pathOnHost } of host.devices) {
+  if (hostConfig.privileged) devices.set(deviceDirectory, await facts.devices(deviceDirectory));
+  for (const { pathOnHost } of hostConfig.devices) {
     await lookUpDevice(
       pathOnHost,
       `error gathering device information while adding custom device ${JSON.stringify(pathOnHost)}`,
     );
   }
-  for (const path of throttledDevicePaths(host)) await lookUpDevice(path, `stat ${path}`);
-  const requested = await findRequestedDevices(host, facts);
-  for (const { path, hostPath } of requested?.nodes ?? []) {
+  for (const path of throttledDevicePaths(hostConfig)) await lookUpDevice(path, `stat ${path}`);
+  const cdiEdits = await findRequestedDevices(hostConfig, facts);
+  for (const { path, hostPath } of cdiEdits?.nodes ?? []) {
     await lookUpDevice(hostPath || path, "CDI device injection failed");
   }
   for (const { source, propagation } of mounts) {
     if (source === null || !/shared|slave/.test(propagation ?? "")) continue;
     checkPropagation(source, await facts.realPath(source), propagation, await facts.mountInfo());
   }
-  return { devices, requested };
+  return { devices, cdiEdits };
 }
 
 async function findRequestedDevices(

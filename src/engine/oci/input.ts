@@ -40,8 +40,8 @@ export interface OciInput {
   };
   /** The host config of a standalone container. Absent for a task, unless it uses devices. */
   readonly host?: HostConfig;
-  /** The host devices that `host` refers to, from `resolveHostDevices`. */
-  readonly hostParts?: ResolvedDevices;
+  /** The host devices that the host config refers to, from `resolveHostDevices`. */
+  readonly resolvedDevices?: ResolvedDevices;
   /** The host path of a shared /dev/shm. If absent, the container gets a private one. */
   readonly sharedMemory?: string;
   /** The namespaces of other containers to join, if any. */

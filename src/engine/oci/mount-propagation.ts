@@ -82,7 +82,7 @@ function findContainingMount(
   path: string,
   mountInfo: string,
 ): { readonly point: string; readonly tags: readonly string[] } {
-  let found = { point: "/", tags: [] as readonly string[] };
+  let bestMatch = { point: "/", tags: [] as readonly string[] };
   for (const line of mountInfo.split("\n")) {
     const fields = line.split(" ");
     const point = (fields[4] ?? "").replace(/\\(\d{3})/g, (_, octal: string) =>
@@ -90,8 +90,8 @@ function findContainingMount(
     );
     const containsPath = point === "/" || path === point || path.startsWith(`${point}/`);
     // If several mounts share a mount point, the last one is visible.
-    if (point === "" || !containsPath || point.length < found.point.length) continue;
-    found = { point, tags: fields.slice(6, fields.indexOf("-")) };
+    if (point === "" || !containsPath || point.length < bestMatch.point.length) continue;
+    bestMatch = { point, tags: fields.slice(6, fields.indexOf("-")) };
   }
-  return found;
+  return bestMatch;
 }

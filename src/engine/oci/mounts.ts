@@ -26,27 +26,35 @@ export function buildMounts(input: OciInput, hasInit: boolean): readonly OciMoun
     ...sortByDepth([
       ...etcMounts(input, userTargets),
       ...input.spec.mounts.map(toOciMount),
-      ...(hasInit ? [mount(initTarget, "bind", input.initPath, ["bind", "rprivate", "ro"])] : []),
-      ...(input.hostParts?.requested?.mounts ?? []).map(({ hostPath, containerPath, options }) =>
-        mount(containerPath, "bind", hostPath, options.length === 0 ? ["rbind", "ro"] : options),
+      ...(hasInit
+        ? [buildMount(initTarget, "bind", input.initPath, ["bind", "rprivate", "ro"])]
+        : []),
+      ...(input.resolvedDevices?.cdiEdits?.mounts ?? []).map(
+        ({ hostPath, containerPath, options }) =>
+          buildMount(
+            containerPath,
+            "bind",
+            hostPath,
+            options.length === 0 ? ["rbind", "ro"] : options,
+          ),
       ),
       ...input.files.map(({ target, path }) =>
-        mount(target, "bind", path, ["rbind", "rprivate", "ro"]),
+        buildMount(target, "bind", path, ["rbind", "rprivate", "ro"]),
       ),
     ]),
   ];
 }
 
 function defaultMounts(input: OciInput): readonly OciMount[] {
-  const { host } = input;
-  const privileged = host?.privileged ?? false;
+  const { host: hostConfig } = input;
+  const privileged = hostConfig?.privileged ?? false;
   const hasWritableCgroups =
     privileged ||
-    (host?.securityOptions ?? []).some((text) => /^writable-cgroups(=true)?$/.test(text));
+    (hostConfig?.securityOptions ?? []).some((text) => /^writable-cgroups(=true)?$/.test(text));
   return [
-    mount("/proc", "proc", "proc", restrictiveOptions),
-    mount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
-    mount("/dev/pts", "devpts", "devpts", [
+    buildMount("/proc", "proc", "proc", restrictiveOptions),
+    buildMount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
+    buildMount("/dev/pts", "devpts", "devpts", [
       "nosuid",
       "noexec",
       "newinstance",
@@ -54,29 +62,31 @@ function defaultMounts(input: OciInput): readonly OciMount[] {
       "mode=0620",
       "gid=5",
     ]),
-    mount("/sys", "sysfs", "sysfs", [...restrictiveOptions, ...(privileged ? [] : ["ro"])]),
-    mount("/sys/fs/cgroup", "cgroup", "cgroup", [
+    buildMount("/sys", "sysfs", "sysfs", [...restrictiveOptions, ...(privileged ? [] : ["ro"])]),
+    buildMount("/sys/fs/cgroup", "cgroup", "cgroup", [
       ...(hasWritableCgroups ? [] : ["ro"]),
       ...restrictiveOptions,
     ]),
-    mount("/dev/mqueue", "mqueue", "mqueue", restrictiveOptions),
+    buildMount("/dev/mqueue", "mqueue", "mqueue", restrictiveOptions),
     ...sharedMemoryMounts(input),
   ];
 }
 
 /** Returns the /dev/shm mount. Containers that share an IPC namespace also share /dev/shm. */
 function sharedMemoryMounts(input: OciInput): readonly OciMount[] {
-  const { host } = input;
-  if (host?.ipcMode === "none") return [];
+  const { host: hostConfig } = input;
+  if (hostConfig?.ipcMode === "none") return [];
   if (usesHostNamespace(input, "ipc"))
-    return [mount(shmPath, "bind", shmPath, ["rbind", "rprivate"])];
+    return [buildMount(shmPath, "bind", shmPath, ["rbind", "rprivate"])];
   if (input.sharedMemory !== undefined) {
     return [
-      mount(shmPath, "bind", input.sharedMemory, ["bind", "rprivate", ...restrictiveOptions]),
+      buildMount(shmPath, "bind", input.sharedMemory, ["bind", "rprivate", ...restrictiveOptions]),
     ];
   }
-  const size = host?.shmBytes || input.spec.defaultShmBytes || defaultShmSizeBytes;
-  return [mount(shmPath, "tmpfs", "shm", [...restrictiveOptions, "mode=1777", `size=${size}`])];
+  const size = hostConfig?.shmBytes || input.spec.defaultShmBytes || defaultShmSizeBytes;
+  return [
+    buildMount(shmPath, "tmpfs", "shm", [...restrictiveOptions, "mode=1777", `size=${size}`]),
+  ];
 }
 
 function etcMounts(input: OciInput, userTargets: ReadonlySet<string>): readonly OciMount[] {
@@ -88,17 +98,23 @@ function etcMounts(input: OciInput, userTargets: ReadonlySet<string>): readonly 
   return files
     .filter(([target]) => !userTargets.has(target))
     .map(([target, source]) =>
-      mount(target, "bind", source, ["rbind", "rprivate", ...(input.spec.readOnly ? ["ro"] : [])]),
+      buildMount(target, "bind", source, [
+        "rbind",
+        "rprivate",
+        ...(input.spec.readOnly ? ["ro"] : []),
+      ]),
     );
 }
 
-function toOciMount(item: Mount): OciMount {
-  if (item.kind !== "tmpfs") {
-    return mount(item.target, "bind", item.source ?? "", [
-      item.nonRecursive ? "bind" : "rbind",
-      item.propagation ?? "rprivate",
+function toOciMount(userMount: Mount): OciMount {
+  if (userMount.kind !== "tmpfs") {
+    return buildMount(userMount.target, "bind", userMount.source ?? "", [
+      userMount.nonRecursive ? "bind" : "rbind",
+      userMount.propagation ?? "rprivate",
       // In Docker, read-only also applies to the mounts below the source.
-      ...(item.readOnly ? [item.nonRecursive || item.writableBelow === true ? "ro" : "rro"] : []),
+      ...(userMount.readOnly
+        ? [userMount.nonRecursive || userMount.writableBelow === true ? "ro" : "rro"]
+        : []),
     ]);
   }
   const options = [
@@ -106,13 +122,15 @@ function toOciMount(item: Mount): OciMount {
     "nosuid",
     "nodev",
     "rprivate",
-    ...(item.readOnly ? ["ro"] : []),
-    ...(item.sizeBytes === null || item.sizeBytes === 0 ? [] : [`size=${item.sizeBytes}`]),
-    ...(item.mode === null ? [] : [`mode=${item.mode.toString(8)}`]),
+    ...(userMount.readOnly ? ["ro"] : []),
+    ...(userMount.sizeBytes === null || userMount.sizeBytes === 0
+      ? []
+      : [`size=${userMount.sizeBytes}`]),
+    ...(userMount.mode === null ? [] : [`mode=${userMount.mode.toString(8)}`]),
   ];
-  const requested = item.tmpfsOptions ?? [];
-  return mount(
-    item.target,
+  const requested = userMount.tmpfsOptions ?? [];
+  return buildMount(
+    userMount.target,
     "tmpfs",
     "tmpfs",
     requested.length === 0 ? options : mergeTmpfsOptions([...options, ...requested]),
@@ -129,7 +147,7 @@ function sortByDepth(mounts: readonly OciMount[]): readonly OciMount[] {
   return mounts.toSorted((a, b) => depth(a) - depth(b));
 }
 
-function mount(
+function buildMount(
   destination: string,
   type: string,
   source: string,

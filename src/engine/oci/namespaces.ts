@@ -14,32 +14,42 @@ export interface NamespaceInput {
   readonly host?: HostConfig;
   readonly joins?: JoinedNamespaces;
 }
-type Kind = "mount" | "network" | "uts" | "pid" | "ipc" | "cgroup";
-const kinds: readonly Kind[] = ["mount", "network", "uts", "pid", "ipc", "cgroup"];
+type NamespaceKind = "mount" | "network" | "uts" | "pid" | "ipc" | "cgroup";
+const namespaceKinds: readonly NamespaceKind[] = [
+  "mount",
+  "network",
+  "uts",
+  "pid",
+  "ipc",
+  "cgroup",
+];
 
 /** Returns true if the container uses the host's namespace of this kind. */
-export function usesHostNamespace({ host, hostNetwork }: NamespaceInput, kind: Kind): boolean {
+export function usesHostNamespace(
+  { host: hostConfig, hostNetwork }: NamespaceInput,
+  kind: NamespaceKind,
+): boolean {
   switch (kind) {
     case "mount":
       return false;
     case "network":
       return hostNetwork;
     case "uts":
-      return host?.utsMode === "host";
+      return hostConfig?.utsMode === "host";
     case "pid":
-      return host?.pidMode === "host";
+      return hostConfig?.pidMode === "host";
     case "ipc":
-      return host?.ipcMode === "host";
+      return hostConfig?.ipcMode === "host";
     case "cgroup":
-      return host?.cgroupnsMode === "host";
+      return hostConfig?.cgroupnsMode === "host";
     default:
       return kind satisfies never;
   }
 }
 
 export function buildNamespaces(input: NamespaceInput): OciSpec["linux"]["namespaces"] {
-  const joins: Partial<Record<Kind, string>> = input.joins ?? {};
-  return kinds
+  const joins: Partial<Record<NamespaceKind, string>> = input.joins ?? {};
+  return namespaceKinds
     .filter((kind) => !usesHostNamespace(input, kind))
     .map((kind) => ({ type: kind, path: joins[kind] ?? null }));
 }

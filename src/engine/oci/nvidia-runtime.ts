@@ -26,9 +26,12 @@ export function nvidiaDeviceRequest(
 ): DeviceRequest | null {
   const isUsed = runtime === "" ? defaults?.nvidiaRuntime === "default" : runtime === nvidiaRuntime;
   const prefix = "NVIDIA_VISIBLE_DEVICES=";
-  const visible = env.findLast((entry) => entry.startsWith(prefix))?.slice(prefix.length) ?? "";
-  if (!isUsed || ["", "void", "none"].includes(visible)) return null;
-  const chosen =
-    visible === "all" ? { count: -1, deviceIds: [] } : { count: 0, deviceIds: visible.split(",") };
-  return { driver: nvidiaRuntime, capabilities: [["gpu"]], options: {}, ...chosen };
+  const visibleDevices =
+    env.findLast((entry) => entry.startsWith(prefix))?.slice(prefix.length) ?? "";
+  if (!isUsed || ["", "void", "none"].includes(visibleDevices)) return null;
+  const selection =
+    visibleDevices === "all"
+      ? { count: -1, deviceIds: [] }
+      : { count: 0, deviceIds: visibleDevices.split(",") };
+  return { driver: nvidiaRuntime, capabilities: [["gpu"]], options: {}, ...selection };
 }

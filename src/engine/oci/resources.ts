@@ -14,36 +14,38 @@ const cpuPeriodUs = 100_000;
 const noMemoryLimits = { limit: null, reservation: null, swap: null };
 
 /**
- * Returns the resources that a container starts with. `host` holds the additional limits of a
- * standalone container.
+ * Returns the resources that a container starts with. `hostResources` holds the additional limits
+ * of a standalone container.
  */
 export function buildInitialResources(
   limits: Limits | null,
-  host: HostResources | null,
+  hostResources: HostResources | null,
   resolvedDevices: ResolvedDevices | null,
 ): OciResources {
   const memoryBytes = nullIfUnset(limits?.memoryBytes);
-  const swap = nullIfUnset(host?.memorySwapBytes);
+  const swap = nullIfUnset(hostResources?.memorySwapBytes);
   const base = toOciResources({
     memoryBytes,
-    memoryReservationBytes: nullIfUnset(host?.memoryReservationBytes),
+    memoryReservationBytes: nullIfUnset(hostResources?.memoryReservationBytes),
     // If no swap limit is set, memory plus swap defaults to twice the memory limit (moby daemon
     // adaptContainerSettings).
     memorySwapBytes: swap ?? (limits && nullIfUnset(memorySwapLimit(limits))),
     nanoCpus: nullIfUnset(limits?.nanoCpus),
-    cpuShares: nullIfUnset(host?.cpuShares),
-    cpuQuota: nullIfUnset(host?.cpuQuota),
-    cpuPeriod: nullIfUnset(host?.cpuPeriod),
-    cpus: host?.cpusetCpus || null,
+    cpuShares: nullIfUnset(hostResources?.cpuShares),
+    cpuQuota: nullIfUnset(hostResources?.cpuQuota),
+    cpuPeriod: nullIfUnset(hostResources?.cpuPeriod),
+    cpus: hostResources?.cpusetCpus || null,
     pids: nullIfUnset(limits?.pids),
-    ...(host === null ? {} : additionalHostLimits(host)),
+    ...(hostResources === null ? {} : additionalHostLimits(hostResources)),
   });
   const swappiness = limits && requestedSwappiness(limits);
   const common =
     swappiness === null
       ? base
       : { ...base, memory: { ...(base.memory ?? noMemoryLimits), swappiness } };
-  return host === null ? common : withStartOnlyLimits(common, host, resolvedDevices);
+  return hostResources === null
+    ? common
+    : withStartOnlyLimits(common, hostResources, resolvedDevices);
 }
 
 /** Converts a change of limits to OCI resources. A null value leaves that limit unchanged. */
@@ -72,24 +74,26 @@ export function toOciResources(change: ResourceChange): OciResources {
   };
 }
 
-function additionalHostLimits(host: HostResources): Partial<ResourceChange> {
+function additionalHostLimits(hostResources: HostResources): Partial<ResourceChange> {
   return {
-    memoryNodes: host.cpusetMems || null,
-    cpuRealtimePeriod: nullIfUnset(host.cpuRealtimePeriod),
-    cpuRealtimeRuntime: nullIfUnset(host.cpuRealtimeRuntime),
-    blockWeight: nullIfUnset(host.blockWeight),
+    memoryNodes: hostResources.cpusetMems || null,
+    cpuRealtimePeriod: nullIfUnset(hostResources.cpuRealtimePeriod),
+    cpuRealtimeRuntime: nullIfUnset(hostResources.cpuRealtimeRuntime),
+    blockWeight: nullIfUnset(hostResources.blockWeight),
   };
 }
 
 /** Adds the limits that can only be set when the container starts. */
 function withStartOnlyLimits(
   base: OciResources,
-  host: HostResources,
+  hostResources: HostResources,
   resolvedDevices: ResolvedDevices | null,
 ): OciResources {
   const memory = {
-    ...(host.memorySwappiness === null ? {} : { swappiness: host.memorySwappiness }),
-    ...(host.oomKillDisable ? { disableOOMKiller: true } : {}),
+    ...(hostResources.memorySwappiness === null
+      ? {}
+      : { swappiness: hostResources.memorySwappiness }),
+    ...(hostResources.oomKillDisable ? { disableOOMKiller: true } : {}),
   };
   const deviceNumbers = (path: string) => {
     const [device] = resolvedDevices?.devices.get(path) ?? [];
@@ -98,17 +102,19 @@ function withStartOnlyLimits(
   const throttles = (limits: readonly DeviceLimit[]): readonly OciThrottle[] =>
     limits.map(({ path, value }) => ({ ...deviceNumbers(path), rate: value }));
   const devices = {
-    weightDevice: host.blockWeightDevices.map(({ path, value }) => ({
+    weightDevice: hostResources.blockWeightDevices.map(({ path, value }) => ({
       ...deviceNumbers(path),
       weight: value,
     })),
-    throttleReadBpsDevice: throttles(host.blockReadBytes),
-    throttleWriteBpsDevice: throttles(host.blockWriteBytes),
-    throttleReadIOPSDevice: throttles(host.blockReadOperations),
-    throttleWriteIOPSDevice: throttles(host.blockWriteOperations),
+    throttleReadBpsDevice: throttles(hostResources.blockReadBytes),
+    throttleWriteBpsDevice: throttles(hostResources.blockWriteBytes),
+    throttleReadIOPSDevice: throttles(hostResources.blockReadOperations),
+    throttleWriteIOPSDevice: throttles(hostResources.blockWriteOperations),
   };
-  const limited = Object.fromEntries(Object.entries(devices).filter(([, list]) => list.length > 0));
-  const blockIO = { ...base.blockIO, ...limited };
+  const deviceLimits = Object.fromEntries(
+    Object.entries(devices).filter(([, list]) => list.length > 0),
+  );
+  const blockIO = { ...base.blockIO, ...deviceLimits };
   return {
     ...base,
     ...(Object.keys(memory).length === 0

@@ -100,7 +100,7 @@ async function buildSpec({
     etc: { hosts: "/d/hosts", hostname: "/d/hostname", resolvConf: "/d/resolv.conf" },
     files: [],
     host: options,
-    hostParts: await resolveHostDevices(options, mounts, facts),
+    resolvedDevices: await resolveHostDevices(options, mounts, facts),
     ...more,
   });
 }

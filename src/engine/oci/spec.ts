@@ -51,8 +51,8 @@ export function buildEnvironment(
  * Returns the OCI configuration for the core. Throws ShoalError("invalid") with Docker's wording.
  */
 export function ociSpec(input: OciInput): OciSpec {
-  const { image, spec, user, host } = input;
-  const resolvedDevices = input.hostParts ?? null;
+  const { image, spec, user, host: hostConfig } = input;
+  const resolvedDevices = input.resolvedDevices ?? null;
   const { entrypoint, args } = resolveCommand(image, spec);
   // A shared PID namespace needs no init, because it already has a process that reaps orphans.
   const hasInit =
@@ -60,48 +60,48 @@ export function ociSpec(input: OciInput): OciSpec {
     !usesHostNamespace(input, "pid") &&
     input.joins?.pid === undefined;
   const propagation = selectRootPropagation(spec.mounts);
-  const requested = resolvedDevices?.requested ?? null;
-  const hidden = resolveHiddenPaths(host, input.thermalThrottlePaths);
+  const cdiEdits = resolvedDevices?.cdiEdits ?? null;
+  const hiddenPaths = resolveHiddenPaths(hostConfig, input.thermalThrottlePaths);
   const devices =
-    host === undefined || resolvedDevices === null
+    hostConfig === undefined || resolvedDevices === null
       ? null
-      : buildContainerDevices(host, resolvedDevices);
+      : buildContainerDevices(hostConfig, resolvedDevices);
   return {
     ociVersion: "1.2.0",
     process: ociProcess({
       spec,
       user:
-        requested === null
+        cdiEdits === null
           ? user
-          : { ...user, additionalGids: [...user.additionalGids, ...requested.groups] },
+          : { ...user, additionalGids: [...user.additionalGids, ...cdiEdits.groups] },
       args: [...(hasInit ? initCommand : []), ...entrypoint, ...args],
-      env: [...buildEnvironment(image, spec, input.hostname, user.home), ...(requested?.env ?? [])],
+      env: [...buildEnvironment(image, spec, input.hostname, user.home), ...(cdiEdits?.env ?? [])],
       cwd: spec.dir || image.workingDir,
       terminal: spec.tty,
-      capabilities: containerCapabilities(spec, host),
+      capabilities: containerCapabilities(spec, hostConfig),
       openFilesMax: input.openFilesMax,
       appArmorProfile: input.appArmorProfile,
     }),
     root: { path: "rootfs", readonly: spec.readOnly },
     // A container in the host's UTS namespace must not change the hostname.
     hostname: usesHostNamespace(input, "uts") ? "" : input.hostname,
-    ...(host?.domainname && !usesHostNamespace(input, "uts")
-      ? { domainname: host.domainname }
+    ...(hostConfig?.domainname && !usesHostNamespace(input, "uts")
+      ? { domainname: hostConfig.domainname }
       : {}),
     mounts: buildMounts(input, hasInit),
-    annotations: host?.annotations ?? {},
-    ...(requested === null || requested.hooks.length === 0
+    annotations: hostConfig?.annotations ?? {},
+    ...(cdiEdits === null || cdiEdits.hooks.length === 0
       ? {}
-      : { hooks: groupHooks(requested.hooks) }),
+      : { hooks: groupHooks(cdiEdits.hooks) }),
     linux: {
       namespaces: buildNamespaces(input),
       resources: {
-        ...buildInitialResources(input.limits, host?.resources ?? null, resolvedDevices),
+        ...buildInitialResources(input.limits, hostConfig?.resources ?? null, resolvedDevices),
         ...(devices === null || devices.rules.length === 0 ? {} : { devices: devices.rules }),
       },
       cgroupsPath: buildCgroupsPath(input),
-      maskedPaths: hidden.masked,
-      readonlyPaths: hidden.readonly,
+      maskedPaths: hiddenPaths.masked,
+      readonlyPaths: hiddenPaths.readonly,
       sysctl: buildSysctls(input, spec.sysctls),
       ...(devices === null || devices.nodes.length === 0 ? {} : { devices: devices.nodes }),
       ...(propagation === null ? {} : { rootfsPropagation: propagation }),
@@ -120,7 +120,9 @@ function groupHooks(hooks: readonly CdiHook[]): Readonly<Record<string, readonly
   );
 }
 
-function buildCgroupsPath({ host, cgroupParent, containerId }: OciInput): string {
-  const parent = (host?.cgroupParent || cgroupParent).split("/").filter((part) => part !== "");
+function buildCgroupsPath({ host: hostConfig, cgroupParent, containerId }: OciInput): string {
+  const parent = (hostConfig?.cgroupParent || cgroupParent)
+    .split("/")
+    .filter((part) => part !== "");
   return `/${[...parent, containerId].join("/")}`;
 }

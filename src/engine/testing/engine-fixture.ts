@@ -80,10 +80,10 @@ export class EngineFixture {
 
   /** Creates a container and returns its ID. */
   async create(
-    host: Partial<HostConfig> = {},
+    hostConfig: Partial<HostConfig> = {},
     overrides: Partial<CreateRequest> = {},
   ): Promise<string> {
-    const request = { ...aCreateRequest(overrides.name ?? "web", host), ...overrides };
+    const request = { ...aCreateRequest(overrides.name ?? "web", hostConfig), ...overrides };
     return (await this.engine.control.create(request)).id;
   }
 
@@ -144,9 +144,9 @@ export class EngineFixture {
       remove: async ({ name }) => void volumes.delete(name),
       mount: async () => {},
       unmount: async () => {},
-      fill: async () => {},
-      pathWithin: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
-      bytes: async () => 0,
+      populate: async () => {},
+      resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
+      diskUsage: async () => 0,
     };
   }
 }
@@ -195,7 +195,7 @@ function fakeHostFacts(): HostFacts {
   };
 }
 
-function aCreateRequest(name: string, host: Partial<HostConfig>): CreateRequest {
+function aCreateRequest(name: string, hostConfig: Partial<HostConfig>): CreateRequest {
   const { container } = aTaskSpec();
   return {
     name,
@@ -203,6 +203,6 @@ function aCreateRequest(name: string, host: Partial<HostConfig>): CreateRequest 
     logDriver: null,
     spec: { ...container, image: "busybox", openStdin: true },
     limits: { nanoCpus: 0, memoryBytes: 0, pids: 0 },
-    host: aHostConfig({ networkMode: "none", ...host }),
+    host: aHostConfig({ networkMode: "none", ...hostConfig }),
   };
 }

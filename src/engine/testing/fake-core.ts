@@ -25,7 +25,7 @@ export class FakeCore {
   /** The names of the calls that changed state. */
   readonly calls: string[] = [];
   /** The errors to return, keyed by call name. */
-  readonly refused: Map<string, Pick<NativeFailure, "code" | "message">> = new Map();
+  readonly createNativeError: Map<string, Pick<NativeFailure, "code" | "message">> = new Map();
   /**
    * The calls during which the core crashes once. The call takes effect but gets no response, and
    * the core reconnects immediately.
@@ -80,7 +80,7 @@ export class FakeCore {
   }
 
   /** Simulates the exit of a container's process. */
-  end(containerId: string, exitCode: number): void {
+  simulateExit(containerId: string, exitCode: number): void {
     const container = this.#require("end", containerId);
     const exit: NativeExit = {
       exitCode,
@@ -108,8 +108,8 @@ export class FakeCore {
   #handleCall(call: string, fields: Record<string, unknown>): unknown {
     if (!this.#connected) throw failure("unavailable", `${call}: the core is disconnected`);
     const id = String(fields["containerId"]);
-    const injectedError = this.refused.get(call);
-    if (injectedError !== undefined) throw refused(call, injectedError);
+    const injectedError = this.createNativeError.get(call);
+    if (injectedError !== undefined) throw createNativeError(call, injectedError);
     if (call === "list") {
       return { containers: [...this.containers.values()].map(({ state }) => state) };
     }
@@ -117,7 +117,10 @@ export class FakeCore {
     const container = this.#require(call, id);
     if (call === "state") return container.state;
     if (call === "start" && container.state.startedAtMs !== null) {
-      throw refused(call, { code: "conflict", message: "the container has already been started" });
+      throw createNativeError(call, {
+        code: "conflict",
+        message: "the container has already been started",
+      });
     }
     this.calls.push(call);
     switch (call) {
@@ -129,7 +132,7 @@ export class FakeCore {
         };
         return {};
       case "kill":
-        queueMicrotask(() => this.end(id, fields["signal"] === "SIGKILL" ? 137 : 143));
+        queueMicrotask(() => this.simulateExit(id, fields["signal"] === "SIGKILL" ? 137 : 143));
         return {};
       case "delete":
         for (const stream of container.attached) stream.end();
@@ -143,7 +146,10 @@ export class FakeCore {
   #create(request: NativeCreate): unknown {
     const { containerId } = request;
     if (this.containers.has(containerId)) {
-      throw refused("create", { code: "already-exists", message: "the container already exists" });
+      throw createNativeError("create", {
+        code: "already-exists",
+        message: "the container already exists",
+      });
     }
     this.calls.push("create");
     const pid = this.#nextPid++;
@@ -163,12 +169,15 @@ export class FakeCore {
   #require(call: string, id: string): FakeContainer {
     const container = this.containers.get(id);
     if (container === undefined) {
-      throw refused(call, { code: "not-found", message: "no such container" });
+      throw createNativeError(call, { code: "not-found", message: "no such container" });
     }
     return container;
   }
 }
 
-function refused(call: string, details: Pick<NativeFailure, "code" | "message">): NativeError {
+function createNativeError(
+  call: string,
+  details: Pick<NativeFailure, "code" | "message">,
+): NativeError {
   return new NativeError(call, { errno: null, doing: call, ...details });
 }

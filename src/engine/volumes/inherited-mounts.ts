@@ -30,7 +30,7 @@ function inheritedMounts(
   containers: readonly Container[],
 ): readonly Mount[] {
   const ownTargets = new Set(own.map(({ target }) => target));
-  const found = new Map<string, Mount>();
+  const mountsByTarget = new Map<string, Mount>();
   for (const text of volumesFrom) {
     const [reference = "", ...rest] = text.split(":");
     const mode = rest.join(":");
@@ -46,8 +46,8 @@ function inheritedMounts(
       const readOnly = mount.readOnly || mode === "ro";
       // The volume was already populated for its first container.
       const volume = { subpath: "", labels: {}, driver: null, ...mount.volume, noCopy: true };
-      found.set(mount.target, { ...mount, readOnly, volume });
+      mountsByTarget.set(mount.target, { ...mount, readOnly, volume });
     }
   }
-  return [...found.values()];
+  return [...mountsByTarget.values()];
 }

@@ -4,7 +4,7 @@
  */
 import type { Volume } from "../../model/volume.ts";
 
-export interface FillRequest {
+export interface PopulateRequest {
   /** The volume's mount point, or a subpath of it. */
   readonly directory: string;
   /** The layers of the image, lowest first. */
@@ -15,7 +15,7 @@ export interface FillRequest {
    * When to copy. "empty" copies into an empty volume or resumes an interrupted copy, "interrupted"
    * only resumes one, and "never" abandons one.
    */
-  readonly when: "empty" | "interrupted" | "never";
+  readonly copyMode: "empty" | "interrupted" | "never";
 }
 
 export interface VolumeStore {
@@ -42,12 +42,12 @@ export interface VolumeStore {
   /** Unmounts the file system that the volume's options describe. Other mounts are not touched. */
   unmount(volume: Volume): Promise<void>;
   /** Copies a directory of an image into the volume, with owners and modes. */
-  fill(volume: Volume, request: FillRequest): Promise<void>;
+  populate(volume: Volume, request: PopulateRequest): Promise<void>;
   /**
    * Resolves a subpath. Throws "not-found" if it is missing, and "invalid" if a symlink points
    * outside the volume.
    */
-  pathWithin(volume: Volume, subpath: string): Promise<string>;
+  resolveSubpath(volume: Volume, subpath: string): Promise<string>;
   /** Returns the disk usage of the volume's content. */
-  bytes(volume: Volume): Promise<number>;
+  diskUsage(volume: Volume): Promise<number>;
 }

@@ -17,11 +17,11 @@ import {
 } from "../../model/volume.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
-import type { FillRequest, VolumeStore } from "./volume-store.ts";
+import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
 
 /**
- * A user that keeps a volume mounted: the ID of a starting or running container, or a token for a
- * copy operation.
+ * Identifies what keeps a volume mounted: the ID of a starting or running container, or a token for
+ * a copy operation.
  */
 type Holder = string | symbol;
 
@@ -78,7 +78,7 @@ export class Volumes {
    * a random one.
    */
   async create(driver: string, spec: VolumeSpec): Promise<Volume> {
-    const named =
+    const namedSpec =
       spec.name === ""
         ? {
             ...spec,
@@ -86,8 +86,8 @@ export class Volumes {
             labels: { ...spec.labels, [anonymousLabel]: "" },
           }
         : spec;
-    validateVolume(driver, named);
-    return await this.#volumeLocks.run(named.name, () => this.#ensure(named, null));
+    validateVolume(driver, namedSpec);
+    return await this.#volumeLocks.run(namedSpec.name, () => this.#getOrCreate(namedSpec, null));
   }
 
   async remove(name: string, force: boolean): Promise<void> {
@@ -111,12 +111,12 @@ export class Volumes {
     names: readonly string[],
   ): Promise<{ readonly removed: readonly string[]; readonly bytes: number }> {
     const removed: string[] = [];
-    let bytes = 0;
+    let diskUsage = 0;
     for (const name of names) {
       await this.#volumeLocks.run(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#containersUsing(name).length > 0) return;
-        const size = await this.#options.store.bytes(volume);
+        const size = await this.#options.store.diskUsage(volume);
         try {
           await this.#delete(volume);
         } catch (error) {
@@ -126,21 +126,21 @@ export class Volumes {
             "skipped pruning a volume",
           );
         }
-        bytes += size;
+        diskUsage += size;
         removed.push(name);
       });
     }
-    return { removed, bytes };
+    return { removed, bytes: diskUsage };
   }
 
-  bytes(volume: Volume): Promise<number> {
-    return this.#options.store.bytes(volume);
+  diskUsage(volume: Volume): Promise<number> {
+    return this.#options.store.diskUsage(volume);
   }
 
   /** Creates the volume for a new container's mount, and populates it from the image's `layers`. */
   async prepare(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<void> {
     await this.#volumeLocks.run(mount.source ?? "", async () => {
-      const volume = await this.#ensureForMount(containerId, mount);
+      const volume = await this.#getOrCreateForMount(containerId, mount);
       if (mount.volume?.noCopy) return;
       const { store } = this.#options;
       const { subpath = "" } = mount.volume ?? {};
@@ -148,10 +148,11 @@ export class Volumes {
         await store.mount(volume);
         // A missing subpath fails the start rather than the creation, because another container may
         // create it in between.
-        const found = subpath === "" || (await store.pathWithin(volume, subpath).catch(() => null));
+        const found =
+          subpath === "" || (await store.resolveSubpath(volume, subpath).catch(() => null));
         if (found !== null) await this.#mountAndPopulate(volume, mount, layers, "empty");
       } finally {
-        await this.#unmountIdle(volume, null);
+        await this.#unmountIfUnused(volume, null);
       }
     });
   }
@@ -167,10 +168,10 @@ export class Volumes {
   ): Promise<string> {
     const name = mount.source ?? "";
     const path = await this.#volumeLocks.run(name, async () => {
-      const volume = await this.#ensureForMount(container.id, mount);
+      const volume = await this.#getOrCreateForMount(container.id, mount);
       this.#getHolders(name).add(container.id);
-      const when = container.host === undefined ? "empty" : "interrupted";
-      return await this.#mountAndPopulate(volume, mount, layers, when);
+      const copyMode = container.host === undefined ? "empty" : "interrupted";
+      return await this.#mountAndPopulate(volume, mount, layers, copyMode);
     });
     this.#publish("mount", name, {
       container: container.id,
@@ -185,10 +186,10 @@ export class Volumes {
    * Mounts the volumes of a stopped container and returns a function that releases them. Throws if
    * a volume cannot be mounted.
    */
-  async hold(container: Container): Promise<() => Promise<void>> {
+  async mountForCopy(container: Container): Promise<() => Promise<void>> {
     const holder = Symbol("copy");
     const release = () =>
-      this.#forEachVolume(container, (volume) => this.#unmountIdle(volume, holder));
+      this.#forEachVolume(container, (volume) => this.#unmountIfUnused(volume, holder));
     for (const { kind, source } of container.mounts) {
       const volume = kind === "volume" ? this.#volumes.get(source ?? "") : undefined;
       if (volume === undefined) continue;
@@ -210,7 +211,7 @@ export class Volumes {
   async releaseAfterExit(container: Container): Promise<void> {
     await this.#forEachVolume(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
-      await this.#unmountIdle(volume, container.id);
+      await this.#unmountIfUnused(volume, container.id);
     });
   }
 
@@ -223,21 +224,24 @@ export class Volumes {
       const { name } = volume;
       // A standalone container already published this event when it last exited.
       if (container.host === undefined) this.#publish("unmount", name, { container: container.id });
-      await this.#unmountIdle(volume, container.id);
+      await this.#unmountIfUnused(volume, container.id);
       if (volume.containerId !== container.id) return;
       const [nextOwner] = this.#containersUsing(name).filter(({ id }) => id !== container.id);
       if (nextOwner === undefined && !keepsAnonymous) return await this.#delete(volume);
-      const kept = { ...volume, containerId: keepsAnonymous ? null : (nextOwner?.id ?? null) };
-      await this.#options.store.save(kept);
-      this.#volumes.set(name, kept);
+      const keptVolume = {
+        ...volume,
+        containerId: keepsAnonymous ? null : (nextOwner?.id ?? null),
+      };
+      await this.#options.store.save(keptVolume);
+      this.#volumes.set(name, keptVolume);
     });
   }
 
-  async #ensureForMount(containerId: string, mount: MountPoint): Promise<Volume> {
+  async #getOrCreateForMount(containerId: string, mount: MountPoint): Promise<Volume> {
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
-    return await this.#ensure({ ...spec, labels }, mount.isAnonymous ? containerId : null);
+    return await this.#getOrCreate({ ...spec, labels }, mount.isAnonymous ? containerId : null);
   }
 
   /** Mounts and populates a volume, and returns the path inside it that the mount refers to. */
@@ -245,35 +249,36 @@ export class Volumes {
     volume: Volume,
     mount: MountPoint,
     layers: readonly string[],
-    when: FillRequest["when"],
+    copyMode: PopulateRequest["copyMode"],
   ): Promise<string> {
     const { store } = this.#options;
     const { noCopy = false, subpath = "" } = mount.volume ?? {};
     await store.mount(volume);
-    const directory = subpath === "" ? volume.mountpoint : await store.pathWithin(volume, subpath);
+    const directory =
+      subpath === "" ? volume.mountpoint : await store.resolveSubpath(volume, subpath);
     // A tmpfs starts empty, with the owner and mode of its options.
     const shouldCopy = !noCopy && volume.options["type"] !== "tmpfs";
-    await store.fill(volume, {
+    await store.populate(volume, {
       directory,
       layers,
       path: mount.target,
-      when: shouldCopy ? when : "never",
+      copyMode: shouldCopy ? copyMode : "never",
     });
     return directory;
   }
 
   /**
-   * Removes `leaving` from the holders, and unmounts the volume unless another container or a copy
-   * operation uses it.
+   * Removes `releasedHolder` from the holders, and unmounts the volume unless another container or
+   * a copy operation uses it.
    */
-  async #unmountIdle(volume: Volume, leaving: Holder | null): Promise<void> {
+  async #unmountIfUnused(volume: Volume, releasedHolder: Holder | null): Promise<void> {
     const holders = this.#getHolders(volume.name);
-    if (leaving !== null) holders.delete(leaving);
+    if (releasedHolder !== null) holders.delete(releasedHolder);
     if (holders.size > 0) return;
     this.#holders.delete(volume.name);
     // A container that was started before the daemon restarted is not among the holders.
     const users = this.#containersUsing(volume.name);
-    if (users.some(({ id, state }) => id !== leaving && state === "running")) return;
+    if (users.some(({ id, state }) => id !== releasedHolder && state === "running")) return;
     await this.#options.store.unmount(volume);
   }
 
@@ -305,7 +310,7 @@ export class Volumes {
     }
   }
 
-  async #ensure(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
+  async #getOrCreate(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
     const existing = this.#volumes.get(spec.name);
     if (existing !== undefined) return existing;
     const { store, clock } = this.#options;

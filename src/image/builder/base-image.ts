@@ -35,17 +35,19 @@ export async function resolveBaseImage(
   request: BuildRequest,
   report: BuildReport,
 ): Promise<Image> {
-  const found = images.find(name);
-  const wanted = parsePlatform(platform ?? "", nodePlatform);
-  const matchesPlatform = found !== null && platformProblem(found, name, wanted) === null;
+  const localImage = images.find(name);
+  const requestedPlatform = parsePlatform(platform ?? "", nodePlatform);
+  const matchesPlatform =
+    localImage !== null && platformProblem(localImage, name, requestedPlatform) === null;
   const { tag, digest } = parseNameOrId(name);
   const isId =
-    found !== null &&
+    localImage !== null &&
     digest === null &&
     tag === null &&
-    !found.tags.includes(familiarReference(withDefaultTag(parseNameOrId(name))));
-  const isPinned = digest !== null && (matchesPlatform || digest === found?.id);
-  if (found !== null && (isId || isPinned || (matchesPlatform && !request.pulls))) return found;
+    !localImage.tags.includes(familiarReference(withDefaultTag(parseNameOrId(name))));
+  const isPinned = digest !== null && (matchesPlatform || digest === localImage?.id);
+  if (localImage !== null && (isId || isPinned || (matchesPlatform && !request.pulls)))
+    return localImage;
   const reference = withDefaultTag(parseReference(name));
   const credentialsEntry = [...request.credentials].find(
     ([address]) => parseRegistryDomain(address) === reference.domain,
@@ -55,10 +57,10 @@ export async function resolveBaseImage(
   // An image for another platform is pulled untagged, so that it does not replace the image that
   // this node runs under the same tag.
   const isOtherPlatform =
-    request.client !== null && platformName(wanted) !== platformName(nodePlatform);
-  let pulled = name;
+    request.client !== null && platformName(requestedPlatform) !== platformName(nodePlatform);
+  let pulledReference = name;
   const withoutName = (id: string) => {
-    pulled = id;
+    pulledReference = id;
   };
   const lines = pull({
     ...(isOtherPlatform && { withoutName }),
@@ -69,7 +71,7 @@ export async function resolveBaseImage(
     signal: request.signal,
   });
   for await (const line of lines) await report.line(line);
-  return await images.get(pulled);
+  return await images.get(pulledReference);
 }
 
 /** Parses an image name. An image ID is not a reference, so it gets no domain, tag or digest. */

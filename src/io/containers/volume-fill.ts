@@ -1,7 +1,7 @@
 /** Copies the files that an image has at a mount's target into an empty volume. */
 import { mkdir, mkdtemp, readdir, stat, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import type { FillRequest } from "../../engine/volumes/volume-store.ts";
+import type { PopulateRequest } from "../../engine/volumes/volume-store.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts";
 import { isPresent } from "../files/own-files.ts";
@@ -16,8 +16,12 @@ const copyTimeoutMs = 600_000;
 export const imageMountName: RegExp = /^\.image-[A-Za-z0-9]{6}$/;
 
 /** Populates a volume from an image. `root` is the directory that contains all volumes. */
-export async function fillVolume(root: string, name: string, request: FillRequest): Promise<void> {
-  const { directory, layers, path, when } = request;
+export async function fillVolume(
+  root: string,
+  name: string,
+  request: PopulateRequest,
+): Promise<void> {
+  const { directory, layers, path, copyMode: when } = request;
   const destination = await stat(directory);
   if (!destination.isDirectory()) return;
   // The marker's name includes the directory's inode, so that an interrupted copy is never resumed

@@ -123,9 +123,9 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     },
     mount: (volume) => mounts.mount(volume),
     unmount: (volume) => mounts.unmount(volume),
-    fill: (volume, request) => fillVolume(root, volume.name, request),
-    pathWithin: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
-    bytes: ({ mountpoint }) => directorySize(mountpoint),
+    populate: (volume, request) => fillVolume(root, volume.name, request),
+    resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
+    diskUsage: ({ mountpoint }) => directorySize(mountpoint),
   };
 }
 

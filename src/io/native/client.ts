@@ -78,7 +78,7 @@ class SocketNativeClient implements NativeClient {
     return this.#identity !== null;
   }
 
-  get connections(): number {
+  get connectionCount(): number {
     return this.#connections;
   }
 

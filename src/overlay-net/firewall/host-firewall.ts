@@ -90,7 +90,7 @@ export class ManagedFirewall implements HostFirewall {
       IPv6: iptables("IPv6", settings.ip6tables),
     };
     this.#firewalld = new Firewalld(execRoot, record, log);
-    this.#connections = native.connections;
+    this.#connections = native.connectionCount;
   }
 
   static async open(options: FirewallOptions): Promise<ManagedFirewall> {
@@ -101,7 +101,7 @@ export class ManagedFirewall implements HostFirewall {
   async start(): Promise<void> {
     // The first update covers all earlier changes.
     await this.#options.native.call("firewall-changes", {}).catch(() => {});
-    this.#connections = this.#options.native.connections;
+    this.#connections = this.#options.native.connectionCount;
     void this.#update();
     await this.#rulesJob.idle();
     this.#schedulePoll();
@@ -257,8 +257,8 @@ export class ManagedFirewall implements HostFirewall {
     const changes = await native.call("firewall-changes", {}).catch(() => null);
     if (this.#stopped || (changes === null && !native.connected)) return;
     // A restarted core has missed the changes made before it started.
-    const missed = changes?.overflow === true || native.connections !== this.#connections;
-    this.#connections = native.connections;
+    const missed = changes?.overflow === true || native.connectionCount !== this.#connections;
+    this.#connections = native.connectionCount;
     if (changes?.ownTable) {
       log.warn({}, "another program changed Shoal's nftables table; restoring it");
     }

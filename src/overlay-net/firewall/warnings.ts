@@ -51,7 +51,13 @@ export async function familyWarnings(
           : "Verify that the FORWARD chain protects published ports, because rules for incoming traffic do not apply to them.",
       ),
     ),
-    ...forwardingProblems({ rulesets, interfaces, uplink, managed, key })
+    ...forwardingProblems({
+      rulesets,
+      interfaces,
+      uplink,
+      managesFirewall: managed,
+      settingName: key,
+    })
       .filter(({ certain }) => certain)
       .map(({ advice, commands, message }) => warning(message, advice, ...commands)),
   ];
