@@ -83,7 +83,7 @@ export class Cluster {
       };
       executor.onPowerOff = (taskIds) => stops.lostPower(taskIds);
     }
-    this.rows.runsOn = (taskId) =>
+    this.rows.findRunningHost = (taskId) =>
       this.machines.find((machine) => machine.executor.isRunning(taskId))?.host ?? null;
   }
 
@@ -115,7 +115,7 @@ export class Cluster {
   }
 
   /** Advances time until `condition` is true. Returns false if that takes longer than `limitMs`. */
-  async until(condition: () => boolean, limitMs: number): Promise<boolean> {
+  async advanceUntil(condition: () => boolean, limitMs: number): Promise<boolean> {
     const end = this.world.after(limitMs);
     while (!condition()) {
       if (this.world.now() >= end) return false;
@@ -131,12 +131,12 @@ export class Cluster {
     const { random } = this;
     const raftId = random.id();
     first.join(raftId, [first.clusterAddress], true);
-    const isInitialized = await this.until(
+    const isInitialized = await this.advanceUntil(
       () => first.manager?.raft.isLeader() === true,
       setUpMsMax,
     );
     if (!isInitialized) this.world.fail("the first manager did not become the leader");
-    const member = (machine: Machine, id: string | null) => ({
+    const toMember = (machine: Machine, id: string | null) => ({
       id: machine.nodeId,
       role: id === null ? ("worker" as const) : ("manager" as const),
       availability: "active" as const,
@@ -154,13 +154,13 @@ export class Cluster {
         dataPathPort: defaultDataPathPort,
         ingressSubnet: { subnet: "10.0.0.0/24", gateway: "10.0.0.1" },
       },
-      member(first, raftId),
+      toMember(first, raftId),
       random,
     );
     await this.#write(first, group);
     for (const [index, machine] of others.entries()) {
       const id = index + 1 < this.mix.managers ? random.id() : null;
-      await this.#write(first, joinNode(member(machine, id), 0));
+      await this.#write(first, joinNode(toMember(machine, id), 0));
       machine.join(id, [first.clusterAddress], false);
     }
     const isReady = (): boolean => {
@@ -173,7 +173,7 @@ export class Cluster {
         nodes.every((node) => node.state === "ready")
       );
     };
-    if (!(await this.until(isReady, setUpMsMax))) {
+    if (!(await this.advanceUntil(isReady, setUpMsMax))) {
       this.world.fail(`the cluster is not ready after ${setUpMsMax} ms on a fault-free network`);
     }
     await this.advance(1);
@@ -189,7 +189,7 @@ export class Cluster {
       },
       (error: unknown) => this.world.fail(`setting up: ${String(error)}`),
     );
-    if (!(await this.until(() => done, setUpMsMax)))
+    if (!(await this.advanceUntil(() => done, setUpMsMax)))
       this.world.fail("setting up: the proposal timed out");
   }
 }

@@ -24,14 +24,14 @@ export interface SimDisk {
   /** True if a sync has failed since the disk was last opened. */
   readonly syncFailed: boolean;
   /** The maximum duration of a save, in ms. */
-  slowMsMax: number;
+  saveLatencyMsMax: number;
   /**
    * The number of wipes. Durability guarantees do not carry over from one incarnation to the next.
    */
   readonly incarnation: number;
   readonly isEmpty: boolean;
   /** Returns true if this entry, or a snapshot that covers it, is durable. */
-  holds(index: number, term: number): boolean;
+  hasDurableEntry(index: number, term: number): boolean;
 }
 
 interface Durable {
@@ -54,7 +54,7 @@ export function createDisk(
 }
 
 class MemoryDisk implements SimDisk {
-  slowMsMax = 0;
+  saveLatencyMsMax = 0;
   readonly #name: string;
   readonly #world: World;
   readonly #random: SimRandom;
@@ -65,7 +65,7 @@ class MemoryDisk implements SimDisk {
   #incarnation = 0;
   /** The time at which the last queued operation completes. */
   #busyUntil = 0;
-  #failing = false;
+  #shouldFailNextSync = false;
   #failed = false;
 
   constructor(
@@ -97,7 +97,7 @@ class MemoryDisk implements SimDisk {
     this.#generation += 1;
     this.#pending = [];
     this.#busyUntil = 0;
-    this.#failing = false;
+    this.#shouldFailNextSync = false;
     this.#failed = false;
     return {
       load: async (): Promise<SavedState> => ({
@@ -118,8 +118,8 @@ class MemoryDisk implements SimDisk {
 
   crash(): void {
     const waiting = this.#pending.length;
-    const reached = waiting === 0 || this.#failed ? 0 : this.#random.below(waiting + 1);
-    for (const work of this.#pending.slice(0, reached)) work();
+    const survivingCount = waiting === 0 || this.#failed ? 0 : this.#random.below(waiting + 1);
+    for (const work of this.#pending.slice(0, survivingCount)) work();
     this.#pending = [];
     this.#generation += 1;
   }
@@ -132,14 +132,14 @@ class MemoryDisk implements SimDisk {
   }
 
   failNextSync(): void {
-    this.#failing = true;
+    this.#shouldFailNextSync = true;
   }
 
   cancelSyncFailure(): void {
-    this.#failing = false;
+    this.#shouldFailNextSync = false;
   }
 
-  holds(index: number, term: number): boolean {
+  hasDurableEntry(index: number, term: number): boolean {
     return (this.#durable.snapshot?.index ?? 0) >= index || this.#entryAt(index)?.term === term;
   }
 
@@ -154,9 +154,11 @@ class MemoryDisk implements SimDisk {
       const { index, term } = change.snapshot;
       // Keep the entries after the snapshot only if the log matches it. Otherwise they belong to a
       // diverged log.
-      const follows = this.#entryAt(index)?.term === term;
+      const matchesSnapshot = this.#entryAt(index)?.term === term;
       durable.snapshot = change.snapshot;
-      durable.entries = follows ? durable.entries.filter((entry) => entry.index > index) : [];
+      durable.entries = matchesSnapshot
+        ? durable.entries.filter((entry) => entry.index > index)
+        : [];
     }
     const first = change.entries[0];
     if (first !== undefined) {
@@ -182,13 +184,16 @@ class MemoryDisk implements SimDisk {
     const generation = this.#generation;
     return new Promise((resolve, reject) => {
       this.#pending.push(work);
-      const due = Math.max(world.after(this.#random.between(0, this.slowMsMax)), this.#busyUntil);
+      const due = Math.max(
+        world.after(this.#random.between(0, this.saveLatencyMsMax)),
+        this.#busyUntil,
+      );
       this.#busyUntil = due;
       world.schedule(due, `${this.#name}:${operation}`, () => {
         if (generation !== this.#generation) return;
         const next = this.#pending.shift();
         assert(next === work, "disk operations complete in order");
-        const fails = this.#finish(work);
+        const fails = this.#completeOperation(work);
         const settle = fails
           ? () => reject(failure("internal", `${this.#name}: syncing: EIO`))
           : resolve;
@@ -203,13 +208,13 @@ class MemoryDisk implements SimDisk {
   /**
    * Runs `work` and returns true if the sync failed. If it failed, `work` may or may not have run.
    */
-  #finish(work: () => void): boolean {
-    const isFirst = this.#failing && !this.#failed;
-    this.#failed ||= this.#failing;
-    this.#failing = false;
+  #completeOperation(work: () => void): boolean {
+    const isFirstFailure = this.#shouldFailNextSync && !this.#failed;
+    this.#failed ||= this.#shouldFailNextSync;
+    this.#shouldFailNextSync = false;
     // Skip all writes after a failed sync. The real log stops at that point, and a later save would
     // leave a gap.
-    if (!this.#failed || (isFirst && this.#random.chance(500))) work();
+    if (!this.#failed || (isFirstFailure && this.#random.chance(500))) work();
     return this.#failed;
   }
 }

@@ -180,10 +180,10 @@ export class SimMachineExecutor {
     });
   }
 
-  #markExited(container: Container, exitCode: number, known: boolean): void {
+  #markExited(container: Container, exitCode: number, isExitCodeKnown: boolean): void {
     const finishedAt: InstantMs = this.#world.now();
     container.state = "exited";
-    container.exit = { exitCode, known, oomKilled: false, finishedAt, error: "" };
+    container.exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error: "" };
     const { waiters } = container;
     container.waiters = [];
     for (const wake of waiters) wake();

@@ -34,7 +34,7 @@ export interface FaultMix {
   /** The duration of the fault phase, in ms. */
   readonly faultMs: number;
   /** The mean time between faults, in ms. 0 disables faults. */
-  readonly everyMs: number;
+  readonly faultIntervalMs: number;
   readonly faults: readonly Fault[];
   readonly lossPerMilleMax: number;
   readonly duplicatePerMilleMax: number;
@@ -83,17 +83,17 @@ const defaultFaults: readonly Fault[] = [
 /** Generates a random fault mix. */
 export function generateMix(random: SimRandom): FaultMix {
   const selectedFaults = defaultFaults.filter(() => random.chance(450));
-  const quietNet = random.chance(250);
-  const quietTasks = random.chance(400);
+  const hasReliableNetwork = random.chance(250);
+  const hasReliableTasks = random.chance(400);
   return {
     managers: random.pick([1, 2, 3, 3, 3, 4, 5, 5]),
     workers: random.between(0, 5),
     faultMs: random.between(10_000, 60_000),
-    everyMs: random.pick([300, 1_000, 1_000, 3_000, 8_000]),
+    faultIntervalMs: random.pick([300, 1_000, 1_000, 3_000, 8_000]),
     faults: selectedFaults.length > 0 ? selectedFaults : [random.pick(defaultFaults)],
-    lossPerMilleMax: quietNet ? 0 : random.pick([0, 10, 100, 300]),
-    duplicatePerMilleMax: quietNet ? 0 : random.pick([0, 50, 500]),
-    delayMsMax: quietNet ? 2 : random.pick([1, 5, 20, 100]),
+    lossPerMilleMax: hasReliableNetwork ? 0 : random.pick([0, 10, 100, 300]),
+    duplicatePerMilleMax: hasReliableNetwork ? 0 : random.pick([0, 50, 500]),
+    delayMsMax: hasReliableNetwork ? 2 : random.pick([1, 5, 20, 100]),
     encoded: random.chance(150),
     diskMsMax: random.pick([0, 1, 3, 20, 100]),
     skewMsMax: random.pick([0, 0, 100, 1_500]),
@@ -102,10 +102,10 @@ export function generateMix(random: SimRandom): FaultMix {
       keep: random.pick([0, 3, 10, 100]),
     },
     tasks: {
-      missingPerMille: quietTasks ? 0 : random.pick([0, 20, 200]),
-      failPerMille: quietTasks ? 0 : random.pick([0, 20, 200]),
-      exitPerMille: quietTasks ? 0 : random.pick([0, 100, 500]),
-      unavailablePerMille: quietTasks ? 0 : random.pick([0, 50, 300]),
+      missingPerMille: hasReliableTasks ? 0 : random.pick([0, 20, 200]),
+      failPerMille: hasReliableTasks ? 0 : random.pick([0, 20, 200]),
+      exitPerMille: hasReliableTasks ? 0 : random.pick([0, 100, 500]),
+      unavailablePerMille: hasReliableTasks ? 0 : random.pick([0, 50, 300]),
     },
     clients: random.between(1, 3),
     thinkMs: random.pick([150, 500, 1_000, 1_000]),

@@ -61,7 +61,7 @@ export class Machine {
   #agent: Agent | null = null;
   #timeouts: Timeouts | null = null;
   #startCount = 0;
-  #jumpMs = 0;
+  #clockOffsetMs = 0;
   /**
    * The key of the root that signed this node's certificate. The simulator models no other part of
    * the certificate.
@@ -117,7 +117,7 @@ export class Machine {
     this.#powered = true;
     this.#startCount += 1;
     const { world, network, random } = this.#options;
-    const skewMs = this.#options.skewMs + this.#jumpMs;
+    const skewMs = this.#options.skewMs + this.#clockOffsetMs;
     const process: Process = { name: this.host, alive: true, pausedUntil: 0, skewMs };
     this.#process = process;
     this.#workQueue = Promise.resolve();
@@ -198,8 +198,8 @@ export class Machine {
   }
 
   /** Offsets the wall clock by `jumpMs`. 0 removes the offset. */
-  setClock(jumpMs: number): void {
-    this.#jumpMs = jumpMs;
+  setClockOffset(jumpMs: number): void {
+    this.#clockOffsetMs = jumpMs;
     if (this.#process !== null) this.#process.skewMs = this.#options.skewMs + jumpMs;
   }
 
@@ -277,12 +277,12 @@ export class Machine {
     }
     const raftId = membership.role === "manager" ? membership.raftId : null;
     if (raftId === saved.raftId) return;
-    const old = this.#manager;
-    if (old !== null) {
+    const previousManager = this.#manager;
+    if (previousManager !== null) {
       this.#manager = null;
-      await old.manager.stop();
+      await previousManager.manager.stop();
       if (!process.alive) return;
-      this.#options.network.leave(old.raftId, true);
+      this.#options.network.leave(previousManager.raftId, true);
     }
     // A Raft ID must never be reused with an empty disk, so store the new ID in the same step as
     // the wipe.
@@ -299,7 +299,9 @@ export class Machine {
       })
       .catch((error: unknown) => {
         const stack = error instanceof Error ? error.stack : undefined;
-        this.#options.world.fail(`the daemon of ${this.host}: ${stack ?? errorMessage(error)}`);
+        this.#options.world.fail(
+          `the daemon of ${this.host} failed: ${stack ?? errorMessage(error)}`,
+        );
       });
   }
 }

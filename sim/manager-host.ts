@@ -107,7 +107,7 @@ export async function openManager(options: ManagerHostOptions): Promise<SimManag
     authority: noAuthority,
     async probeHost(address) {
       const target = address.replace(/:\d+$/, "");
-      return options.isPowered(target) && network.isOpen(host, target);
+      return options.isPowered(target) && network.isReachable(host, target);
     },
     dialRelay: (address) =>
       network.connect(process, host, address.replace(/:\d+$/, ""), clusterPaths.relay),
@@ -132,14 +132,14 @@ function withSafetyChecks(store: Store, host: string, safety: SafetyChecker): St
     save: () => store.save(),
     load(snapshot) {
       store.load(snapshot);
-      safety.digest(host, store);
+      safety.checkDigest(host, store);
     },
     pin: () => store.pin(),
     *prepareLoad(snapshot) {
       const load = yield* store.prepareLoad(snapshot);
       return () => {
         load();
-        safety.digest(host, store);
+        safety.checkDigest(host, store);
       };
     },
     digest: () => store.digest(),

@@ -9,7 +9,7 @@ import type { Machine } from "./machine.ts";
 import type { SimRandom } from "./random.ts";
 
 /** The maximum durations of a partition, a pause and an outage, in ms. */
-const cutMsMax = 12_000;
+const partitionMsMax = 12_000;
 const pauseMsMax = 5_000;
 const downMsMax = 10_000;
 /**
@@ -55,10 +55,10 @@ export class Nemesis {
     const { mix, machines } = this.#cluster;
     this.#randomizeConditions();
     for (const machine of machines) {
-      machine.disk.slowMsMax = mix.diskMsMax;
+      machine.disk.saveLatencyMsMax = mix.diskMsMax;
       machine.executor.chaos = mix.tasks;
     }
-    if (mix.everyMs > 0) this.#scheduleNextFault();
+    if (mix.faultIntervalMs > 0) this.#scheduleNextFault();
   }
 
   /** Repairs all faults, so that every machine is running, connected and healthy. */
@@ -68,10 +68,10 @@ export class Nemesis {
     network.heal();
     Object.assign(network.conditions, { lossPerMille: 0, duplicatePerMille: 0, delayMsMax: 2 });
     for (const machine of machines) {
-      machine.disk.slowMsMax = 2;
+      machine.disk.saveLatencyMsMax = 2;
       machine.executor.chaos = noTaskChaos;
       machine.disk.cancelSyncFailure();
-      machine.setClock(0);
+      machine.setClockOffset(0);
       if (machine.process !== null) machine.process.pausedUntil = 0;
       machine.start();
     }
@@ -85,10 +85,10 @@ export class Nemesis {
     const { machines } = this.#cluster;
     const voters = this.#cluster.leader()?.raft.status().membership.voters ?? [];
     const managers = machines.filter((machine) => machine.raftId !== null);
-    const rest = machines.filter((machine) => machine.raftId === null);
+    const workers = machines.filter((machine) => machine.raftId === null);
     const victims = [
       ...this.#pickSome(managers, Math.floor((voters.length - 1) / 2)),
-      ...this.#pickSome(rest, rest.length - 1),
+      ...this.#pickSome(workers, workers.length - 1),
     ];
     for (const machine of victims) machine.powerOff();
     return victims.length;
@@ -115,7 +115,7 @@ export class Nemesis {
 
   #scheduleNextFault(): void {
     const { mix } = this.#cluster;
-    this.#schedule(this.#random.between(1, 2 * mix.everyMs), "nemesis", () => {
+    this.#schedule(this.#random.between(1, 2 * mix.faultIntervalMs), "nemesis", () => {
       this.#inject(this.#random.pick(mix.faults));
       this.#scheduleNextFault();
     });
@@ -161,10 +161,10 @@ export class Nemesis {
         return;
       case "slow-disk": {
         this.counts.others += 1;
-        const before = machine.disk.slowMsMax;
-        machine.disk.slowMsMax = this.#random.between(10, 500);
-        this.#schedule(this.#random.between(100, cutMsMax), "fast-disk", () => {
-          machine.disk.slowMsMax = before;
+        const before = machine.disk.saveLatencyMsMax;
+        machine.disk.saveLatencyMsMax = this.#random.between(10, 500);
+        this.#schedule(this.#random.between(100, partitionMsMax), "fast-disk", () => {
+          machine.disk.saveLatencyMsMax = before;
         });
         return;
       }
@@ -186,8 +186,8 @@ export class Nemesis {
       case "clog": {
         this.counts.others += 1;
         const { network } = this.#cluster;
-        const until = world.after(this.#random.between(50, cutMsMax / 4));
-        network.clog(machine.host, this.#random.pick(machines).host, until);
+        const until = world.after(this.#random.between(50, partitionMsMax / 4));
+        network.stall(machine.host, this.#random.pick(machines).host, until);
         return;
       }
       case "conditions":
@@ -244,8 +244,10 @@ export class Nemesis {
 
   #jumpClock(machine: Machine): void {
     this.counts.clockJumps += 1;
-    machine.setClock(this.#random.pick(jumpsMs) * this.#random.pick([1, -1]));
-    this.#schedule(this.#random.between(200, cutMsMax), "clock-right", () => machine.setClock(0));
+    machine.setClockOffset(this.#random.pick(jumpsMs) * this.#random.pick([1, -1]));
+    this.#schedule(this.#random.between(200, partitionMsMax), "clock-right", () =>
+      machine.setClockOffset(0),
+    );
   }
 
   /** Restarts every daemon in turn, as a rolling upgrade does. */
@@ -291,19 +293,24 @@ export class Nemesis {
     this.#cut(pairs);
   }
 
-  #isolate(machine: Machine, outward: boolean, both: boolean, durationMs?: number): void {
+  #isolate(
+    machine: Machine,
+    cutsOutbound: boolean,
+    cutsBothDirections: boolean,
+    durationMs?: number,
+  ): void {
     const pairs: [string, string][] = [];
     for (const other of this.#cluster.machines) {
       if (other === machine) continue;
-      if (outward || both) pairs.push([machine.host, other.host]);
-      if (!outward || both) pairs.push([other.host, machine.host]);
+      if (cutsOutbound || cutsBothDirections) pairs.push([machine.host, other.host]);
+      if (!cutsOutbound || cutsBothDirections) pairs.push([other.host, machine.host]);
     }
     this.#cut(pairs, durationMs);
   }
 
   #cut(
     pairs: readonly (readonly [string, string])[],
-    durationMs = this.#random.between(200, cutMsMax),
+    durationMs = this.#random.between(200, partitionMsMax),
   ): void {
     const { network } = this.#cluster;
     this.counts.partitions += 1;

@@ -25,7 +25,7 @@ export interface NetworkConditions {
  * The time until a dial across a partition fails, and the minimum time until the kernel reports a
  * broken stream. Heartbeats must detect the failure sooner.
  */
-const silentStreamMs = 4_000;
+const streamTimeoutMs = 4_000;
 /**
  * The delays until the sender learns that a snapshot was delivered or lost, as in the real
  * transport.
@@ -46,11 +46,11 @@ interface StreamEnd {
   readonly process: Process;
   readonly host: string;
   receive: ((message: never) => void) | null;
-  waiting: unknown[];
+  queuedMessages: unknown[];
   onClosed: ((reason: string) => void) | null;
   closeReason: string | null;
   /** The earliest time at which the next message can arrive at this end. */
-  arrival: number;
+  nextArrivalAt: number;
 }
 interface Stream {
   /** The first end is the one that dialed. */
@@ -66,9 +66,9 @@ export class SimNetwork {
   readonly #random: SimRandom;
   readonly conditions: NetworkConditions;
   /** The cut links. `a>b` means that messages from a do not reach b. */
-  readonly #cut = new Set<string>();
+  readonly #cutLinks = new Set<string>();
   /** The stalled links. `a>b` maps to the earliest time at which messages from a reach b. */
-  readonly #clogged = new Map<string, number>();
+  readonly #stalledUntil = new Map<string, number>();
   readonly #peers = new Map<PeerId, Peer>();
   readonly #listeners = new Map<string, { readonly process: Process; readonly accept: Accept }>();
   readonly #streams = new Set<Stream>();
@@ -86,11 +86,11 @@ export class SimNetwork {
   /** Cuts the link from `from` to `to`, in that direction only. */
   cut(from: string, to: string): void {
     if (from === to || this.#isCut(from, to)) return;
-    this.#cut.add(`${from}>${to}`);
+    this.#cutLinks.add(`${from}>${to}`);
     for (const stream of this.#streams) {
       const [a, b] = stream.ends;
       if ((a.host === from && b.host === to) || (a.host === to && b.host === from)) {
-        this.#world.schedule(this.#world.after(silentStreamMs / 2), "stream:silent", () => {
+        this.#world.schedule(this.#world.after(streamTimeoutMs / 2), "stream:silent", () => {
           if (this.#isCut(from, to)) this.#breakStream(stream);
         });
       }
@@ -99,32 +99,32 @@ export class SimNetwork {
 
   /** Restores one cut link. */
   restore(from: string, to: string): void {
-    this.#cut.delete(`${from}>${to}`);
+    this.#cutLinks.delete(`${from}>${to}`);
   }
 
   /** Restores all cut and stalled links. */
   heal(): void {
-    this.#cut.clear();
-    this.#clogged.clear();
+    this.#cutLinks.clear();
+    this.#stalledUntil.clear();
   }
 
   /** Delays messages from `from` to `to` until the time `until`, when they all arrive together. */
-  clog(from: string, to: string, until: number): void {
-    this.#clogged.set(`${from}>${to}`, until);
+  stall(from: string, to: string, until: number): void {
+    this.#stalledUntil.set(`${from}>${to}`, until);
   }
 
   /** Returns true if packets pass in both directions between two hosts. */
-  isOpen(a: string, b: string): boolean {
+  isReachable(a: string, b: string): boolean {
     return !this.#isCut(a, b) && !this.#isCut(b, a);
   }
 
   #isCut(a: string, b: string): boolean {
-    return this.#cut.has(`${a}>${b}`);
+    return this.#cutLinks.has(`${a}>${b}`);
   }
 
   #arrivalTime(from: string, to: string): number {
     const delayed = this.#world.after(this.#random.between(0, this.conditions.delayMsMax));
-    return Math.max(delayed, this.#clogged.get(`${from}>${to}`) ?? 0);
+    return Math.max(delayed, this.#stalledUntil.get(`${from}>${to}`) ?? 0);
   }
 
   /**
@@ -298,28 +298,28 @@ export class SimNetwork {
         if (!process.alive) return;
         const listener = this.#listeners.get(to);
         if (this.#isCut(from, to) || this.#isCut(to, from)) {
-          fail(this.#world.after(silentStreamMs), "timed out");
+          fail(this.#world.after(streamTimeoutMs), "timed out");
           return;
         }
         if (listener === undefined) {
           fail(this.#arrivalTime(to, from), "refused");
           return;
         }
-        const near = newEnd(process, from);
-        const far = newEnd(listener.process, to);
-        const stream: Stream = { ends: [near, far], path, broken: false };
+        const localEnd = newEnd(process, from);
+        const remoteEnd = newEnd(listener.process, to);
+        const stream: Stream = { ends: [localEnd, remoteEnd], path, broken: false };
         this.#streams.add(stream);
         this.#world.schedule(
           this.#world.now(),
           `accept:${from}>${to}`,
-          () => listener.accept(this.#channel(stream, far, near), from, path),
+          () => listener.accept(this.#channel(stream, remoteEnd, localEnd), from, path),
           listener.process,
         );
-        far.arrival = near.arrival = this.#arrivalTime(to, from);
+        remoteEnd.nextArrivalAt = localEnd.nextArrivalAt = this.#arrivalTime(to, from);
         this.#world.schedule(
-          near.arrival,
+          localEnd.nextArrivalAt,
           `connected:${from}>${to}`,
-          () => resolve(this.#channel<Out, In>(stream, near, far)),
+          () => resolve(this.#channel<Out, In>(stream, localEnd, remoteEnd)),
           process,
         );
       });
@@ -345,7 +345,7 @@ export class SimNetwork {
   #breakStream(stream: Stream): void {
     stream.broken = true;
     for (const end of stream.ends) {
-      const at = this.#world.after(this.#random.between(silentStreamMs, 4 * silentStreamMs));
+      const at = this.#world.after(this.#random.between(streamTimeoutMs, 4 * streamTimeoutMs));
       this.#world.schedule(at, "stream:lost", () => this.#closeEnd(stream, end, "timed out"));
     }
   }
@@ -368,9 +368,9 @@ export class SimNetwork {
 
   /** Delivers data from one end to the other, in order. */
   #transmit(stream: Stream, from: StreamEnd, to: StreamEnd, deliver: () => void): void {
-    to.arrival = Math.max(to.arrival, this.#arrivalTime(from.host, to.host));
+    to.nextArrivalAt = Math.max(to.nextArrivalAt, this.#arrivalTime(from.host, to.host));
     this.#world.schedule(
-      to.arrival,
+      to.nextArrivalAt,
       `stream:${from.host}>${to.host}`,
       () => {
         if (stream.broken) return;
@@ -381,33 +381,35 @@ export class SimNetwork {
     );
   }
 
-  #channel<Out, In>(stream: Stream, near: StreamEnd, far: StreamEnd): Channel<Out, In> {
+  #channel<Out, In>(stream: Stream, localEnd: StreamEnd, remoteEnd: StreamEnd): Channel<Out, In> {
     return {
       send: (message) => {
-        if (near.closeReason !== null || !near.process.alive) return;
+        if (localEnd.closeReason !== null || !localEnd.process.alive) return;
         // Serialize the message so that the two processes share no objects.
         const bytes = encode(message);
-        this.#transmit(stream, near, far, () => {
-          if (far.closeReason !== null) return;
+        this.#transmit(stream, localEnd, remoteEnd, () => {
+          if (remoteEnd.closeReason !== null) return;
           const copy = decode(bytes, "a session message");
-          if (far.receive === null) far.waiting.push(copy);
-          else far.receive(copy as never);
+          if (remoteEnd.receive === null) remoteEnd.queuedMessages.push(copy);
+          else remoteEnd.receive(copy as never);
         });
       },
       onMessage: (receive) => {
-        near.receive = receive as (message: never) => void;
-        const queued = near.waiting;
-        near.waiting = [];
+        localEnd.receive = receive as (message: never) => void;
+        const queued = localEnd.queuedMessages;
+        localEnd.queuedMessages = [];
         for (const message of queued) receive(message as In);
       },
       onClose: (closed) => {
-        near.onClosed = closed;
-        if (near.closeReason !== null) closed(near.closeReason);
+        localEnd.onClosed = closed;
+        if (localEnd.closeReason !== null) closed(localEnd.closeReason);
       },
       close: (reason) => {
-        if (near.closeReason !== null || !near.process.alive) return;
-        this.#transmit(stream, near, far, () => this.#closeEnd(stream, far, reason));
-        this.#closeEnd(stream, near, reason);
+        if (localEnd.closeReason !== null || !localEnd.process.alive) return;
+        this.#transmit(stream, localEnd, remoteEnd, () =>
+          this.#closeEnd(stream, remoteEnd, reason),
+        );
+        this.#closeEnd(stream, localEnd, reason);
       },
     };
   }
@@ -418,9 +420,9 @@ function newEnd(process: Process, host: string): StreamEnd {
     process,
     host,
     receive: null,
-    waiting: [],
+    queuedMessages: [],
     onClosed: null,
     closeReason: null,
-    arrival: 0,
+    nextArrivalAt: 0,
   };
 }

@@ -147,9 +147,9 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
 
   test("managers with slow disks elect a new leader", async () => {
     const { cluster, leader, down } = await createSwarm(seed);
-    for (const { disk } of cluster.machines) disk.slowMsMax = 4_000;
+    for (const { disk } of cluster.machines) disk.saveLatencyMsMax = 4_000;
     leader.crash();
-    expect(await cluster.until(() => cluster.leader() !== null, 45_000)).toBe(true);
+    expect(await cluster.advanceUntil(() => cluster.leader() !== null, 45_000)).toBe(true);
     await cluster.advance(30_000);
     expect([...down].filter((host) => host !== leader.host)).toEqual([]);
   });
@@ -163,7 +163,7 @@ describe.each([1, 2, 3])("seed %i", (seed) => {
       await cluster.advance(ms);
       network.heal();
       const wasDown = down.has(worker.host);
-      await cluster.until(() => worker.agent?.connected === true, 10_000);
+      await cluster.advanceUntil(() => worker.agent?.connected === true, 10_000);
       await cluster.advance(3_000);
       return wasDown;
     };

@@ -108,7 +108,7 @@ export class Workload {
           done = ok;
           answered = true;
         }, this.#reportUnexpectedError);
-        await this.#cluster.until(() => answered, requestTimeoutMs);
+        await this.#cluster.advanceUntil(() => answered, requestTimeoutMs);
       }
     }
   }

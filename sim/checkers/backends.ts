@@ -15,8 +15,8 @@ export class BackendChecker {
   readonly #stoppingSince = new Map<string, number>();
   /** The last time at which each node was down. It is infinity while the node is still down. */
   readonly #downAt = new Map<string, number>();
-  /** The number of tasks that were stopped before the time for removing their backend expired. */
-  quietStops = 0;
+  /** The number of tasks that were stopped before the deadline for removing their backend. */
+  stopsBeforeDeadline = 0;
   /** Returns true if the node's daemon is running and has a session with a manager. */
   isConnected: (nodeId: string) => boolean = () => true;
 
@@ -56,7 +56,7 @@ export class BackendChecker {
     // The stop is allowed if the node initiated it, or if the time for removing the backend has
     // expired.
     if (since === undefined || this.#world.now() - since >= leavingMsMax) return;
-    this.quietStops += 1;
+    this.stopsBeforeDeadline += 1;
     for (const [nodeId, tasks] of this.#routedTasks) {
       const wasDown = (this.#downAt.get(nodeId) ?? -1) >= since;
       if (!tasks.has(taskId) || wasDown || !this.isConnected(nodeId)) continue;

@@ -138,7 +138,7 @@ test.each<[string, (fixture: Fixture) => void]>([
   [
     "but its process runs",
     ({ rows }) => {
-      rows.runsOn = () => "host";
+      rows.findRunningHost = () => "host";
       const before = task({ status: inState("running") });
       const now = task({ status: inState("shutdown") });
       rows.committed(committed(2, true, [taskChange(before, now)]));

@@ -18,7 +18,7 @@ export class CopiesChecker {
   }
 
   committed(index: number, changes: readonly Change[]): void {
-    const touched = new Set<string>();
+    const changedSlots = new Set<string>();
     for (const change of changes) {
       if (change.table !== "tasks") continue;
       const task = change.after ?? change.before;
@@ -29,9 +29,9 @@ export class CopiesChecker {
       else live.delete(task.id);
       if (live.size === 0) this.#live.delete(key);
       else this.#live.set(key, live);
-      touched.add(key);
+      changedSlots.add(key);
     }
-    for (const key of touched) {
+    for (const key of changedSlots) {
       const live = [...(this.#live.get(key) ?? [])];
       if (live.length > copiesMax) {
         this.#world.fail(`index ${index}: slot ${key} has too many live tasks: ${live.join(", ")}`);

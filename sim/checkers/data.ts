@@ -32,7 +32,7 @@ export class DataChecker {
   readonly #nodes = new Map<string, NodeHistory>();
   readonly #createdAt = new Map<string, number>();
   /** The number of tasks that were placed on the node that holds their data. */
-  returned = 0;
+  placementsOnDataNode = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -79,7 +79,7 @@ export class DataChecker {
 
   #checkPlacement(index: number, task: Task, nodeId: string, location: DataLocation): void {
     if (nodeId === location.nodeId) {
-      this.returned += 1;
+      this.placementsOnDataNode += 1;
       return;
     }
     const possibleNodeIds = [location.nodeId, ...location.candidates];
@@ -91,7 +91,10 @@ export class DataChecker {
     );
   }
 
-  /** The placement may have been decided at any time since the task was created. */
+  /**
+   * Returns true if the task was allowed to leave this node at any time since the task was created.
+   * The placement may have been decided at any point in that period.
+   */
   #mayLeave(task: Task, nodeId: string): boolean {
     const history = this.#nodes.get(nodeId);
     const since = this.#createdAt.get(task.id) ?? 0;

@@ -34,10 +34,10 @@ export class JobChecker {
   }
 
   #checkNewTask(index: number, task: Task | null): void {
-    const done = task === null ? undefined : this.#completed.get(runSlotKey(task));
-    if (task?.jobIteration === undefined || done === undefined) return;
+    const completedTask = task === null ? undefined : this.#completed.get(runSlotKey(task));
+    if (task?.jobIteration === undefined || completedTask === undefined) return;
     this.#world.fail(
-      `index ${index}: task ${task.id} is created for slot ${runSlotKey(task)}, where task ${done.id} has completed`,
+      `index ${index}: task ${task.id} is created for slot ${runSlotKey(task)}, where task ${completedTask.id} has completed`,
     );
   }
 
@@ -83,8 +83,8 @@ export function findJobProblem(
     ({ jobIteration, desired, status }) =>
       jobIteration === job?.iteration || desired !== "shutdown" || !isTerminal(status.state),
   );
-  // A clock was ahead, and a scheduled time never runs twice. Until that time is reached, the last
-  // run may use an earlier spec.
+  // A time in the future means that a clock was ahead. A scheduled time never runs twice, so the
+  // last run may keep an earlier spec until that time is reached.
   const times = [job?.scheduledAt, job?.startedAt, ...rows.map(({ status }) => status.appliedAt)];
   if (job?.scheduledAt !== undefined && times.some((at) => (at ?? 0) > now)) return null;
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
@@ -103,6 +103,8 @@ export function findJobProblem(
   }
   if (spec.mode.kind !== "replicated-job" || nodeIds.length === 0) return null;
   const { maxConcurrent, totalCompletions } = spec.mode;
-  const wanted = maxConcurrent === 0 ? 0 : totalCompletions;
-  return slots.size === wanted ? null : `${slots.size} of ${wanted} slots have completed`;
+  const expectedCompletions = maxConcurrent === 0 ? 0 : totalCompletions;
+  return slots.size === expectedCompletions
+    ? null
+    : `${slots.size} of ${expectedCompletions} slots have completed`;
 }

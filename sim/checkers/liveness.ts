@@ -30,12 +30,13 @@ export async function waitForConvergence(cluster: Cluster): Promise<number> {
   while (world.now() - start < convergeMsMax) {
     await cluster.advance(500);
     problem = findProblem(cluster) ?? "";
-    const latestIndex = cluster.safety.highest;
+    const latestIndex = cluster.safety.highestAppliedIndex;
     if (problem !== "" || latestIndex !== index) quietSince = world.now();
     index = latestIndex;
     if (world.now() - quietSince >= quietMs) {
       for (const machine of cluster.machines) {
-        if (machine.manager !== null) cluster.safety.digest(machine.host, machine.manager.store);
+        if (machine.manager !== null)
+          cluster.safety.checkDigest(machine.host, machine.manager.store);
       }
       cluster.safety.checkAcknowledgedWrites();
       await cluster.advance(1);
@@ -92,10 +93,11 @@ function findMembershipProblem(cluster: Cluster, view: View): string | null {
     const node = view.table("nodes").get(machine.nodeId);
     if (node === undefined) return `node ${machine.nodeId} is gone`;
     if (!machine.powered) continue;
-    const wanted = node.spec.role === "manager";
-    if (wanted !== (node.manager !== null))
+    const shouldBeManager = node.spec.role === "manager";
+    if (shouldBeManager !== (node.manager !== null))
       return `${machine.host} has not changed its role to ${node.spec.role}`;
-    if ((machine.manager !== null) !== wanted) return `${machine.host} is not a ${node.spec.role}`;
+    if ((machine.manager !== null) !== shouldBeManager)
+      return `${machine.host} is not a ${node.spec.role}`;
     if (node.manager === null) continue;
     if (machine.raftId !== node.manager.raftId) return `${machine.host} has the wrong Raft ID`;
     if (!voters.has(node.manager.raftId)) return `${machine.host} does not vote`;
@@ -106,8 +108,8 @@ function findMembershipProblem(cluster: Cluster, view: View): string | null {
 function findNodeProblem(cluster: Cluster, view: View): string | null {
   for (const machine of cluster.machines) {
     const state = view.table("nodes").get(machine.nodeId)?.state ?? "gone";
-    const wanted = machine.powered ? "ready" : "down";
-    if (state !== wanted) return `node ${machine.host} is ${state}, not ${wanted}`;
+    const expectedState = machine.powered ? "ready" : "down";
+    if (state !== expectedState) return `node ${machine.host} is ${state}, not ${expectedState}`;
     if (machine.powered && machine.agent?.connected !== true)
       return `${machine.host} has no session`;
   }
@@ -151,10 +153,11 @@ function findTaskProblem(cluster: Cluster, view: View): string | null {
     // A network attachment task for a standalone container has no process.
     if (task.attached !== undefined) continue;
     if (task.status.state !== "running" || running.has(task.id)) continue;
-    const up = cluster.machines.some(
+    const isNodePowered = cluster.machines.some(
       (candidate) => candidate.powered && candidate.nodeId === task.nodeId,
     );
-    if (up) return `task ${task.id} is reported as running on ${task.nodeId}, but has no process`;
+    if (isNodePowered)
+      return `task ${task.id} is reported as running on ${task.nodeId}, but has no process`;
   }
   return null;
 }
@@ -190,30 +193,33 @@ function findServiceProblem(
       cluster.world.now(),
     );
   }
-  const waiting = findPendingTasks(view, service);
-  if (typeof waiting === "string") return waiting;
+  const pendingTasks = findPendingTasks(view, service);
+  if (typeof pendingTasks === "string") return pendingTasks;
   // A pending replacement does not leave its slot empty while the old task is still running.
-  const emptySlots = new Set(waiting.map(slotKey));
+  const emptySlots = new Set(pendingTasks.map(slotKey));
   for (const task of running) emptySlots.delete(slotKey(task));
   const slotCount = mode.kind === "global" ? eligible.length : mode.replicas;
-  const wanted = slotCount - emptySlots.size;
+  const expectedCount = slotCount - emptySlots.size;
   const slots = new Set(running.map(slotKey));
   if (slots.size !== running.length) return "two tasks are running in the same slot";
-  if (running.length > wanted) return `${running.length} tasks are running, expected ${wanted}`;
+  if (running.length > expectedCount)
+    return `${running.length} tasks are running, expected ${expectedCount}`;
   const condition = task.restart?.condition ?? "any";
   const state = service.updateStatus?.state;
   // Too few running tasks is a problem only if the restart condition is "any".
-  if (running.length < wanted && condition === "any") {
-    return `${running.length} tasks are running, expected ${wanted} (update ${state ?? "none"})`;
+  if (running.length < expectedCount && condition === "any") {
+    return `${running.length} tasks are running, expected ${expectedCount} (update ${state ?? "none"})`;
   }
   // An update cannot continue until there are resources for its pending tasks.
-  if (waiting.length > 0) return null;
+  if (pendingTasks.length > 0) return null;
   if (state === "updating" || state === "rollback_started") return `its update is ${state}`;
   if (state === "paused" || state === "rollback_paused") return null;
   // A start-first update keeps the old task if the new one failed and will not be restarted.
   if (condition !== "any") return null;
-  const old = running.find(
+  const outdatedTask = running.find(
     (candidate) => JSON.stringify(candidate.spec) !== JSON.stringify(service.spec.task),
   );
-  return old === undefined ? null : `task ${old.id} runs an older spec (update ${state ?? "none"})`;
+  return outdatedTask === undefined
+    ? null
+    : `task ${outdatedTask.id} runs an older spec (update ${state ?? "none"})`;
 }

@@ -28,9 +28,9 @@ export class PriorityChecker {
    * The time since which a node has had enough resources for all pending tasks at or above a
    * priority. The key is `<node ID> <priority>`.
    */
-  readonly #roomSince = new Map<string, InstantMs>();
+  readonly #hasCapacitySince = new Map<string, InstantMs>();
   /** The number of tasks that were preempted. */
-  madeRoom = 0;
+  preemptionCount = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -42,10 +42,10 @@ export class PriorityChecker {
       if (change.before?.madeRoomFor === undefined) this.#checkPreemption(index, change.after);
     }
     for (const change of changes) this.#applyChange(change);
-    const isInUse = [...this.#priorityRanges.values()].some(
+    const usesPriorities = [...this.#priorityRanges.values()].some(
       ({ lowest, highest }) => lowest !== highest || lowest !== 0,
     );
-    if (isInUse) this.#updateRoomSince();
+    if (usesPriorities) this.#updateFreeCapacity();
   }
 
   #applyChange(change: Change): void {
@@ -67,7 +67,7 @@ export class PriorityChecker {
   }
 
   #checkPreemption(index: number, victim: Task): void {
-    this.madeRoom += 1;
+    this.preemptionCount += 1;
     const { madeRoomFor, nodeId, meta } = victim;
     const fail = (reason: string): void =>
       this.#world.fail(
@@ -82,13 +82,13 @@ export class PriorityChecker {
     // free resources.
     const isGlobal = [...this.#services.values()].some(({ spec }) => spec.name === name);
     for (const other of isGlobal ? [nodeId] : this.#nodes.keys()) {
-      const since = this.#roomSince.get(`${other} ${priority}`);
+      const since = this.#hasCapacitySince.get(`${other} ${priority}`);
       if (since === undefined || since + decisionMsMax > meta.updatedAt) continue;
       fail(`although ${other} has had room for it since ${since}`);
     }
   }
 
-  #updateRoomSince(): void {
+  #updateFreeCapacity(): void {
     const now = this.#world.now();
     const tasks = [...this.#tasks.values()].filter(needsResources);
     const priorities = new Map(
@@ -98,13 +98,16 @@ export class PriorityChecker {
       const waiting = tasks.filter(
         (task) => !holdsResources(task) && (priorities.get(task.serviceId) ?? 0) >= priority,
       );
-      const wanted = sumCpuReservations(waiting);
+      const requiredCpus = sumCpuReservations(waiting);
       for (const node of this.#nodes.values()) {
         const key = `${node.id} ${priority}`;
-        const held = tasks.filter((task) => task.nodeId === node.id && holdsResources(task));
-        if (!isSchedulable(node) || getCpuCapacity(node) - sumCpuReservations(held) < wanted)
-          this.#roomSince.delete(key);
-        else if (!this.#roomSince.has(key)) this.#roomSince.set(key, now);
+        const placedTasks = tasks.filter((task) => task.nodeId === node.id && holdsResources(task));
+        if (
+          !isSchedulable(node) ||
+          getCpuCapacity(node) - sumCpuReservations(placedTasks) < requiredCpus
+        )
+          this.#hasCapacitySince.delete(key);
+        else if (!this.#hasCapacitySince.has(key)) this.#hasCapacitySince.set(key, now);
       }
     }
   }
@@ -124,7 +127,7 @@ export function findPendingTasks(view: View, service: Service): readonly Task[] 
     if (isBlockedByOutage(view, task)) continue;
     for (const node of view.table("nodes").all()) {
       if (!isSchedulable(node) || (task.nodeId ?? node.id) !== node.id) continue;
-      const held = [...view.table("tasks").by("node", node.id)].filter((other) => {
+      const placedTasks = [...view.table("tasks").by("node", node.id)].filter((other) => {
         if (other.id === task.id || !holdsResources(other) || !needsResources(other)) return false;
         const owner = view.table("services").get(other.serviceId);
         // A replacement does not preempt other tasks while its old task is still running.
@@ -132,7 +135,7 @@ export function findPendingTasks(view: View, service: Service): readonly Task[] 
           task.replaces === undefined && owner !== undefined && getPriority(owner) < priority;
         return !isPreemptible || other.jobIteration !== undefined;
       });
-      if (sumCpuReservations([...held, task]) <= getCpuCapacity(node)) {
+      if (sumCpuReservations([...placedTasks, task]) <= getCpuCapacity(node)) {
         return `task ${task.id} is pending, but ${node.id} has free resources or preemptible tasks`;
       }
     }

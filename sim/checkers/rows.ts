@@ -31,7 +31,7 @@ export class RowChecker {
   readonly data: DataChecker;
   readonly #vnis = new Map<number, string>();
   /** Returns the host on which the task's process is running, or null if it is not running. */
-  runsOn: (taskId: string) => string | null = () => null;
+  findRunningHost: (taskId: string) => string | null = () => null;
 
   constructor(world: World) {
     this.#world = world;
@@ -41,7 +41,7 @@ export class RowChecker {
     this.#copies = new CopiesChecker(world);
     this.backends = new BackendChecker(world);
     this.priorities = new PriorityChecker(world);
-    this.stops = new StopChecker(world, (taskId) => this.runsOn(taskId) !== null);
+    this.stops = new StopChecker(world, (taskId) => this.findRunningHost(taskId) !== null);
     this.data = new DataChecker(world);
   }
 
@@ -83,7 +83,7 @@ export class RowChecker {
     const fail = (reason: string): void => this.#world.fail(`index ${index}: task ${id} ${reason}`);
     if (after === null) {
       this.tasks.delete(id);
-      const host = this.runsOn(id);
+      const host = this.findRunningHost(id);
       if (host !== null) fail(`is deleted while it runs on ${host}`);
       return;
     }
@@ -103,7 +103,7 @@ export class RowChecker {
     }
     if (isTerminal(after.status.state)) {
       const ended = before === null || !isTerminal(before.status.state);
-      const host = ended && after.status.state !== "orphaned" ? this.runsOn(id) : null;
+      const host = ended && after.status.state !== "orphaned" ? this.findRunningHost(id) : null;
       if (host !== null) fail(`is ${after.status.state}, but its process runs on ${host}`);
     }
   }

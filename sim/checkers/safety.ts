@@ -15,7 +15,7 @@ const digestInterval = 16;
  * How many recent memberships are accepted for the majority check. The membership may change
  * between an entry's commit and its first application.
  */
-const membershipsKept = 6;
+const recentMembershipsMax = 6;
 
 interface SavedHardState {
   incarnation: number;
@@ -37,7 +37,7 @@ export class SafetyChecker {
   readonly #acknowledged = new Map<string, number>();
   #memberships: Membership[] = [];
   /** The highest index that any manager has applied. */
-  highest = 0;
+  highestAppliedIndex = 0;
   /** The highest index that was acknowledged to a client. */
   acknowledgedIndex = 0;
   /** Returns each disk with the Raft peer that currently owns it. */
@@ -66,9 +66,9 @@ export class SafetyChecker {
     }
     this.#leaders.set(message.term, message.from);
     const status = this.getStatus(message.from);
-    if (status !== null && status.lastIndex < this.highest) {
+    if (status !== null && status.lastIndex < this.highestAppliedIndex) {
       this.#world.fail(
-        `${message.from} leads term ${message.term} with a log up to ${status.lastIndex}, but ${this.highest} is applied elsewhere`,
+        `${message.from} leads term ${message.term} with a log up to ${status.lastIndex}, but ${this.highestAppliedIndex} is applied elsewhere`,
       );
     }
   }
@@ -131,7 +131,7 @@ export class SafetyChecker {
       this.#checkDurability(host, index, body.proposalId);
       this.#rows.committed(committed);
     }
-    if (index % digestInterval === 0) this.digest(host, store);
+    if (index % digestInterval === 0) this.checkDigest(host, store);
   }
 
   skipped(host: string, index: number): void {
@@ -147,12 +147,12 @@ export class SafetyChecker {
       }
       return false;
     }
-    if (index !== this.highest + 1 && this.highest > 0) {
+    if (index !== this.highestAppliedIndex + 1 && this.highestAppliedIndex > 0) {
       this.#world.fail(
-        `index ${index} is applied by ${host}, but no manager has applied ${this.highest + 1}`,
+        `index ${index} is applied by ${host}, but no manager has applied ${this.highestAppliedIndex + 1}`,
       );
     }
-    this.highest = index;
+    this.highestAppliedIndex = index;
     this.#history.set(index, outcome);
     this.#world.note(outcome);
     return true;
@@ -164,7 +164,7 @@ export class SafetyChecker {
     // may have an older or newer one.
     for (const membership of this.memberships()) {
       if (this.#memberships.some((recorded) => sameMembership(recorded, membership))) continue;
-      this.#memberships = [...this.#memberships, membership].slice(-membershipsKept);
+      this.#memberships = [...this.#memberships, membership].slice(-recentMembershipsMax);
     }
     if (this.#memberships.length === 0) return;
     const disks = this.getDisks();
@@ -173,7 +173,7 @@ export class SafetyChecker {
       if (entry?.kind !== "normal" || decodeBody(entry.data).proposalId !== proposalId) continue;
       const holders = new Set<PeerId>();
       for (const { raftId, disk } of disks) {
-        if (raftId !== null && disk.holds(index, term)) holders.add(raftId);
+        if (raftId !== null && disk.hasDurableEntry(index, term)) holders.add(raftId);
       }
       const hasMajority = (voterSet: readonly PeerId[]): boolean =>
         voterSet.length === 0 ||
@@ -189,12 +189,12 @@ export class SafetyChecker {
   }
 
   /** Checks that state machines are equal at equal indexes. */
-  digest(host: string, store: Store): void {
+  checkDigest(host: string, store: Store): void {
     const { index } = store.view();
-    const digest = store.digest();
+    const checkDigest = store.digest();
     const before = this.#digests.get(index);
-    if (before === undefined) this.#digests.set(index, digest);
-    else if (before !== digest) {
+    if (before === undefined) this.#digests.set(index, checkDigest);
+    else if (before !== checkDigest) {
       this.#world.fail(`index ${index}: the state of ${host} differs from that of another manager`);
     }
   }
@@ -221,7 +221,7 @@ export class SafetyChecker {
   get acknowledgedCount(): number {
     return this.#acknowledged.size;
   }
-  get terms(): number {
+  get termCount(): number {
     return this.#leaders.size;
   }
 }

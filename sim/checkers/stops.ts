@@ -38,7 +38,7 @@ export class StopChecker {
   /** The time at which each node was last marked down. */
   readonly #downAt = new Map<string, number>();
   /** The number of tasks that resumed after their node had been down. */
-  continued = 0;
+  resumedCount = 0;
 
   constructor(world: World, isRunning: (taskId: string) => boolean) {
     this.#world = world;
@@ -54,7 +54,7 @@ export class StopChecker {
     }
     const tasks = changes.filter((change) => change.table === "tasks");
     // A replacement may have been running when the stop was decided, and have ended in the same entry.
-    const ranBefore = new Set(
+    const previouslyRunningIds = new Set(
       tasks.flatMap(({ before }) => (before !== null && isServing(before) ? before.id : [])),
     );
     for (const { before, after } of tasks) this.#recordTask(index, before, after);
@@ -62,7 +62,7 @@ export class StopChecker {
       if (before === null || after === null) continue;
       if (isSuspended(before) && !isTerminal(after.desired)) this.#checkResume(index, after);
       if (!isStopRequested(before) && isStopRequested(after))
-        this.#checkStopDecision(index, before, ranBefore);
+        this.#checkStopDecision(index, before, previouslyRunningIds);
     }
   }
 
@@ -134,7 +134,7 @@ export class StopChecker {
   }
 
   #checkResume(index: number, task: Task): void {
-    this.continued += 1;
+    this.resumedCount += 1;
     const tracked = this.#tasks.get(task.id);
     if (tracked === undefined) return;
     tracked.longestSilenceMs = 0;
@@ -144,7 +144,7 @@ export class StopChecker {
     }
   }
 
-  #checkStopDecision(index: number, task: Task, ranBefore: ReadonlySet<string>): void {
+  #checkStopDecision(index: number, task: Task, previouslyRunningIds: ReadonlySet<string>): void {
     const tracked = this.#tasks.get(task.id);
     const isHealthy = task.status.state === "running" && this.#isRunning(task.id);
     if (tracked === undefined || tracked.mayBeStopped || !isHealthy) return;
@@ -155,7 +155,7 @@ export class StopChecker {
     const isDone = ({ row }: TrackedTask): boolean =>
       row.jobIteration !== undefined && row.status.state === "complete";
     if (others.some(isDone)) return;
-    const running = others.filter(({ row }) => isServing(row) || ranBefore.has(row.id));
+    const running = others.filter(({ row }) => isServing(row) || previouslyRunningIds.has(row.id));
     if (running.length === 0) {
       this.#world.fail(
         `index ${index}: healthy task ${task.id} is stopped, and no other runs in its place`,

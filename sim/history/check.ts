@@ -36,10 +36,10 @@ export function checkHistory<State, Op, Result>(
   assert(limit > 0, "the work limit of a history is positive");
   const partitions = new Map<string, Operation<Op, Result>[]>();
   for (const operation of history) {
-    const { call, return: answered, result } = operation;
-    assert(answered === null || answered >= call, "a response never precedes its call");
-    assert(answered !== null || result === null, "an operation without a response has no result");
-    const partition = model.partOf?.(operation.op) ?? "";
+    const { call, return: returnTime, result } = operation;
+    assert(returnTime === null || returnTime >= call, "a response never precedes its call");
+    assert(returnTime !== null || result === null, "an operation without a response has no result");
+    const partition = model.partitionKey?.(operation.op) ?? "";
     const existing = partitions.get(partition);
     if (existing === undefined) partitions.set(partition, [operation]);
     else existing.push(operation);
@@ -56,8 +56,8 @@ export function checkHistory<State, Op, Result>(
 }
 
 /**
- * An operation and its bit in one of the candidate's bit sets: `taken` if it has a response, and
- * `used` if it has none.
+ * An operation and its bit in one of the candidate's bit sets: `appliedInFlight` if it has a
+ * response, and `appliedUnanswered` if it has none.
  */
 interface Slot<Op, Result> {
   readonly operation: Operation<Op, Result>;
@@ -79,16 +79,16 @@ interface Deadline<Op, Result> {
 
 /**
  * A partial linearization. It contains every operation whose response comes before the deadline at
- * index `at`.
+ * `responseIndex`.
  */
 interface Candidate<State> {
-  readonly at: number;
+  readonly responseIndex: number;
   readonly state: State;
   /** The bit set of in-flight operations that have taken effect. */
-  readonly taken: bigint;
+  readonly appliedInFlight: bigint;
   /** The bit set of unanswered operations that have taken effect. */
-  readonly used: bigint;
-  readonly usedCount: number;
+  readonly appliedUnanswered: bigint;
+  readonly appliedUnansweredCount: number;
 }
 
 /**
@@ -100,19 +100,20 @@ class SearchQueue<State> {
   readonly #stacks: (Candidate<State>[] | undefined)[][] = [];
 
   push(candidate: Candidate<State>): void {
-    while (this.#stacks.length <= candidate.at) this.#stacks.push([]);
-    const byUsed = this.#stacks[candidate.at];
-    assert(byUsed !== undefined, "the queue has a stack for every response");
-    const stack = byUsed[candidate.usedCount];
-    if (stack === undefined) byUsed[candidate.usedCount] = [candidate];
+    while (this.#stacks.length <= candidate.responseIndex) this.#stacks.push([]);
+    const stacksByUnansweredCount = this.#stacks[candidate.responseIndex];
+    assert(stacksByUnansweredCount !== undefined, "the queue has a stack for every response");
+    const stack = stacksByUnansweredCount[candidate.appliedUnansweredCount];
+    if (stack === undefined)
+      stacksByUnansweredCount[candidate.appliedUnansweredCount] = [candidate];
     else stack.push(candidate);
   }
 
   pop(): Candidate<State> | undefined {
     for (;;) {
-      const byUsed = this.#stacks.at(-1);
-      if (byUsed === undefined) return undefined;
-      for (const stack of byUsed) {
+      const stacksByUnansweredCount = this.#stacks.at(-1);
+      if (stacksByUnansweredCount === undefined) return undefined;
+      for (const stack of stacksByUnansweredCount) {
         const candidate = stack?.pop();
         if (candidate !== undefined) return candidate;
       }
@@ -145,10 +146,10 @@ class Search<State, Op, Result> {
    */
   readonly #lastDistinguishedAt = new Map<string | number, number>();
   /**
-   * The visited candidates. For each response, `taken` set and state, this stores the minimal
-   * `used` sets.
+   * The visited candidates. For each response, `appliedInFlight` set and state, this stores the
+   * minimal `appliedUnanswered` sets.
    */
-  readonly #tried: Map<string, bigint[]>[] = [];
+  readonly #visited: Map<string, bigint[]>[] = [];
   #work = 0;
   #furthest = -1;
 
@@ -186,16 +187,22 @@ class Search<State, Op, Result> {
   }
 
   run(): CheckResult<Op, Result> {
-    const open = new SearchQueue<State>();
-    open.push({ at: 0, state: this.#model.initial, taken: 0n, used: 0n, usedCount: 0 });
-    for (let next = open.pop(); next !== undefined; next = open.pop()) {
+    const queue = new SearchQueue<State>();
+    queue.push({
+      responseIndex: 0,
+      state: this.#model.initial,
+      appliedInFlight: 0n,
+      appliedUnanswered: 0n,
+      appliedUnansweredCount: 0,
+    });
+    for (let next = queue.pop(); next !== undefined; next = queue.pop()) {
       if (this.#work > this.#limit) return { verdict: "unknown", stuck: null, work: this.#work };
-      const candidate = this.#settle(next);
-      if (candidate.at === this.#deadlines.length) {
+      const candidate = this.#advance(next);
+      if (candidate.responseIndex === this.#deadlines.length) {
         return { verdict: "linearizable", stuck: null, work: this.#work };
       }
-      this.#furthest = Math.max(this.#furthest, candidate.at);
-      if (this.#isNew(candidate)) this.#expand(candidate, open);
+      this.#furthest = Math.max(this.#furthest, candidate.responseIndex);
+      if (this.#isNew(candidate)) this.#expand(candidate, queue);
     }
     const stuck = this.#deadlines[this.#furthest]?.due.operation ?? null;
     assert(stuck !== null, "a non-linearizable history has a failing response");
@@ -206,7 +213,13 @@ class Search<State, Op, Result> {
    * Places the reads that match the state, and advances past the responses whose operations have
    * taken effect.
    */
-  #settle({ at, state, taken, used, usedCount }: Candidate<State>): Candidate<State> {
+  #advance({
+    responseIndex: at,
+    state,
+    appliedInFlight: taken,
+    appliedUnanswered: used,
+    appliedUnansweredCount: usedCount,
+  }: Candidate<State>): Candidate<State> {
     for (;;) {
       const deadline = this.#deadlines[at];
       if (deadline === undefined) break;
@@ -219,14 +232,25 @@ class Search<State, Op, Result> {
       taken ^= deadline.due.bit;
       at += 1;
     }
-    return { at, state, taken, used, usedCount };
+    return {
+      responseIndex: at,
+      state,
+      appliedInFlight: taken,
+      appliedUnanswered: used,
+      appliedUnansweredCount: usedCount,
+    };
   }
 
-  #isNew({ at, state, taken, used }: Candidate<State>): boolean {
-    let tried = this.#tried[at];
+  #isNew({
+    responseIndex: at,
+    state,
+    appliedInFlight: taken,
+    appliedUnanswered: used,
+  }: Candidate<State>): boolean {
+    let tried = this.#visited[at];
     if (tried === undefined) {
       tried = new Map();
-      this.#tried[at] = tried;
+      this.#visited[at] = tried;
     }
     const key = `${taken.toString(36)} ${this.#stateKey(state, at)}`;
     const sets = tried.get(key);
@@ -243,39 +267,54 @@ class Search<State, Op, Result> {
    * Pushes a candidate for each operation that may take effect next. The most promising is pushed
    * last, so that it is popped first.
    */
-  #expand({ at, state, taken, used, usedCount }: Candidate<State>, open: SearchQueue<State>): void {
+  #expand(
+    {
+      responseIndex: at,
+      state,
+      appliedInFlight: taken,
+      appliedUnanswered: used,
+      appliedUnansweredCount: usedCount,
+    }: Candidate<State>,
+    queue: SearchQueue<State>,
+  ): void {
     const deadline = this.#deadlines[at];
     assert(deadline !== undefined, "the candidate has a remaining response");
     const before = this.#model.stateKey(state);
     const observable = this.#observableStates(deadline, taken, used);
     for (let index = deadline.unanswered - 1; index >= 0; index -= 1) {
       const slot = this.#unanswered[index];
-      const equal = this.#earlierDuplicates[index];
-      assert(slot !== undefined && equal !== undefined, "called operations are known");
-      if ((used & slot.bit) !== 0n || (used & equal) !== equal) continue;
+      const earlierDuplicates = this.#earlierDuplicates[index];
+      assert(slot !== undefined && earlierDuplicates !== undefined, "called operations are known");
+      if ((used & slot.bit) !== 0n || (used & earlierDuplicates) !== earlierDuplicates) continue;
       const after = this.#step(state, slot.operation);
       if (after === undefined) continue;
       const key = this.#model.stateKey(after);
       if (key === before || !(observable.has(key) || observable.has(before))) continue;
-      open.push({ at, state: after, taken, used: used | slot.bit, usedCount: usedCount + 1 });
+      queue.push({
+        responseIndex: at,
+        state: after,
+        appliedInFlight: taken,
+        appliedUnanswered: used | slot.bit,
+        appliedUnansweredCount: usedCount + 1,
+      });
     }
     for (let index = deadline.inFlight.length - 1; index >= 0; index -= 1) {
       const slot = deadline.inFlight[index];
       assert(slot !== undefined, "the index refers to an in-flight operation");
       if ((taken & slot.bit) !== 0n) continue;
-      // A read that did not match the state in `#settle` cannot match it now.
+      // A read that did not match the state in `#advance` cannot match it now.
       const { op, result } = slot.operation;
       if (this.#model.isReadOnly(op, result)) continue;
       const after = this.#step(state, slot.operation);
       if (after === undefined) continue;
       // Placing the due operation also advances past its response, so that candidate is examined
       // first.
-      open.push({
-        at: at + (index === 0 ? 1 : 0),
+      queue.push({
+        responseIndex: at + (index === 0 ? 1 : 0),
         state: after,
-        taken: index === 0 ? taken : taken | slot.bit,
-        used,
-        usedCount,
+        appliedInFlight: index === 0 ? taken : taken | slot.bit,
+        appliedUnanswered: used,
+        appliedUnansweredCount: usedCount,
       });
     }
   }
@@ -286,18 +325,19 @@ class Search<State, Op, Result> {
    */
   #observableStates(
     deadline: Deadline<Op, Result>,
-    taken: bigint,
-    used: bigint,
+    appliedInFlight: bigint,
+    appliedUnanswered: bigint,
   ): Set<string | number> {
     const keys = new Set<string | number>();
-    const note = ({ op, result }: Operation<Op, Result>): void => {
+    const addDistinguishedState = ({ op, result }: Operation<Op, Result>): void => {
       const key = this.#model.distinguishedState(op, result);
       if (key !== null) keys.add(key);
     };
     if (deadline.unanswered === 0) return keys;
-    for (const { operation, bit } of deadline.inFlight) if ((taken & bit) === 0n) note(operation);
+    for (const { operation, bit } of deadline.inFlight)
+      if ((appliedInFlight & bit) === 0n) addDistinguishedState(operation);
     for (const { operation, bit } of this.#unanswered.slice(0, deadline.unanswered)) {
-      if ((used & bit) === 0n) note(operation);
+      if ((appliedUnanswered & bit) === 0n) addDistinguishedState(operation);
     }
     return keys;
   }

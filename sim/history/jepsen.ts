@@ -22,7 +22,7 @@ export type RegisterOperation = Operation<RegisterOp, RegisterResult>;
  */
 export function parseHistory(text: string): RegisterOperation[] {
   const operations: (RegisterOperation | null)[] = [];
-  const open = new Map<number, Invocation>();
+  const pendingInvocations = new Map<number, Invocation>();
   let hasContent = false;
   for (const [index, raw] of text.split("\n").entries()) {
     const line = index + 1;
@@ -31,7 +31,7 @@ export function parseHistory(text: string): RegisterOperation[] {
     const event = parseLine(lineText, line);
     if (event === null) continue;
     if (event.type === "invoke") {
-      const before = open.get(event.process);
+      const before = pendingInvocations.get(event.process);
       if (before !== undefined) {
         throw lineError(
           line,
@@ -39,19 +39,19 @@ export function parseHistory(text: string): RegisterOperation[] {
         );
       }
       const op = parseOp(event);
-      open.set(event.process, { line, at: operations.length, op });
+      pendingInvocations.set(event.process, { line, operationIndex: operations.length, op });
       operations.push({ process: event.process, call: line, return: null, op, result: null });
       continue;
     }
-    const invocation = open.get(event.process);
+    const invocation = pendingInvocations.get(event.process);
     if (invocation === undefined) {
       throw lineError(
         line,
         `:${event.type} for process ${event.process}, which has no pending invocation`,
       );
     }
-    open.delete(event.process);
-    operations[invocation.at] = completeOperation(invocation, event);
+    pendingInvocations.delete(event.process);
+    operations[invocation.operationIndex] = completeOperation(invocation, event);
   }
   if (hasContent && operations.length === 0) {
     throw new ShoalError(
@@ -106,7 +106,7 @@ interface Event {
 }
 interface Invocation {
   readonly line: number;
-  readonly at: number;
+  readonly operationIndex: number;
   readonly op: RegisterOp;
 }
 
@@ -192,10 +192,10 @@ function completeOperation(invocation: Invocation, event: Event): RegisterOperat
     return unknown;
   }
   if (type === "fail" && (kind !== "cas" || value.startsWith(":"))) return null;
-  const end = { ...unknown, return: line };
+  const completed = { ...unknown, return: line };
   if (kind === "read") {
     const read = value === "nil" ? null : parseNumber(value, line, "the read value");
-    return { ...end, result: { kind, value: read } };
+    return { ...completed, result: { kind, value: read } };
   }
   const repeated = formatOpValue(parseOp(event));
   if (repeated !== formatOpValue(op)) {
@@ -205,7 +205,7 @@ function completeOperation(invocation: Invocation, event: Event): RegisterOperat
     );
   }
   return {
-    ...end,
+    ...completed,
     result: kind === "write" ? { kind } : { kind, swapped: type === "ok" },
   };
 }

@@ -36,7 +36,7 @@ export type KvOp = RegisterOp & { readonly key: string };
 export const kv: Model<Value | null, KvOp, RegisterResult> = {
   ...register,
   operationKey: (op) => `${op.key} ${keyOfRegisterOp(op)}`,
-  partOf: (op) => op.key,
+  partitionKey: (op) => op.key,
 };
 
 function stepRegister(

@@ -43,7 +43,7 @@ export interface Model<State, Op, Result> {
    * Returns the object that `op` acts on. Objects are checked separately, because a history is
    * linearizable if the history of each object is. Omit this method if there is only one object.
    */
-  partOf?(op: Op): string;
+  partitionKey?(op: Op): string;
 }
 
 export type Verdict = "linearizable" | "not-linearizable" | "unknown";

@@ -22,19 +22,19 @@ export type Verdict =
   | { readonly kind: "broken"; readonly message: string };
 
 /**
- * Runs the seeds `from` to `through` of a scenario in the copy at `folder`, and stops at the first
- * failure.
+ * Runs the seeds `from` to `through` of a scenario in the copy at `directory`, and stops at the
+ * first failure.
  */
 export async function simulate(
-  folder: string,
+  directory: string,
   from: number,
   through: number,
-  limitMs: number,
+  timeoutMs: number,
   scenario = "raft",
 ): Promise<Verdict> {
   const seeds = ["--from", String(from), "--seeds", String(through - from + 1), "--stop-at-first"];
-  const result = await run(folder, ["sim/run.js", "--scenario", scenario, ...seeds], limitMs);
-  const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(result.out);
+  const result = await run(directory, ["sim/run.js", "--scenario", scenario, ...seeds], timeoutMs);
+  const found = /^seed (\d+): VIOLATION(?: after [\d.]+ s)?: (.*)$/m.exec(result.stdout);
   if (found !== null) {
     const message = found[2] ?? "";
     return { kind: "caught", by: "simulator", seeds: Number(found[1]), message };
@@ -45,18 +45,18 @@ export async function simulate(
 
 /** Runs the quorum, membership change and interaction transcripts (levels 1 and 2) in the copy. */
 export async function runConformance(
-  folder: string,
-  data: string,
-  limitMs: number,
+  directory: string,
+  dataDirectory: string,
+  timeoutMs: number,
 ): Promise<Verdict> {
   const sets = ["quorum", "confchange", "interaction"].flatMap((set) => ["--set", set]);
   const args = ["conformance/run.js", "raft", ...sets];
-  const result = await run(folder, args, limitMs, { SHOAL_SHARED: data });
+  const result = await run(directory, args, timeoutMs, { SHOAL_SHARED: dataDirectory });
   if (result.code === 0) return { kind: "clean", seeds: null };
-  const failed = /^ {2}(\S+): (\d+)\/(\d+)$/gm;
-  for (const [, file, passed, all] of result.out.matchAll(failed)) {
-    if (passed === all) continue;
-    const message = `${file}: ${passed} of ${all} commands pass`;
+  const summaryPattern = /^ {2}(\S+): (\d+)\/(\d+)$/gm;
+  for (const [, file, passed, total] of result.stdout.matchAll(summaryPattern)) {
+    if (passed === total) continue;
+    const message = `${file}: ${passed} of ${total} commands pass`;
     return { kind: "caught", by: "conformance", seeds: null, message };
   }
   return { kind: "broken", message: result.exitReason };
@@ -64,48 +64,48 @@ export async function runConformance(
 
 interface ProcessResult {
   readonly code: number | null;
-  readonly out: string;
+  readonly stdout: string;
   /** Describes how the process exited. It is used if the process failed without a verdict. */
   readonly exitReason: string;
 }
 
 function run(
-  folder: string,
+  directory: string,
   args: readonly string[],
-  limitMs: number,
+  timeoutMs: number,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<ProcessResult> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, ["--max-semi-space-size=32", ...args], {
-      cwd: folder,
+      cwd: directory,
       env: { ...process.env, ...environment },
       stdio: ["ignore", "pipe", "pipe"],
     });
-    let out = "";
-    let errors = "";
+    let stdout = "";
+    let stderr = "";
     child.stdout.on("data", (chunk: Buffer) => {
-      out += chunk.toString();
+      stdout += chunk.toString();
     });
     child.stderr.on("data", (chunk: Buffer) => {
-      errors += chunk.toString();
+      stderr += chunk.toString();
     });
     let timedOut = false;
     const timer = setTimeout(() => {
       timedOut = true;
       child.kill("SIGKILL");
-    }, limitMs);
+    }, timeoutMs);
     child.on("error", reject);
     child.on("close", (code) => {
       clearTimeout(timer);
       const errorLine =
-        errors
+        stderr
           .trim()
           .split("\n")
-          .find((line) => /Error/.test(line)) ?? errors.trim();
+          .find((line) => /Error/.test(line)) ?? stderr.trim();
       const exitReason = timedOut
-        ? `timed out after ${Math.round(limitMs / 1_000)} s (${out.trim().split("\n").at(-1)})`
-        : `${join(folder, args[0] ?? "")} exited with code ${code}: ${errorLine}`;
-      resolve({ code, out, exitReason: exitReason });
+        ? `timed out after ${Math.round(timeoutMs / 1_000)} s (${stdout.trim().split("\n").at(-1)})`
+        : `${join(directory, args[0] ?? "")} exited with code ${code}: ${errorLine}`;
+      resolve({ code, stdout, exitReason: exitReason });
     });
   });
 }

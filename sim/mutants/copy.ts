@@ -11,45 +11,45 @@ import type { Mutant } from "./mutants.ts";
 const entryPoints = ["sim/run.ts", "conformance/run.ts"];
 
 export interface Copy {
-  readonly folder: string;
+  readonly directory: string;
   /** The copied sources, keyed by their path relative to the checkout. */
   readonly sources: ReadonlyMap<string, string>;
 }
 
 /**
- * Compiles the entry points and their imports from the checkout `root` into `folder`, without type
- * checking.
+ * Compiles the entry points and their imports from the checkout `root` into `directory`, without
+ * type checking.
  */
-export function createCopy(root: string, folder: string): Copy {
+export function createCopy(root: string, directory: string): Copy {
   const sources = new Map<string, string>();
   const queue = [...entryPoints];
   for (let file = queue.pop(); file !== undefined; file = queue.pop()) {
     if (sources.has(file)) continue;
     const text = readFileSync(join(root, file), "utf8");
     sources.set(file, text);
-    compile(folder, file, text);
+    compile(directory, file, text);
     for (const { fileName } of ts.preProcessFile(text, true, true).importedFiles) {
       if (fileName.startsWith(".")) queue.push(normalize(join(dirname(file), fileName)));
     }
   }
-  writeFileSync(join(folder, "package.json"), '{"type":"module"}\n');
-  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-  return { folder, sources };
+  writeFileSync(join(directory, "package.json"), '{"type":"module"}\n');
+  symlinkSync(join(root, "node_modules"), join(directory, "node_modules"));
+  return { directory, sources };
 }
 
 /**
- * Copies `original` to `folder` and applies `mutant`. Throws if the mutant no longer matches the
+ * Copies `original` to `directory` and applies `mutant`. Throws if the mutant no longer matches the
  * source.
  */
-export function createMutatedCopy(original: Copy, mutant: Mutant, folder: string): void {
+export function createMutatedCopy(original: Copy, mutant: Mutant, directory: string): void {
   const text = applyMutant(mutant, original.sources.get(mutant.file));
-  cpSync(original.folder, folder, { recursive: true, verbatimSymlinks: true });
-  compile(folder, mutant.file, text);
+  cpSync(original.directory, directory, { recursive: true, verbatimSymlinks: true });
+  compile(directory, mutant.file, text);
 }
 
 /** Removes a copy, which may be incomplete. */
-export function removeCopy(folder: string): void {
-  rmSync(folder, { recursive: true, force: true });
+export function removeCopy(directory: string): void {
+  rmSync(directory, { recursive: true, force: true });
 }
 
 /**
@@ -67,7 +67,7 @@ export function applyMutant(mutant: Mutant, text: string | undefined): string {
   return applyChange(mutant, text);
 }
 
-function compile(folder: string, file: string, text: string): void {
+function compile(directory: string, file: string, text: string): void {
   const { outputText } = ts.transpileModule(text, {
     fileName: file,
     compilerOptions: {
@@ -77,7 +77,7 @@ function compile(folder: string, file: string, text: string): void {
       rewriteRelativeImportExtensions: true,
     },
   });
-  const to = join(folder, file.replace(/\.ts$/, ".js"));
-  mkdirSync(dirname(to), { recursive: true });
-  writeFileSync(to, outputText);
+  const outputPath = join(directory, file.replace(/\.ts$/, ".js"));
+  mkdirSync(dirname(outputPath), { recursive: true });
+  writeFileSync(outputPath, outputText);
 }

@@ -81,7 +81,7 @@ test("the table shows which check caught each mutant, and which mutants survived
 test("an unmodified copy passes the checks", { timeout: limitMs }, async () => {
   // A few seeds are enough, because sim/raft/seeds.sim.ts runs all of them on the original source.
   const seeds = 2;
-  expect(await simulate(original.folder, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
+  expect(await simulate(original.directory, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
 });
 
 test.each(sampleMutants)("%s is caught", { timeout: limitMs }, async (name) => {

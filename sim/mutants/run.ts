@@ -26,12 +26,12 @@ Exit code: 0 every mutant is caught, 1 a mutant survived, 2 invalid arguments or
 /** The number of mutants that are tested concurrently. */
 const concurrency = 2;
 /** The number of seeds that the unmodified copy must pass. */
-const cleanSeeds = 60;
+const baselineSeeds = 60;
 const quickSeeds = 60;
 /** The number of seeds to run before trying the transcripts, which are fast. */
 const firstSeeds = 100;
 /** The timeout for one run of the simulator or of the transcripts. */
-const limitMs = 15 * 60_000;
+const timeoutMs = 15 * 60_000;
 
 interface Options {
   readonly mutants: readonly Mutant[];
@@ -79,16 +79,17 @@ function parseOptions(args: readonly string[]): Options {
 
 /** Tests `mutant` in a separate copy. */
 async function testMutant(original: Copy, mutant: Mutant, options: Options): Promise<Verdict> {
-  const folder = `${original.folder}-${mutant.name}`;
+  const directory = `${original.directory}-${mutant.name}`;
   const { only } = mutant;
   try {
-    createMutatedCopy(original, mutant, folder);
+    createMutatedCopy(original, mutant, directory);
     const first = Math.min(firstSeeds, options.seeds);
     const checks: (() => Promise<Verdict>)[] = [];
-    if (only === undefined) checks.push(() => simulate(folder, 1, first, limitMs));
-    if (!options.quick) checks.push(() => runConformance(folder, dataFolder(), limitMs));
+    if (only === undefined) checks.push(() => simulate(directory, 1, first, timeoutMs));
+    if (!options.quick)
+      checks.push(() => runConformance(directory, transcriptDirectory(), timeoutMs));
     if (only === undefined && options.seeds > first) {
-      checks.push(() => simulate(folder, first + 1, options.seeds, limitMs));
+      checks.push(() => simulate(directory, first + 1, options.seeds, timeoutMs));
     }
     for (const check of checks) {
       const verdict = await check();
@@ -96,7 +97,7 @@ async function testMutant(original: Copy, mutant: Mutant, options: Options): Pro
     }
     return { kind: "clean", seeds: only === undefined ? options.seeds : null };
   } finally {
-    removeCopy(folder);
+    removeCopy(directory);
   }
 }
 
@@ -104,7 +105,7 @@ async function testMutant(original: Copy, mutant: Mutant, options: Options): Pro
  * Returns the directory with etcd's transcripts. It is resolved from the checkout, because a copy
  * would resolve it relative to itself.
  */
-function dataFolder(): string {
+function transcriptDirectory(): string {
   return process.env["SHOAL_SHARED"] ?? join(process.cwd(), "..", "shared");
 }
 
@@ -113,15 +114,15 @@ function dataFolder(): string {
  * prove nothing.
  */
 async function checkBaseline(original: Copy, quick: boolean): Promise<boolean> {
-  const runs = [simulate(original.folder, 1, cleanSeeds, limitMs)];
-  if (!quick) runs.push(runConformance(original.folder, dataFolder(), limitMs));
+  const runs = [simulate(original.directory, 1, baselineSeeds, timeoutMs)];
+  if (!quick) runs.push(runConformance(original.directory, transcriptDirectory(), timeoutMs));
   for (const verdict of await Promise.all(runs)) {
     if (verdict.kind === "clean") continue;
     printLine(`unmodified source: ${verdict.message}`);
     return false;
   }
   printLine(
-    `unmodified source: clean (${cleanSeeds} seeds${quick ? "" : ", and the transcripts"})`,
+    `unmodified source: clean (${baselineSeeds} seeds${quick ? "" : ", and the transcripts"})`,
   );
   return true;
 }

@@ -24,10 +24,10 @@ const ATTEMPTS_MAX = 6;
 const PROBE_CLIENT_ID = 3_000;
 
 interface PendingOperation {
-  readonly call: number;
+  readonly callTime: number;
   readonly command: Command;
   readonly padding: number;
-  readonly floor: number;
+  readonly acknowledgedIndex: number;
   attempts: number;
 }
 
@@ -42,9 +42,9 @@ export class Clients {
   readonly #checker: SafetyChecker;
   readonly #counts: Counts;
   #logicalTime = 0;
-  #operations = 0;
-  #value = 0;
-  #noise = 0;
+  #operationCount = 0;
+  #lastValue = 0;
+  #backgroundSequence = 0;
 
   constructor(options: {
     readonly eventQueue: EventQueue;
@@ -67,15 +67,15 @@ export class Clients {
   }
 
   /** Submits a background write and ignores its result. */
-  writeNoise(host: Host): void {
-    this.#noise += 1;
+  submitBackgroundWrite(host: Host): void {
+    this.#backgroundSequence += 1;
     const client = 1_000 + this.#random.below(4);
     const command: Command = {
       client,
-      sequence: this.#noise,
+      sequence: this.#backgroundSequence,
       verb: "write",
       register: 255,
-      value: this.#noise,
+      value: this.#backgroundSequence,
       from: 0,
     };
     host.submit(command, this.#padding(), () => {});
@@ -87,11 +87,11 @@ export class Clients {
     host.read((_, applied) => this.#checkRead(host, acknowledgedIndex, applied));
   }
 
-  /** Writes at `newer`, then reads at `older` as soon as the write is acknowledged. */
-  probeDeposedLeader(newer: Host, older: Host): void {
-    this.probe(older);
-    this.#noise += 1;
-    const sequence = this.#noise;
+  /** Writes at `newLeader`, then reads at `deposedLeader` as soon as the write is acknowledged. */
+  probeDeposedLeader(newLeader: Host, deposedLeader: Host): void {
+    this.probe(deposedLeader);
+    this.#backgroundSequence += 1;
+    const sequence = this.#backgroundSequence;
     const command: Command = {
       client: PROBE_CLIENT_ID,
       sequence,
@@ -100,9 +100,9 @@ export class Clients {
       value: sequence,
       from: 0,
     };
-    newer.submit(command, 0, (answer) => {
-      this.#checker.onAcknowledged(PROBE_CLIENT_ID, sequence, answer);
-      this.probe(older);
+    newLeader.submit(command, 0, (result) => {
+      this.#checker.onAcknowledged(PROBE_CLIENT_ID, sequence, result);
+      this.probe(deposedLeader);
     });
   }
 
@@ -122,68 +122,68 @@ export class Clients {
   }
 
   #scheduleNext(client: number, sequence: number): void {
-    const wait = this.#random.below(2 * this.#mix.thinkMsMean + 1);
-    this.#eventQueue.after(wait, () => {
-      if (!this.stopped && this.#operations < OPERATIONS_MAX) this.#begin(client, sequence + 1);
+    const delayMs = this.#random.below(2 * this.#mix.thinkMsMean + 1);
+    this.#eventQueue.after(delayMs, () => {
+      if (!this.stopped && this.#operationCount < OPERATIONS_MAX) this.#begin(client, sequence + 1);
     });
   }
 
   #begin(client: number, sequence: number): void {
-    this.#operations += 1;
+    this.#operationCount += 1;
     this.#counts["client operations"] += 1;
-    this.#value += 1;
+    this.#lastValue += 1;
     const verb = this.#random.pick(["read", "read", "write", "write", "cas"] as const);
     const command: Command = {
       client,
       sequence,
       verb,
       register: this.#random.below(REGISTERS),
-      value: this.#value,
+      value: this.#lastValue,
       // Guess one of the most recent values, so that the swap sometimes succeeds.
-      from: Math.max(0, this.#value - 1 - this.#random.below(8)),
+      from: Math.max(0, this.#lastValue - 1 - this.#random.below(8)),
     };
     const pending: PendingOperation = {
-      call: this.#now(),
+      callTime: this.#now(),
       command,
       padding: this.#padding(),
-      floor: this.#checker.acknowledged,
+      acknowledgedIndex: this.#checker.acknowledged,
       attempts: 0,
     };
-    this.#attempt(pending, this.#random.pick(this.#hosts), { over: false });
+    this.#attempt(pending, this.#random.pick(this.#hosts), { isFinished: false });
   }
 
-  #attempt(pending: PendingOperation, host: Host, end: { over: boolean }): void {
-    const { command, call } = pending;
+  #attempt(pending: PendingOperation, host: Host, completion: { isFinished: boolean }): void {
+    const { command, callTime: call } = pending;
     pending.attempts += 1;
     let isAccepted = true;
     if (command.verb === "read") {
       host.read((registers, applied) => {
-        if (end.over) return;
-        end.over = true;
-        this.#checkRead(host, pending.floor, applied);
+        if (completion.isFinished) return;
+        completion.isFinished = true;
+        this.#checkRead(host, pending.acknowledgedIndex, applied);
         const value = registers.value(command.register) || null;
         this.#record(command.client, call, toReadOp(command.register), { kind: "read", value });
         this.#scheduleNext(command.client, command.sequence);
       });
     } else {
-      isAccepted = host.submit(command, pending.padding, (answer) => {
-        if (end.over) return;
-        end.over = true;
-        this.#checker.onAcknowledged(command.client, command.sequence, answer);
-        this.#record(command.client, call, toWriteOp(command), toResult(command, answer));
+      isAccepted = host.submit(command, pending.padding, (result) => {
+        if (completion.isFinished) return;
+        completion.isFinished = true;
+        this.#checker.onAcknowledged(command.client, command.sequence, result);
+        this.#record(command.client, call, toWriteOp(command), toResult(command, result));
         this.#scheduleNext(command.client, command.sequence);
       });
     }
-    if (end.over) return;
+    if (completion.isFinished) return;
     const { electionTicks } = this.#mix;
     const timeoutMs = isAccepted ? this.#random.between(electionTicks * 2, electionTicks * 20) : 50;
     this.#eventQueue.after(timeoutMs, () => {
-      if (end.over) return;
+      if (completion.isFinished) return;
       if (pending.attempts < ATTEMPTS_MAX && !this.stopped) {
-        this.#attempt(pending, this.#random.pick(this.#hosts), end);
+        this.#attempt(pending, this.#random.pick(this.#hosts), completion);
         return;
       }
-      end.over = true;
+      completion.isFinished = true;
       if (command.verb !== "read")
         this.history.push({
           process: command.client,
@@ -228,6 +228,6 @@ function toWriteOp({ verb, register, value, from }: Command): KvOp {
   return { kind: "write", key, value };
 }
 
-function toResult({ verb }: Command, answer: number): RegisterResult {
-  return verb === "cas" ? { kind: "cas", swapped: answer === 1 } : { kind: "write" };
+function toResult({ verb }: Command, result: number): RegisterResult {
+  return verb === "cas" ? { kind: "cas", swapped: result === 1 } : { kind: "write" };
 }

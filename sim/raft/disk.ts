@@ -27,7 +27,7 @@ export type FailureKind = "sync" | "write" | "create" | "rename" | "directory";
 /** The bytes that a write replaced, kept until the write is synced. */
 interface Undo {
   readonly offset: number;
-  readonly old: Uint8Array;
+  readonly previousBytes: Uint8Array;
 }
 interface File {
   bytes: Uint8Array;
@@ -62,14 +62,14 @@ export class SimDisk {
   failed = false;
   /** True if a file sync has failed for the current process. No later save may succeed. */
   syncFailed = false;
-  full = false;
+  isFull = false;
   syncs = 0;
   tornWrites = 0;
-  lostNames = 0;
+  lostDirectoryChanges = 0;
   readonly #eventQueue: EventQueue;
   readonly #random: SimRandom;
-  #names: Map<string, File> = new Map();
-  #durableNames: Map<string, File> = new Map();
+  #filesByName: Map<string, File> = new Map();
+  #durableFilesByName: Map<string, File> = new Map();
   #nameChanges: NameChange[] = [];
   readonly #inFlight: Set<Operation> = new Set();
 
@@ -80,7 +80,7 @@ export class SimDisk {
   }
 
   get isEmpty(): boolean {
-    return this.#names.size === 0;
+    return this.#filesByName.size === 0;
   }
 
   /** True if an operation is in flight, which makes a power failure most likely to lose data. */
@@ -93,40 +93,42 @@ export class SimDisk {
     assert(this.#inFlight.size === 0, "a disk is attached to one process at a time");
     this.failed = false;
     this.syncFailed = false;
-    this.full = false;
+    this.isFull = false;
     return {
       path: "/sim/raft",
-      list: () => this.#operation(process, () => [...this.#names.keys()]),
-      read: (name) => this.#operation(process, () => this.#file(name).bytes.slice()),
-      open: (name) => this.#operation(process, () => this.#handle(process, this.#file(name))),
+      list: () => this.#runOperation(process, () => [...this.#filesByName.keys()]),
+      read: (name) => this.#runOperation(process, () => this.#file(name).bytes.slice()),
+      open: (name) =>
+        this.#runOperation(process, () => this.#createFileHandle(process, this.#file(name))),
       create: (name, contents, bytes) => this.#create(process, name, contents, bytes),
       rename: (from, to) =>
-        this.#operation(process, () => {
+        this.#runOperation(process, () => {
           this.#failIf("rename");
           const file = this.#file(from);
-          this.#names.delete(from);
-          this.#names.set(to, file);
+          this.#filesByName.delete(from);
+          this.#filesByName.set(to, file);
           this.#nameChanges.push({ removed: from, added: [to, file] });
         }),
       remove: (name) =>
-        this.#operation(process, () => {
-          if (this.#names.delete(name)) this.#nameChanges.push({ removed: name, added: null });
+        this.#runOperation(process, () => {
+          if (this.#filesByName.delete(name))
+            this.#nameChanges.push({ removed: name, added: null });
         }),
       syncDirectory: () => {
         const before = this.#nameChanges.length;
-        return this.#operation(process, () => {
+        return this.#runOperation(process, () => {
           this.#failIf("directory");
           for (const change of this.#nameChanges.splice(0, before))
-            apply(this.#durableNames, change);
+            applyNameChange(this.#durableFilesByName, change);
         });
       },
-      freeBytes: () => this.#operation(process, () => this.#free()),
+      freeBytes: () => this.#runOperation(process, () => this.#freeBytes()),
     };
   }
 
   /** Runs `work` as one atomic disk operation. */
   perform(process: SimProcess, work: () => void): Promise<void> {
-    return this.#operation(process, work);
+    return this.#runOperation(process, work);
   }
 
   /**
@@ -141,26 +143,26 @@ export class SimDisk {
     }
     this.#inFlight.clear();
     if (this.traits.lostPagesLookClean) return;
-    for (const file of this.#names.values()) evictLostPages(file, this.traits.pageBytes);
+    for (const file of this.#filesByName.values()) evictLostPages(file, this.traits.pageBytes);
   }
 
   /** Simulates a power loss. A random subset of the unsynced changes survives. */
   powerOff(): void {
     this.kill();
     for (const change of this.#nameChanges) {
-      if (this.#random.chance(500)) apply(this.#durableNames, change);
-      else this.lostNames += 1;
+      if (this.#random.chance(500)) applyNameChange(this.#durableFilesByName, change);
+      else this.lostDirectoryChanges += 1;
     }
     this.#nameChanges = [];
-    this.#names = new Map(this.#durableNames);
-    for (const file of new Set(this.#names.values())) this.#losePages(file);
+    this.#filesByName = new Map(this.#durableFilesByName);
+    for (const file of new Set(this.#filesByName.values())) this.#losePages(file);
   }
 
   /** Replaces the disk with an empty one. */
   replace(): void {
     this.#inFlight.clear();
-    this.#names.clear();
-    this.#durableNames.clear();
+    this.#filesByName.clear();
+    this.#durableFilesByName.clear();
     this.#nameChanges = [];
     this.failNext = null;
     this.capacityBytes = Number.MAX_SAFE_INTEGER;
@@ -169,7 +171,7 @@ export class SimDisk {
   /** Limits the capacity so that only `bytes` remain free. */
   fill(bytes: number): void {
     let used = 0;
-    for (const file of this.#names.values()) used += file.bytes.length;
+    for (const file of this.#filesByName.values()) used += file.bytes.length;
     this.capacityBytes = used + bytes;
   }
 
@@ -182,7 +184,7 @@ export class SimDisk {
     readonly offset: number;
     readonly undo: () => void;
   } | null {
-    const names = [...this.#names.keys()].filter((name) => /^(segment|snapshot)-/.test(name));
+    const names = [...this.#filesByName.keys()].filter((name) => /^(segment|snapshot)-/.test(name));
     if (names.length === 0) return null;
     const name = this.#random.pick(names.sort());
     const { bytes } = this.#file(name);
@@ -206,33 +208,33 @@ export class SimDisk {
     const refuse = (): Promise<never> => Promise.reject(new Error("the view is read-only"));
     return {
       path: "/sim/raft",
-      list: async () => [...this.#names.keys()],
+      list: async () => [...this.#filesByName.keys()],
       read: async (name) => this.#file(name).bytes.slice(),
       open: refuse,
       create: refuse,
       rename: refuse,
       remove: refuse,
       syncDirectory: refuse,
-      freeBytes: async () => this.#free(),
+      freeBytes: async () => this.#freeBytes(),
     };
   }
 
-  #handle(process: SimProcess, file: File): LogFile {
+  #createFileHandle(process: SimProcess, file: File): LogFile {
     return {
       write: (bytes, offset) => {
         if (!process.alive) return;
         this.#failIf("write");
         if (offset + bytes.length > file.bytes.length) this.#grow(file, offset + bytes.length);
-        file.undo.push({ offset, old: file.bytes.slice(offset, offset + bytes.length) });
+        file.undo.push({ offset, previousBytes: file.bytes.slice(offset, offset + bytes.length) });
         file.bytes.set(bytes, offset);
       },
       sync: () => {
         const written = file.undo.length;
-        return this.#operation(process, () => this.#sync(file, written));
+        return this.#runOperation(process, () => this.#sync(file, written));
       },
       isQuick: () => process.alive && this.slowMsMax === 0 && this.#random.chance(500),
       syncNow: () => this.#sync(file, file.undo.length),
-      close: () => this.#operation(process, () => {}),
+      close: () => this.#runOperation(process, () => {}),
     };
   }
 
@@ -252,22 +254,22 @@ export class SimDisk {
   #create(process: SimProcess, name: string, contents: Uint8Array, bytes: number): Promise<void> {
     const size = Math.max(bytes, contents.length);
     const file: File = { bytes: new Uint8Array(0), undo: [], lostPages: new Map() };
-    const old = this.#names.get(name)?.bytes.length ?? 0;
-    const fits = size <= this.#free() + old;
+    const previousBytes = this.#filesByName.get(name)?.bytes.length ?? 0;
+    const fits = size <= this.#freeBytes() + previousBytes;
     if (fits) {
-      this.#names.set(name, file);
+      this.#filesByName.set(name, file);
       this.#nameChanges.push({ removed: null, added: [name, file] });
     }
     const write = (length: number): void => {
       file.bytes = new Uint8Array(length);
       file.bytes.set(contents.subarray(0, length));
     };
-    return this.#operation(
+    return this.#runOperation(
       process,
       () => {
         this.#failIf("create");
         if (!fits) {
-          this.full = true;
+          this.isFull = true;
           throw systemError("ENOSPC", "no space left on device");
         }
         write(size);
@@ -275,12 +277,12 @@ export class SimDisk {
       () => {
         if (!fits) return;
         write(this.#random.below(size + 1));
-        file.undo.push({ offset: 0, old: new Uint8Array(file.bytes.length) });
+        file.undo.push({ offset: 0, previousBytes: new Uint8Array(file.bytes.length) });
       },
     );
   }
 
-  #operation<T>(
+  #runOperation<T>(
     process: SimProcess,
     applyFully: () => T,
     applyPartially: () => void = () => {},
@@ -317,21 +319,21 @@ export class SimDisk {
   }
 
   #file(name: string): File {
-    const file = this.#names.get(name);
+    const file = this.#filesByName.get(name);
     if (file === undefined) throw systemError("ENOENT", `no such file: ${name}`);
     return file;
   }
 
-  #free(): number {
+  #freeBytes(): number {
     if (this.capacityBytes === Number.MAX_SAFE_INTEGER) return this.capacityBytes;
     let used = 0;
-    for (const file of this.#names.values()) used += file.bytes.length;
+    for (const file of this.#filesByName.values()) used += file.bytes.length;
     return Math.max(0, this.capacityBytes - used);
   }
 
   #grow(file: File, length: number): void {
-    if (length - file.bytes.length > this.#free()) {
-      this.full = true;
+    if (length - file.bytes.length > this.#freeBytes()) {
+      this.isFull = true;
       throw systemError("ENOSPC", "no space left on device");
     }
     const grown = new Uint8Array(length);
@@ -356,7 +358,7 @@ export class SimDisk {
       for (let index = undos.length - 1; index >= kept; index -= 1) {
         revertWrite(
           file,
-          present(undos[index], "an undo"),
+          present(undos[index], "an undo record"),
           page * pageBytes,
           (page + 1) * pageBytes,
         );
@@ -386,7 +388,7 @@ export class SimDisk {
       const start = page * pageBytes;
       const before: File = { bytes: file.bytes.slice(), undo: [], lostPages: new Map() };
       for (let index = file.undo.length - 1; index >= 0; index -= 1) {
-        revertWrite(before, present(file.undo[index], "an undo"), start, start + pageBytes);
+        revertWrite(before, present(file.undo[index], "an undo record"), start, start + pageBytes);
       }
       file.lostPages.set(page, before.bytes.slice(start, start + pageBytes));
     }
@@ -414,12 +416,15 @@ function runIgnoringDiskErrors(work: () => void): void {
   }
 }
 
-function apply(names: Map<string, File>, { removed: removed, added: added }: NameChange): void {
+function applyNameChange(
+  names: Map<string, File>,
+  { removed: removed, added: added }: NameChange,
+): void {
   if (removed !== null) names.delete(removed);
   if (added !== null) names.set(added[0], added[1]);
 }
 
-function affectedPages({ offset, old }: Undo, pageBytes: number): number[] {
+function affectedPages({ offset, previousBytes: old }: Undo, pageBytes: number): number[] {
   const pages: number[] = [];
   const last = Math.floor((offset + Math.max(1, old.length) - 1) / pageBytes);
   for (let page = Math.floor(offset / pageBytes); page <= last; page += 1) pages.push(page);
@@ -427,7 +432,12 @@ function affectedPages({ offset, old }: Undo, pageBytes: number): number[] {
 }
 
 /** Reverts the part of a write that lies between two offsets. */
-function revertWrite(file: File, { offset, old }: Undo, from: number, to: number): void {
+function revertWrite(
+  file: File,
+  { offset, previousBytes: old }: Undo,
+  from: number,
+  to: number,
+): void {
   const start = Math.max(offset, from);
   const end = Math.min(offset + old.length, to, file.bytes.length);
   if (start < end) file.bytes.set(old.subarray(start - offset, end - offset), start);

@@ -10,7 +10,7 @@ export class DurabilityModel {
   term = 0;
   vote: PeerId | null = null;
   /** The last index that a snapshot covers. */
-  covered = 0;
+  snapshotIndex = 0;
   /** `terms` holds the terms of the entries at base+1, base+2, and so on. */
   base = 0;
   terms: number[] = [];
@@ -23,8 +23,8 @@ export class DurabilityModel {
   }
 
   /** Returns true if the entry is durable, either in the log or in a snapshot. */
-  holds(index: number, term: number): boolean {
-    return index <= this.covered || this.terms[index - this.base - 1] === term;
+  hasDurableEntry(index: number, term: number): boolean {
+    return index <= this.snapshotIndex || this.terms[index - this.base - 1] === term;
   }
 
   /**
@@ -48,8 +48,8 @@ export class DurabilityModel {
 
   compacted(snapshot: Snapshot, keepFrom: number): void {
     this.pendingSnapshots = this.pendingSnapshots.filter((index) => index !== snapshot.index);
-    if (snapshot.index <= this.covered) return;
-    this.covered = snapshot.index;
+    if (snapshot.index <= this.snapshotIndex) return;
+    this.snapshotIndex = snapshot.index;
     const removedCount = Math.min(keepFrom - 1, this.lastIndex) - this.base;
     if (removedCount > 0) {
       this.terms.splice(0, removedCount);
@@ -77,16 +77,16 @@ export class DurabilityModel {
   }
 
   #findMismatch({ hardState, snapshot, entries }: SavedState): string | null {
-    const covered = snapshot?.index ?? 0;
-    const last = entries.at(-1)?.index ?? covered;
+    const snapshotIndex = snapshot?.index ?? 0;
+    const last = entries.at(-1)?.index ?? snapshotIndex;
     if (hardState.term !== this.term || hardState.vote !== this.vote)
       return `term ${hardState.term} and vote ${hardState.vote} were loaded, but ${this.term} and ${this.vote} were saved`;
-    if (Math.max(last, covered) !== Math.max(this.lastIndex, this.covered))
+    if (Math.max(last, snapshotIndex) !== Math.max(this.lastIndex, this.snapshotIndex))
       return `the log was loaded through ${last}, but saved through ${this.lastIndex}`;
-    if (covered < this.covered)
-      return `snapshot ${covered} was loaded, but ${this.covered} was saved`;
-    if (covered > this.covered && !this.pendingSnapshots.includes(covered))
-      return `snapshot ${covered} was loaded, but never saved`;
+    if (snapshotIndex < this.snapshotIndex)
+      return `snapshot ${snapshotIndex} was loaded, but ${this.snapshotIndex} was saved`;
+    if (snapshotIndex > this.snapshotIndex && !this.pendingSnapshots.includes(snapshotIndex))
+      return `snapshot ${snapshotIndex} was loaded, but never saved`;
     for (const { index, term } of entries) {
       const savedTerm = this.terms[index - this.base - 1];
       if (savedTerm !== undefined && savedTerm !== term)
@@ -98,7 +98,7 @@ export class DurabilityModel {
   #add({ hardState, entries, snapshot }: SaveChange): void {
     if (hardState !== null) this.#setHardState(hardState);
     if (snapshot !== null) {
-      this.covered = snapshot.index;
+      this.snapshotIndex = snapshot.index;
       this.base = snapshot.index;
       this.terms = [];
     }
@@ -115,13 +115,13 @@ export class DurabilityModel {
 
   #adopt({ hardState, snapshot, entries }: SavedState): void {
     this.#setHardState(hardState);
-    this.covered = snapshot?.index ?? 0;
-    this.base = (entries[0]?.index ?? this.covered + 1) - 1;
+    this.snapshotIndex = snapshot?.index ?? 0;
+    this.base = (entries[0]?.index ?? this.snapshotIndex + 1) - 1;
     this.terms = entries.map(({ term }) => term);
     this.pendingSnapshots = [];
   }
 
   #describe(): string {
-    return `term ${this.term}, vote ${this.vote}, entries ${this.base + 1} to ${this.lastIndex}, snapshot ${this.covered}`;
+    return `term ${this.term}, vote ${this.vote}, entries ${this.base + 1} to ${this.lastIndex}, snapshot ${this.snapshotIndex}`;
   }
 }

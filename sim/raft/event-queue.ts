@@ -44,7 +44,7 @@ export function createEventQueue(): EventQueue {
   const ring: Work[][] = Array.from({ length: RING_MS }, () => []);
   const overflow = new Map<number, Work[]>();
   let endOfTurnQueue: Work[] = [];
-  let spare: Work[] = [];
+  let spareQueue: Work[] = [];
   let now = 0;
   let events = 0;
   let needsFlush = false;
@@ -76,14 +76,14 @@ export function createEventQueue(): EventQueue {
       }
       if (endOfTurnQueue.length === 0) break;
       const callbacks = endOfTurnQueue;
-      endOfTurnQueue = spare;
+      endOfTurnQueue = spareQueue;
       for (const work of callbacks) {
         work();
         if (isDone()) return true;
       }
       events += callbacks.length;
       callbacks.length = 0;
-      spare = callbacks;
+      spareQueue = callbacks;
     }
     events += next;
     list.length = 0;

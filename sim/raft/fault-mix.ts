@@ -53,15 +53,15 @@ export interface HostTraits {
    * If true, simulates an earlier version, which runs one save at a time and omits the commit hint
    * from vote rejections.
    */
-  readonly old: boolean;
+  readonly isOldVersion: boolean;
 }
 export interface FaultMix {
   readonly voters: number;
-  readonly spares: number;
+  readonly spareHosts: number;
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
   /** The duration of the fault phase, in ms. */
-  readonly safetyMs: number;
+  readonly faultPhaseMs: number;
   /** The mean time between faults, in ms. */
   readonly faultMsMean: number;
   /** The mean duration of a fault, in ms. */
@@ -75,13 +75,13 @@ export interface FaultMix {
   /** If true, messages are serialized and parsed with the wire codec. */
   readonly codec: boolean;
   /** If true, messages are deeply frozen. */
-  readonly frozen: boolean;
+  readonly freezesMessages: boolean;
   /** If true, leaders serve reads under a lease, and clock drift stays within the lease's limit. */
   readonly lease: boolean;
   /** If true, logs are encrypted. */
   readonly encrypted: boolean;
   /** If true, peers see the connections of a killed process close. */
-  readonly closesSeen: boolean;
+  readonly reportsClosedConnections: boolean;
   /** If true, senders learn the outcome of a snapshot promptly instead of seconds later. */
   readonly snapshotsReported: boolean;
   readonly clients: number;
@@ -91,7 +91,7 @@ export interface FaultMix {
    * The probability of a background write per tick, in thousandths. The results of these writes are
    * ignored.
    */
-  readonly noisePerMille: number;
+  readonly backgroundWritePerMille: number;
   readonly paddingBytesMax: number;
   readonly hosts: readonly HostTraits[];
 }
@@ -141,29 +141,29 @@ export function generateFaultMix(random: SimRandom): FaultMix {
   const drift = lease ? Math.floor((LEASE_DRIFT_MAX / 2) * 1_000) - 1 : 200;
   const hasSmallLimits = random.chance(400);
   const allHostsAreOld = random.chance(80);
-  const interval = random.pick([4, 10, 25, 60, 1_000]);
+  const snapshotInterval = random.pick([4, 10, 25, 60, 1_000]);
   const latencyMsMax = random.pick([0, 1, 2, 5, 5, 20]);
   const lostPagesLookClean = random.chance(500);
   const hosts = Array.from({ length: voters + spares }, (): Omit<HostTraits, "deferEntriesMax"> => {
-    const old = allHostsAreOld || (hasMixedVersions && random.chance(400));
+    const isOldVersion = allHostsAreOld || (hasMixedVersions && random.chance(400));
     return {
       disk: { latencyMsMax, pageBytes: random.pick([512, 4096]), lostPagesLookClean },
       clockRate: skewed ? random.between(1000 - drift, 1000 + drift) / 1000 : 1,
       segmentBytes: random.pick([1024, 4096, 4096, 16384]),
-      snapshotInterval: interval,
+      snapshotInterval: snapshotInterval,
       snapshotKeep: random.pick([0, 0, 3, 20]),
       appendBytesMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 1024 * 1024,
       inflightMessagesMax: hasSmallLimits ? random.between(1, 4) : 256,
       committedBytesPerReadyMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 4 * 1024 * 1024,
-      old,
+      isOldVersion,
     };
   });
   return {
     voters,
-    spares,
+    spareHosts: spares,
     electionTicks,
     heartbeatTicks,
-    safetyMs: Math.round((random.between(8_000, 32_000) * 5) / (voters + spares + 2)),
+    faultPhaseMs: Math.round((random.between(8_000, 32_000) * 5) / (voters + spares + 2)),
     faultMsMean: random.between(Math.floor(electionMs / 3), electionMs * 4),
     repairMsMean: random.between(Math.floor(electionMs / 4), electionMs * 4),
     weights,
@@ -171,14 +171,14 @@ export function generateFaultMix(random: SimRandom): FaultMix {
     pathCapacity: random.chance(200) ? random.between(2, 20) : 10_000,
     ordered: random.chance(300),
     codec: random.chance(120),
-    frozen: random.chance(80),
+    freezesMessages: random.chance(80),
     lease,
     encrypted: random.chance(200),
-    closesSeen: random.chance(700),
+    reportsClosedConnections: random.chance(700),
     snapshotsReported: random.chance(700),
     clients: random.between(2, 5),
     thinkMsMean: random.between(50, 800),
-    noisePerMille: random.pick([0, 10, 40, 150]),
+    backgroundWritePerMille: random.pick([0, 10, 40, 150]),
     paddingBytesMax: random.pick([0, 0, 100, 400]),
     hosts: generateDeferLimits(random, hosts),
   };

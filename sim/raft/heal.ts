@@ -1,6 +1,6 @@
 /**
- * The final phase of a run. It repairs a random set of hosts that forms a quorum, called the core,
- * and checks that they make progress within a time limit.
+ * The final phase of a run. It repairs a random set of hosts that forms a quorum, and checks that
+ * they make progress within a time limit.
  */
 import { changeMembership, decodeMembershipChange } from "../../src/raft/membership.ts";
 import type { Membership, PeerId } from "../../src/raft/types.ts";
@@ -26,8 +26,8 @@ export interface HealOptions {
 }
 
 /**
- * Returns the number of ticks in which the core must make progress. It allows for elections,
- * catching up, and a lost snapshot, which is detected only after ten election timeouts.
+ * Returns the number of ticks in which the healed quorum must make progress. It allows for
+ * elections, catching up, and a lost snapshot, which is detected only after ten election timeouts.
  */
 function healTicksMax(mix: FaultMix): number {
   return 40 * mix.electionTicks + 1_000;
@@ -53,25 +53,25 @@ export async function heal(options: HealOptions): Promise<number> {
   for (const host of hosts) host.start();
   await eventQueue.run(eventQueue.now + 1_000, hasViolation);
   if (hasViolation()) return 0;
-  const core = pickCore(options);
-  if (core === null) {
+  const quorum = pickQuorum(options);
+  if (quorum === null) {
     counts["clusters beyond healing"] += 1;
     return 0;
   }
-  note(`healed: ${core.map(({ peer }) => peer).join(" ")}`);
-  isolate(options, core);
-  const begin = eventQueue.now;
-  const until = begin + (healTicksMax(mix) * TICK_MS) / slowestClockRate(mix);
-  const done = await waitForProgress(options, core, until);
+  note(`healed: ${quorum.map(({ peer }) => peer).join(" ")}`);
+  isolate(options, quorum);
+  const startedAt = eventQueue.now;
+  const until = startedAt + (healTicksMax(mix) * TICK_MS) / slowestClockRate(mix);
+  const done = await waitForProgress(options, quorum, until);
   if (hasViolation()) return 0;
   if (!done) {
     checker.violate(
-      `no progress in ${healTicksMax(mix)} ticks after healing ${core.map(describeHost).join("; ")}`,
+      `no progress in ${healTicksMax(mix)} ticks after healing ${quorum.map(describeHost).join("; ")}`,
     );
     return 0;
   }
   counts["clusters healed"] += 1;
-  return eventQueue.now - begin;
+  return eventQueue.now - startedAt;
 }
 
 function slowestClockRate({ hosts }: FaultMix): number {
@@ -79,28 +79,28 @@ function slowestClockRate({ hosts }: FaultMix): number {
 }
 
 /**
- * Waits until every member of the core has completed a write and a read of all registers. Returns
+ * Waits until every member of the quorum has completed a write and a read of all registers. Returns
  * false on timeout.
  */
 async function waitForProgress(
   options: HealOptions,
-  core: readonly Host[],
+  quorum: readonly Host[],
   until: number,
 ): Promise<boolean> {
   const { eventQueue, clients, checker } = options;
-  const wrote = new Set<PeerId>();
-  const read = new Set<PeerId>();
+  const peersWithWrite = new Set<PeerId>();
+  const peersWithRead = new Set<PeerId>();
   const hasViolation = (): boolean => checker.violation !== null;
   let round = 0;
   // A leader must abort a leadership transfer to an unreachable peer on its own.
   let shouldTransfer = options.random.chance(300);
   while (eventQueue.now < until && !hasViolation()) {
     round += 1;
-    if (shouldTransfer && transferToUnreachablePeer(options, core)) shouldTransfer = false;
+    if (shouldTransfer && transferToUnreachablePeer(options, quorum)) shouldTransfer = false;
     const { voters, outgoing, learners } = checker.latestMembership;
     const members = [...voters, ...outgoing, ...learners];
-    const waiting = core.filter(({ peer }) => members.includes(peer) && !read.has(peer));
-    if (waiting.length === 0 && core.some(({ peer }) => read.has(peer))) return true;
+    const waiting = quorum.filter(({ peer }) => members.includes(peer) && !peersWithRead.has(peer));
+    if (waiting.length === 0 && quorum.some(({ peer }) => peersWithRead.has(peer))) return true;
     for (const host of waiting) {
       host.checkFreeSpace();
       const command = {
@@ -111,8 +111,9 @@ async function waitForProgress(
         value: round,
         from: 0,
       };
-      if (wrote.has(host.peer)) clients.finalReads(host, () => read.add(host.peer));
-      else host.submit(command, 0, () => wrote.add(host.peer));
+      if (peersWithWrite.has(host.peer))
+        clients.finalReads(host, () => peersWithRead.add(host.peer));
+      else host.submit(command, 0, () => peersWithWrite.add(host.peer));
     }
     await eventQueue.run(Math.min(until, eventQueue.now + 300), hasViolation);
   }
@@ -120,20 +121,22 @@ async function waitForProgress(
 }
 
 /**
- * Makes the core's leader start a leadership transfer to a voter outside the core. Returns false if
- * there is no such leader or voter.
+ * Makes the quorum's leader start a leadership transfer to a voter outside the quorum. Returns
+ * false if there is no such leader or voter.
  */
 function transferToUnreachablePeer(
   { hosts, counts, note }: HealOptions,
-  core: readonly Host[],
+  quorum: readonly Host[],
 ): boolean {
-  const running = core.map((host) => host.running).find((each) => each?.watch.role === "leader");
+  const running = quorum
+    .map((host) => host.running)
+    .find((each) => each?.observer.role === "leader");
   if (running === undefined || running === null) return false;
   const { voters } = running.core.status().membership;
-  const target = hosts.find((host) => !core.includes(host) && voters.includes(host.peer));
+  const target = hosts.find((host) => !quorum.includes(host) && voters.includes(host.peer));
   if (target === undefined) return false;
   counts["leadership transfers asked"] += 1;
-  note(`${running.watch.peer} transfers leadership to unreachable ${target.peer}`);
+  note(`${running.observer.peer} transfers leadership to unreachable ${target.peer}`);
   running.core.transferLeadership(target.peer);
   running.driver.wake();
   return true;
@@ -143,22 +146,22 @@ function transferToUnreachablePeer(
  * Picks a random set of hosts that has a majority in every membership that any of them may use.
  * Returns null if there is none.
  */
-function pickCore(options: HealOptions): Host[] | null {
+function pickQuorum(options: HealOptions): Host[] | null {
   const { hosts, random, checker } = options;
   const memberships = listAllMemberships(hosts, checker);
   const memberIds = new Set(memberships.flatMap((each) => [...each.voters, ...each.learners]));
-  let core = hosts.filter((host) => host.running !== null && memberIds.has(host.peer));
-  if (!isCore(core, memberships)) return null;
-  if (random.chance(400)) return core;
-  for (const host of [...core].sort(() => (random.chance(500) ? 1 : -1))) {
-    const smaller = core.filter((each) => each !== host);
-    if (isCore(smaller, memberships)) core = smaller;
+  let quorum = hosts.filter((host) => host.running !== null && memberIds.has(host.peer));
+  if (!isQuorum(quorum, memberships)) return null;
+  if (random.chance(400)) return quorum;
+  for (const host of [...quorum].sort(() => (random.chance(500) ? 1 : -1))) {
+    const smaller = quorum.filter((each) => each !== host);
+    if (isQuorum(smaller, memberships)) quorum = smaller;
   }
-  return core;
+  return quorum;
 }
 
-function isCore(core: readonly Host[], memberships: readonly Membership[]): boolean {
-  const peerIds = new Set(core.map(({ peer }) => peer));
+function isQuorum(quorum: readonly Host[], memberships: readonly Membership[]): boolean {
+  const peerIds = new Set(quorum.map(({ peer }) => peer));
   return memberships.every(({ voters, outgoing }) =>
     [voters, outgoing].every(
       (voterSet) =>
@@ -193,7 +196,7 @@ function listMemberships({ running }: Host): Membership[] {
   const { membership, applied } = running.core.status();
   const list = membership.voters.length === 0 ? [] : [membership];
   let last = membership;
-  for (const entry of running.watch.entries) {
+  for (const entry of running.observer.entries) {
     if (entry.kind !== "membership" || entry.index <= applied) continue;
     const change = decodeMembershipChange(entry.data);
     if (change === null) continue;
@@ -206,16 +209,16 @@ function listMemberships({ running }: Host): Membership[] {
 }
 
 /**
- * Isolates each host outside the core. The host is killed, fully partitioned, able only to receive,
- * or connected to just one core host.
+ * Isolates each host outside the quorum. The host is killed, fully partitioned, able only to
+ * receive, or connected to just one host of the quorum.
  */
-function isolate({ hosts, network, random, checker }: HealOptions, core: readonly Host[]): void {
-  const inside = new Set(core.map(({ number }) => number));
+function isolate({ hosts, network, random, checker }: HealOptions, quorum: readonly Host[]): void {
+  const quorumNumbers = new Set(quorum.map(({ number }) => number));
   const isolationModes = new Map<number, string>();
-  const bridgeHost = random.pick(core);
+  const bridgeHost = random.pick(quorum);
   const memberships = listAllMemberships(hosts, checker);
   for (const host of hosts) {
-    if (inside.has(host.number)) continue;
+    if (quorumNumbers.has(host.number)) continue;
     const mode = random.pick(["dead", "cut off", "dumb", "bridged", "bridged"]);
     // An outside leader that reaches a majority is legitimate and need not serve the hosts that it
     // cannot reach, so prevent that case.
@@ -224,11 +227,11 @@ function isolate({ hosts, network, random, checker }: HealOptions, core: readonl
     isolationModes.set(host.number, mode === "bridged" && !staysMinority ? "cut off" : mode);
     if (mode === "dead") host.kill();
   }
-  network.makeReliable(inside);
+  network.makeReliable(quorumNumbers);
   network.cut((from, to) => {
-    if (inside.has(from) && inside.has(to)) return false;
-    if (!inside.has(from) && !inside.has(to)) return true;
-    const [outer, inner] = inside.has(from) ? [to, from] : [from, to];
+    if (quorumNumbers.has(from) && quorumNumbers.has(to)) return false;
+    if (!quorumNumbers.has(from) && !quorumNumbers.has(to)) return true;
+    const [outer, inner] = quorumNumbers.has(from) ? [to, from] : [from, to];
     const mode = isolationModes.get(outer);
     if (mode === "bridged") return inner !== bridgeHost.number;
     if (mode === "dumb") return from === outer;

@@ -40,7 +40,7 @@ import { type SafetyChecker, Watch } from "./safety-checker.ts";
 import { SyncDriver } from "./sync-driver.ts";
 
 /** The number of bytes that must be free on disk to accept new work. */
-const ROOM_BYTES = 2048;
+const REQUIRED_FREE_BYTES = 2048;
 
 export interface HostContext {
   readonly eventQueue: EventQueue;
@@ -54,7 +54,7 @@ export interface HostContext {
 }
 interface Waiter {
   readonly sequence: number;
-  readonly respond: (answer: number) => void;
+  readonly respond: (result: number) => void;
 }
 /** The state of one run of the manager process. */
 interface Running {
@@ -62,7 +62,7 @@ interface Running {
   readonly core: RaftCore;
   readonly driver: RaftDriver;
   readonly storage: Awaited<ReturnType<typeof openLogOn>>;
-  readonly watch: Watch;
+  readonly observer: Watch;
   readonly registers: Registers;
   readonly waiters: Map<number, Waiter>;
   readonly reads: Map<number, (registers: Registers, applied: number) => void>;
@@ -73,7 +73,7 @@ interface Running {
   appliedTerm: number;
   snapshotIndex: number;
   snapshotDue: boolean;
-  noRoom: boolean;
+  isDiskFull: boolean;
 }
 
 export class Host implements Endpoint {
@@ -89,7 +89,7 @@ export class Host implements Endpoint {
    */
   readonly formerDurability: Map<PeerId, DurabilityModel> = new Map();
   /** True if the log was rejected as corrupt, so this peer never restarts. */
-  lost = false;
+  isPermanentlyDown = false;
   /** True if a bit in the log was flipped while the host was down. */
   isCorrupted = false;
   /** True if the host's initial log has been created. */
@@ -113,7 +113,7 @@ export class Host implements Endpoint {
   }
 
   get old(): boolean {
-    return this.traits.old;
+    return this.traits.isOldVersion;
   }
 
   get deliver(): ((callback: () => void) => void) | null {
@@ -154,7 +154,7 @@ export class Host implements Endpoint {
         // A ShoalError is expected if the previous rotation is unfinished, or if the log has
         // failed, which the driver handles.
         if (!(error instanceof ShoalError))
-          this.#context.checker.violate(`rotating: ${String(error)}`);
+          this.#context.checker.violate(`key rotation failed: ${String(error)}`);
       },
     );
     this.#context.eventQueue.requestMicrotaskFlush();
@@ -184,7 +184,7 @@ export class Host implements Endpoint {
 
   /** Starts the process unless it is already running. */
   start(): void {
-    if (this.process !== null || this.lost) return;
+    if (this.process !== null || this.isPermanentlyDown) return;
     const process = new SimProcess();
     this.process = process;
     this.#startCount += 1;
@@ -199,18 +199,18 @@ export class Host implements Endpoint {
   kill(): void {
     if (this.process === null) return;
     this.#context.note(`${this.peer} dies`);
-    this.#end();
+    this.#endProcess();
     this.disk.kill();
   }
 
   /** Simulates a power loss. */
   powerOff(): void {
     this.#context.note(`${this.peer} loses power`);
-    this.#end();
-    const { tornWrites, lostNames } = this.disk;
+    this.#endProcess();
+    const { tornWrites, lostDirectoryChanges: lostNames } = this.disk;
     this.disk.powerOff();
     this.#context.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
-    this.#context.counts["lost names"] += this.disk.lostNames - lostNames;
+    this.#context.counts["lost names"] += this.disk.lostDirectoryChanges - lostNames;
   }
 
   /** Replaces this manager with a new one that has an empty disk. */
@@ -220,7 +220,7 @@ export class Host implements Endpoint {
     this.keyFile.keys = null;
     this.formerDurability.set(this.peer, this.durability);
     this.durability = new DurabilityModel();
-    this.lost = false;
+    this.isPermanentlyDown = false;
     this.isCorrupted = false;
     this.#replacementCount += 1;
     this.peer = `m${this.number}.${this.#replacementCount}`;
@@ -232,15 +232,15 @@ export class Host implements Endpoint {
    * Proposes `command`, and calls `respond` when this manager applies it. Returns false if the
    * manager cannot accept proposals now.
    */
-  submit(command: Command, padding: number, respond: (answer: number) => void): boolean {
+  submit(command: Command, padding: number, respond: (result: number) => void): boolean {
     const { running } = this;
     if (running === null || this.process?.stopped === true) return false;
-    const before = running.registers.getAnswer(command.client, command.sequence);
-    if (before !== null) {
-      respond(before);
+    const previousResult = running.registers.getResult(command.client, command.sequence);
+    if (previousResult !== null) {
+      respond(previousResult);
       return true;
     }
-    if (running.noRoom) return false;
+    if (running.isDiskFull) return false;
     const result = running.core.propose(encodeCommand(command, padding));
     running.driver.wake();
     if (!result.ok) return false;
@@ -260,17 +260,17 @@ export class Host implements Endpoint {
   }
 
   /** Requests a snapshot at the next opportunity. */
-  snapshotSoon(): void {
+  requestSnapshot(): void {
     if (this.running !== null) this.running.snapshotDue = true;
   }
 
-  /** Checks whether the log has disk space for new work, and updates `noRoom`. */
+  /** Checks whether the log has disk space for new work, and updates `isDiskFull`. */
   checkFreeSpace(): void {
     const { running } = this;
     if (running === null) return;
-    running.storage.roomFor(ROOM_BYTES).then(
-      (room) => {
-        running.noRoom = !room;
+    running.storage.roomFor(REQUIRED_FREE_BYTES).then(
+      (hasSpace) => {
+        running.isDiskFull = !hasSpace;
       },
       (error: unknown) => running.driver.fail(error),
     );
@@ -285,7 +285,7 @@ export class Host implements Endpoint {
     };
   }
 
-  #lease(): Partial<RaftConfig> {
+  #leaseConfig(): Partial<RaftConfig> {
     const { lease, electionTicks } = this.#context.mix;
     if (!lease) return {};
     return {
@@ -298,7 +298,7 @@ export class Host implements Endpoint {
     };
   }
 
-  #end(): void {
+  #endProcess(): void {
     this.process?.end();
     this.process = null;
     this.running = null;
@@ -310,12 +310,12 @@ export class Host implements Endpoint {
     const { checker, counts, note } = this.#context;
     const message = errorMessage(error);
     note(`${this.peer} stops: ${message}`);
-    if (this.disk.failed || this.disk.full) counts["stops for want of a disk"] += 1;
+    if (this.disk.failed || this.disk.isFull) counts["stops for want of a disk"] += 1;
     else if (phase === "starting" && this.isCorrupted && / is damaged at byte /.test(message)) {
-      this.lost = true;
+      this.isPermanentlyDown = true;
       counts["logs refused as damaged"] += 1;
     } else checker.violate(`${this.peer} stopped while ${phase}: ${message}`);
-    this.#end();
+    this.#endProcess();
     this.disk.kill();
   }
 
@@ -333,8 +333,8 @@ export class Host implements Endpoint {
     if (mismatch !== null)
       checker.violate(`${this.peer}: the loaded log differs from the saved one: ${mismatch}`);
     const { peer, durability } = this;
-    const watch = new Watch(peer, this.#startCount, durability, saved);
-    watch.mayUsePreviousMembership = this.traits.old;
+    const observer = new Watch(peer, this.#startCount, durability, saved);
+    observer.mayUsePreviousMembership = this.traits.isOldVersion;
     const registers = new Registers();
     registers.load(saved.snapshot?.data ?? new Uint8Array(0));
     const core = this.#instrument(
@@ -348,25 +348,25 @@ export class Host implements Endpoint {
           inflightMessagesMax: this.traits.inflightMessagesMax,
           deferEntriesMax: this.traits.deferEntriesMax,
           committedBytesPerReadyMax: this.traits.committedBytesPerReadyMax,
-          asyncStorageWrites: !this.traits.old,
-          ...this.#lease(),
+          asyncStorageWrites: !this.traits.isOldVersion,
+          ...this.#leaseConfig(),
           random: this.#random,
         },
         saved,
       ),
-      watch,
+      observer,
     );
-    checker.started(watch);
+    checker.started(observer);
     if (saved.snapshot !== null) {
-      checker.onLoad(watch, saved.snapshot, registers.hash);
+      checker.onLoad(observer, saved.snapshot, registers.hash);
       // Check this now. A later snapshot may change the membership before its state is installed.
-      checker.onMembership(watch, core.status().membership);
+      checker.onMembership(observer, core.status().membership);
     }
     const running: Running = {
       process,
       core,
       storage: log,
-      watch,
+      observer,
       registers,
       waiters: new Map(),
       reads: new Map(),
@@ -377,11 +377,11 @@ export class Host implements Endpoint {
       appliedTerm: saved.snapshot?.term ?? 0,
       snapshotIndex: saved.snapshot?.index ?? 0,
       snapshotDue: false,
-      noRoom: false,
+      isDiskFull: false,
       driver: undefined as unknown as RaftDriver,
     };
     const create = (options: RaftDriverOptions): RaftDriver =>
-      this.traits.old ? new SyncDriver(options) : createRaftDriver(options);
+      this.traits.isOldVersion ? new SyncDriver(options) : createRaftDriver(options);
     const driver = create({
       core,
       storage: this.#storage(log, durability),
@@ -395,13 +395,13 @@ export class Host implements Endpoint {
           registers.load(snapshot.data);
           running.appliedTerm = snapshot.term;
           running.snapshotIndex = snapshot.index;
-          checker.onInstall(watch, snapshot, registers.hash);
+          checker.onInstall(observer, snapshot, registers.hash);
         },
         reads: (readIds) => {
           for (const readId of readIds) {
             const respond = running.reads.get(readId);
             running.reads.delete(readId);
-            respond?.(registers, watch.applied);
+            respond?.(registers, observer.applied);
           }
         },
         onTurnEnd: () => this.#onTurnEnd(running),
@@ -411,19 +411,19 @@ export class Host implements Endpoint {
     });
     (running as { driver: RaftDriver }).driver = driver;
     this.running = running;
-    this.#context.note(`${peer} starts at ${watch.lastIndex}, term ${watch.term}`);
+    this.#context.note(`${peer} starts at ${observer.lastIndex}, term ${observer.term}`);
     driver.start();
   }
 
   /** Instruments the core so that the checker observes each Ready. */
-  #instrument(core: RaftCore, watch: Watch): RaftCore {
+  #instrument(core: RaftCore, observer: Watch): RaftCore {
     const { checker, ticked } = this.#context;
     const ready = core.ready.bind(core);
     const tick = core.tick.bind(core);
     const membership = () => core.status().membership;
     core.ready = () => {
       const result = ready();
-      checker.onReady(watch, result, membership);
+      checker.onReady(observer, result, membership);
       if (result.entries.length > 0 && core.deferredThrough() !== null) {
         this.#context.counts["entries deferred"] += result.entries.length;
       }
@@ -485,7 +485,7 @@ export class Host implements Endpoint {
     return {
       send: (messages) => {
         if (!running.process.alive) return;
-        for (const message of messages) checker.onSend(running.watch, message);
+        for (const message of messages) checker.onSend(running.observer, message);
         network().send(number, messages);
       },
       onMessage: (receive) => subscribe(running.receive, receive),
@@ -514,14 +514,14 @@ export class Host implements Endpoint {
 
   #apply(running: Running, entries: readonly Entry[]): void {
     const { checker } = this.#context;
-    const { watch, registers } = running;
+    const { observer: watch, registers } = running;
     for (const entry of entries) {
       running.appliedTerm = entry.term;
       let command: Command | null = null;
       if (entry.kind === "normal") {
         command = decodeCommand(entry.data);
-        const { fresh, answer } = registers.apply(command);
-        if (fresh) checker.onEffect(entry.index, command.client, command.sequence, answer);
+        const { isNew: fresh, result } = registers.apply(command);
+        if (fresh) checker.onEffect(entry.index, command.client, command.sequence, result);
       }
       checker.onApply(watch, entry, registers.hash);
       if (command !== null) respondToWaiter(running, command);
@@ -529,7 +529,7 @@ export class Host implements Endpoint {
   }
 
   #onTurnEnd(running: Running): void {
-    const { watch, core, driver } = running;
+    const { observer: watch, core, driver } = running;
     if (watch.needsMembershipCheck) {
       const status = core.status();
       if (status.applied === watch.applied)
@@ -550,8 +550,8 @@ export class Host implements Endpoint {
     };
     const keepFrom = Math.max(watch.applied - this.traits.snapshotKeep, 0) + 1;
     driver.compact(snapshot, keepFrom).then(
-      (room) => {
-        if (room) this.#context.counts["snapshots taken"] += 1;
+      (hasSpace) => {
+        if (hasSpace) this.#context.counts["snapshots taken"] += 1;
       },
       (error: unknown) => driver.fail(error),
     );
@@ -562,8 +562,8 @@ function respondToWaiter(running: Running, { client, sequence }: Command): void 
   const waiter = running.waiters.get(client);
   if (waiter === undefined || waiter.sequence > sequence) return;
   running.waiters.delete(client);
-  const answer = running.registers.getAnswer(client, waiter.sequence);
-  if (answer !== null) waiter.respond(answer);
+  const result = running.registers.getResult(client, waiter.sequence);
+  if (result !== null) waiter.respond(result);
 }
 
 function subscribe<T>(list: T[], item: T): () => void {

@@ -33,7 +33,7 @@ export class Nemesis {
   readonly #context: NemesisOptions;
   readonly #kinds: FaultKind[] = [];
   #stopped = false;
-  #cuts = 0;
+  #partitionCount = 0;
 
   constructor(options: NemesisOptions) {
     this.#context = options;
@@ -82,7 +82,7 @@ export class Nemesis {
     const { hosts, mix, random } = this.#context;
     this.#schedule(100, () => {
       for (const host of hosts) {
-        if (host.process === null && !host.lost) {
+        if (host.process === null && !host.isPermanentlyDown) {
           if (!host.isCorrupted && random.chance(Math.min(1_000, 100_000 / (mix.repairMsMean + 1))))
             this.#restart(host);
         } else if (mix.weights.has("full-disk")) host.checkFreeSpace();
@@ -117,13 +117,13 @@ export class Nemesis {
         return;
       case "power-off":
         this.#whenBusy(host, () => {
-          this.#count("power-offs");
+          this.#incrementCounter("power-offs");
           host.powerOff();
         });
         return;
       case "blackout":
         this.#whenBusy(host, () => {
-          this.#count("power failures of all");
+          this.#incrementCounter("power failures of all");
           for (const each of hosts) each.powerOff();
         });
         return;
@@ -134,15 +134,15 @@ export class Nemesis {
         this.#partition();
         return;
       case "clog":
-        this.#count("clogged paths");
-        network.clog(host.number, random.below(hosts.length), this.#repairDelay());
+        this.#incrementCounter("clogged paths");
+        network.stall(host.number, random.below(hosts.length), this.#repairDelay());
         return;
       case "close":
-        this.#count("closed connections");
+        this.#incrementCounter("closed connections");
         network.close(host.number, random.below(hosts.length));
         return;
       case "conditions":
-        this.#count("changes of network conditions");
+        this.#incrementCounter("changes of network conditions");
         network.conditions = generateConditions(random);
         return;
       case "sync-error":
@@ -156,20 +156,20 @@ export class Nemesis {
           "rename",
           "directory",
         ]);
-        this.#count(
+        this.#incrementCounter(
           host.disk.failNext === "sync" ? "failed syncs" : "other failed disk operations",
         );
         note(`${host.peer}: the next ${host.disk.failNext} fails`);
         // After a restart, the manager may read bytes from the page cache that are not on disk.
         if (random.chance(400))
-          this.#schedule(random.between(50, 1_000), () => this.#failAgain(host));
+          this.#schedule(random.between(50, 1_000), () => this.#restartThenPowerOff(host));
         return;
       case "full-disk":
-        this.#count("full disks");
+        this.#incrementCounter("full disks");
         host.disk.fill(random.below(3) * host.traits.segmentBytes);
         // Trigger a snapshot on the full disk, then force a restart from the remaining data.
         if (random.chance(400)) {
-          host.snapshotSoon();
+          host.requestSnapshot();
           this.#schedule(random.between(5, 200), () => this.#kill(host));
         }
         this.#schedule(this.#repairDelay(), () => {
@@ -177,7 +177,7 @@ export class Nemesis {
         });
         return;
       case "slow-disk":
-        this.#count("slow disks");
+        this.#incrementCounter("slow disks");
         host.disk.slowMsMax = random.between(10, 1_000);
         this.#schedule(this.#repairDelay(), () => {
           host.disk.slowMsMax = 0;
@@ -187,17 +187,17 @@ export class Nemesis {
         this.#corruptLog(host);
         return;
       case "snapshot":
-        host.snapshotSoon();
+        host.requestSnapshot();
         return;
       case "rotate-key":
         host.rotateKey();
         return;
       case "forget-leader":
-        this.#count("leaders forgotten");
+        this.#incrementCounter("leaders forgotten");
         this.#callCore(host, (core) => core.forgetLeader());
         return;
       case "campaign": {
-        this.#count("elections forced");
+        this.#incrementCounter("elections forced");
         const leader = this.leader();
         if (leader !== null && leader !== host && random.chance(400))
           this.#cutOffLeader(leader, host);
@@ -208,7 +208,7 @@ export class Nemesis {
         const leader = this.leader();
         if (leader === null) return;
         const to = random.pick(hosts);
-        this.#count("leadership transfers asked");
+        this.#incrementCounter("leadership transfers asked");
         this.#callCore(leader, (core) => core.transferLeadership(to.peer));
         if (random.chance(400)) this.#cutOffLeader(leader, to);
         return;
@@ -225,9 +225,9 @@ export class Nemesis {
   leader(): Host | null {
     let best: Host | null = null;
     for (const host of this.#context.hosts) {
-      const watch = host.running?.watch;
+      const watch = host.running?.observer;
       if (watch?.role !== "leader" || host.process?.stopped === true) continue;
-      if (best === null || watch.term > (best.running?.watch.term ?? 0)) best = host;
+      if (best === null || watch.term > (best.running?.observer.term ?? 0)) best = host;
     }
     return best;
   }
@@ -248,14 +248,14 @@ export class Nemesis {
     return this.#randomDuration(this.#context.mix.repairMsMean);
   }
 
-  #count(name: CounterName): void {
+  #incrementCounter(name: CounterName): void {
     this.#context.counts[name] += 1;
   }
 
   #kill(host: Host): void {
     if (host.process === null) return;
-    this.#count("kills");
-    if (this.#context.mix.closesSeen && host.running !== null)
+    this.#incrementCounter("kills");
+    if (this.#context.mix.reportsClosedConnections && host.running !== null)
       this.#context.network.closeAll(host.number);
     host.kill();
   }
@@ -277,7 +277,7 @@ export class Nemesis {
   #pause(host: Host): void {
     const { process } = host;
     if (process === null || process.stopped) return;
-    this.#count("pauses");
+    this.#incrementCounter("pauses");
     this.#context.note(`${host.peer} is stopped`);
     process.stop();
     this.#context.eventQueue.after(this.#repairDelay(), () => {
@@ -289,9 +289,9 @@ export class Nemesis {
 
   #partition(): void {
     const { random, hosts, note } = this.#context;
-    const n = hosts.length;
-    if (n < 2) return;
-    const randomHost = random.below(n);
+    const hostCount = hosts.length;
+    if (hostCount < 2) return;
+    const randomHost = random.below(hostCount);
     const leader = this.leader()?.number ?? randomHost;
     const side = hosts.map(() => random.chance(500));
     const kind = random.pick([
@@ -306,39 +306,39 @@ export class Nemesis {
     note(`partition: ${kind}`);
     switch (kind) {
       case "split":
-        this.#count("partitions, symmetric");
+        this.#incrementCounter("partitions, symmetric");
         this.#cut((from, to) => side[from] !== side[to]);
         break;
       case "isolate":
-        this.#count("partitions, one isolated");
+        this.#incrementCounter("partitions, one isolated");
         this.#cut((from, to) => from === randomHost || to === randomHost);
         break;
       case "leader":
-        this.#count("partitions, leader isolated");
+        this.#incrementCounter("partitions, leader isolated");
         this.#cut((from, to) => from === leader || to === leader);
         break;
       case "one-way": {
-        this.#count("partitions, one-way");
+        this.#incrementCounter("partitions, one-way");
         const target = random.chance(500) ? leader : randomHost;
         const dropsInbound = random.chance(500);
         this.#cut((from, to) => (dropsInbound ? to === target : from === target));
         break;
       }
       case "partial": {
-        this.#count("partitions, partial");
-        const cuts = Array.from({ length: n * n }, () => random.chance(300));
-        this.#cut((from, to) => cuts[from * n + to] === true);
+        this.#incrementCounter("partitions, partial");
+        const cuts = Array.from({ length: hostCount * hostCount }, () => random.chance(300));
+        this.#cut((from, to) => cuts[from * hostCount + to] === true);
         break;
       }
       case "bridge":
-        this.#count("partitions, bridge");
+        this.#incrementCounter("partitions, bridge");
         this.#cut(
           (from, to) => from !== randomHost && to !== randomHost && side[from] !== side[to],
         );
         break;
       default: {
-        this.#count("partitions, leader and bridge (openraft #2080)");
-        const bridge = (leader + 1 + random.below(n - 1)) % n;
+        this.#incrementCounter("partitions, leader and bridge (openraft #2080)");
+        const bridge = (leader + 1 + random.below(hostCount - 1)) % hostCount;
         this.#cut(
           (from, to) => (from === leader && to !== bridge) || (to === leader && from !== bridge),
         );
@@ -349,11 +349,11 @@ export class Nemesis {
   /** Temporarily replaces the current partition with this one. */
   #cut(cuts: (from: number, to: number) => boolean): void {
     const { network } = this.#context;
-    this.#cuts += 1;
-    const partitionId = this.#cuts;
+    this.#partitionCount += 1;
+    const partitionId = this.#partitionCount;
     network.cut(cuts);
     this.#schedule(this.#repairDelay(), () => {
-      if (partitionId === this.#cuts) network.cut(() => false);
+      if (partitionId === this.#partitionCount) network.cut(() => false);
     });
   }
 
@@ -361,7 +361,7 @@ export class Nemesis {
    * Hides the next election from the leader, which must then detect on its own that it was deposed.
    */
   #cutOffLeader(leader: Host, next: Host): void {
-    this.#count("partitions, one-way");
+    this.#incrementCounter("partitions, one-way");
     const { random, network, hosts } = this.#context;
     const from = leader.number;
     const to = next.number;
@@ -370,7 +370,7 @@ export class Nemesis {
     else if (mode === "next") this.#cut((source, other) => source === to && other === from);
     else {
       // Delay responses to the old leader until well after the next leader has taken over.
-      for (const { number } of hosts) network.clog(number, from, random.between(50, 500));
+      for (const { number } of hosts) network.stall(number, from, random.between(50, 500));
       this.#cut((source, other) =>
         source === from ? other !== to : source === to && other === from,
       );
@@ -381,11 +381,11 @@ export class Nemesis {
    * Restarts a manager that exited because of a disk error, and powers off its machine shortly
    * afterward.
    */
-  #failAgain(host: Host): void {
-    if (host.process !== null || host.lost || host.isCorrupted) return;
+  #restartThenPowerOff(host: Host): void {
+    if (host.process !== null || host.isPermanentlyDown || host.isCorrupted) return;
     this.#restart(host);
     this.#schedule(this.#context.random.between(20, 300), () => {
-      this.#count("power-offs");
+      this.#incrementCounter("power-offs");
       host.powerOff();
     });
   }
@@ -397,7 +397,7 @@ export class Nemesis {
    */
   #corruptLog(host: Host): void {
     const { note, counts, checker } = this.#context;
-    if (!host.lost && !host.isCorrupted && !host.disk.isEmpty && this.#canLose(host)) {
+    if (!host.isPermanentlyDown && !host.isCorrupted && !host.disk.isEmpty && this.#canLose(host)) {
       host.powerOff();
       host.isCorrupted = true;
       const recoverLog = async () => recover(host.disk.view(), silentLog, await host.cipher(null));
@@ -414,9 +414,9 @@ export class Nemesis {
           let recoveryError: string | null = null;
           try {
             const after = await recoverLog();
-            const same = JSON.stringify(after?.state) === JSON.stringify(clean.state);
-            const cut = after?.nextRecord === clean.nextRecord - 1;
-            if (!same && !cut)
+            const isUnchanged = JSON.stringify(after?.state) === JSON.stringify(clean.state);
+            const lostLastRecord = after?.nextRecord === clean.nextRecord - 1;
+            if (!isUnchanged && !lostLastRecord)
               checker.violate(
                 `${host.peer}: a bit of ${flipped.name} at ${flipped.offset} was flipped, and the log loaded different data without an error`,
               );
@@ -427,10 +427,12 @@ export class Nemesis {
           }
           if (recoveryError === null) return;
           counts["turned bits"] += 1;
-          note(`${host.peer}: rot in ${flipped.name} at ${flipped.offset}`);
+          note(`${host.peer}: flipped a bit in ${flipped.name} at ${flipped.offset}`);
           this.#schedule(10, () => this.#restart(host));
         })
-        .catch((error: unknown) => checker.violate(`rot: ${errorMessage(error)}`));
+        .catch((error: unknown) =>
+          checker.violate(`failed to corrupt the log: ${errorMessage(error)}`),
+        );
     }
   }
 
@@ -438,14 +440,15 @@ export class Nemesis {
   #canLose(host: Host): boolean {
     const { checker, hosts } = this.#context;
     const { voters, outgoing } = checker.latestMembership;
-    const bad = new Set(
-      hosts.filter((each) => each.lost || each.isCorrupted).map(({ peer }) => peer),
+    const damagedPeers = new Set(
+      hosts.filter((each) => each.isPermanentlyDown || each.isCorrupted).map(({ peer }) => peer),
     );
-    if (bad.size > 0) return false;
-    bad.add(host.peer);
+    if (damagedPeers.size > 0) return false;
+    damagedPeers.add(host.peer);
     return [voters, outgoing].every(
       (voterSet) =>
-        voterSet.length === 0 || voterSet.filter((id) => bad.has(id)).length < voterSet.length / 2,
+        voterSet.length === 0 ||
+        voterSet.filter((id) => damagedPeers.has(id)).length < voterSet.length / 2,
     );
   }
 
@@ -457,11 +460,14 @@ export class Nemesis {
     const change = this.#generateChange(membership);
     if (change === null) return;
     const after = votersAfter(membership.voters, change);
-    const bad = hosts.filter((host) => host.lost || host.isCorrupted).map(({ peer }) => peer);
+    const damagedPeers = hosts
+      .filter((host) => host.isPermanentlyDown || host.isCorrupted)
+      .map(({ peer }) => peer);
     const hasHealthyMajority = (voters: readonly PeerId[]): boolean =>
-      voters.length > 0 && voters.filter((id) => bad.includes(id)).length < voters.length / 2;
+      voters.length > 0 &&
+      voters.filter((id) => damagedPeers.includes(id)).length < voters.length / 2;
     if (!hasHealthyMajority(after)) return;
-    this.#count("membership changes asked");
+    this.#incrementCounter("membership changes asked");
     note(`proposed to ${leader.peer}: ${JSON.stringify(change)}`);
     const result = leader.running.core.proposeMembership(change);
     leader.running.driver.wake();
@@ -477,12 +483,12 @@ export class Nemesis {
     const { random, hosts, checker } = this.#context;
     if (membership.outgoing.length > 0 && random.chance(700)) return LEAVE_JOINT;
     const generateOne = (): MembershipChange["changes"][number] | null => {
-      const lost = hosts.find((host) => host.lost && isMember(checker, host.peer));
+      const lost = hosts.find((host) => host.isPermanentlyDown && isMember(checker, host.peer));
       if (lost !== undefined && random.chance(500)) return { kind: "remove", id: lost.peer };
-      const free = hosts.filter((host) => !checker.allTimeMembers.has(host.peer));
+      const unusedHosts = hosts.filter((host) => !checker.allTimeMembers.has(host.peer));
       const kind = random.pick(["add", "promote", "promote", "demote", "remove"]);
-      if (kind === "add" && free.length > 0) {
-        const id = random.pick(free).peer;
+      if (kind === "add" && unusedHosts.length > 0) {
+        const id = random.pick(unusedHosts).peer;
         return { kind: random.chance(800) ? "add-learner" : "add-voter", id };
       }
       if (kind === "promote" && membership.learners.length > 0)

@@ -31,12 +31,12 @@ export class Network {
   readonly #counts: Counts;
   readonly #mix: FaultMix;
   readonly #endpoints: readonly Endpoint[];
-  readonly #hosts: number;
-  /** The per-path arrays are indexed by `from * hosts + to`. */
+  readonly #hostCount: number;
+  /** The per-path arrays are indexed by `from * hostCount + to`. */
   readonly #cut: Uint8Array;
   readonly #reliable: Uint8Array;
   readonly #inFlight: Int32Array;
-  readonly #cloggedUntil: Float64Array;
+  readonly #stalledUntil: Float64Array;
   readonly #lastArrival: Float64Array;
   readonly #trace: (code: number, from: number, to: number, message: Message) => void;
   isHealed = false;
@@ -57,35 +57,36 @@ export class Network {
     this.#trace = options.trace;
     this.conditions = goodConditions;
     const hosts = options.endpoints.length;
-    this.#hosts = hosts;
+    this.#hostCount = hosts;
     this.#cut = new Uint8Array(hosts * hosts);
     this.#reliable = new Uint8Array(hosts * hosts);
     this.#inFlight = new Int32Array(hosts * hosts);
-    this.#cloggedUntil = new Float64Array(hosts * hosts);
+    this.#stalledUntil = new Float64Array(hosts * hosts);
     this.#lastArrival = new Float64Array(hosts * hosts);
   }
 
   /** Cuts the paths for which `cuts` returns true, and restores all others. */
   cut(cuts: (from: number, to: number) => boolean): void {
-    for (let from = 0; from < this.#hosts; from += 1) {
-      for (let to = 0; to < this.#hosts; to += 1) {
-        this.#cut[from * this.#hosts + to] = from !== to && cuts(from, to) ? 1 : 0;
+    for (let from = 0; from < this.#hostCount; from += 1) {
+      for (let to = 0; to < this.#hostCount; to += 1) {
+        this.#cut[from * this.#hostCount + to] = from !== to && cuts(from, to) ? 1 : 0;
       }
     }
   }
 
   isCut(from: number, to: number): boolean {
-    return this.#cut[from * this.#hosts + to] === 1;
+    return this.#cut[from * this.#hostCount + to] === 1;
   }
 
   /** Makes the paths between these hosts reliable from now on. */
   makeReliable(hosts: ReadonlySet<number>): void {
-    this.#cloggedUntil.fill(0);
-    for (const from of hosts) for (const to of hosts) this.#reliable[from * this.#hosts + to] = 1;
+    this.#stalledUntil.fill(0);
+    for (const from of hosts)
+      for (const to of hosts) this.#reliable[from * this.#hostCount + to] = 1;
   }
 
-  clog(from: number, to: number, forMs: number): void {
-    this.#cloggedUntil[from * this.#hosts + to] = this.#eventQueue.now + forMs;
+  stall(from: number, to: number, forMs: number): void {
+    this.#stalledUntil[from * this.#hostCount + to] = this.#eventQueue.now + forMs;
   }
 
   /** Closes the connections between two hosts, and notifies both. */
@@ -96,14 +97,14 @@ export class Network {
 
   /** Closes all connections of `host`, and notifies every host that it can reach. */
   closeAll(host: number): void {
-    for (let other = 0; other < this.#hosts; other += 1) {
+    for (let other = 0; other < this.#hostCount; other += 1) {
       if (other !== host && !this.isCut(host, other)) this.#notifyClosed(host, other);
     }
   }
 
   #notifyClosed(from: number, to: number): void {
     const peer = this.#endpoint(from).peer;
-    this.#eventQueue.after(this.#delay(), () => {
+    this.#eventQueue.after(this.#randomDelayMs(), () => {
       const endpoint = this.#endpoint(to);
       endpoint.deliver?.(() => endpoint.closed(peer));
     });
@@ -117,10 +118,10 @@ export class Network {
     const to = this.#findHostNumber(message.to);
     const sent = this.#prepare(from, message);
     if (to < 0 || !this.#admit(from, to)) {
-      this.#report(from, sent, false);
+      this.#reportSnapshotOutcome(from, sent, false);
       return;
     }
-    const path = from * this.#hosts + to;
+    const path = from * this.#hostCount + to;
     this.#transmit(from, to, path, sent);
     if (this.#reliable[path] === 0 && this.#random.chance(this.conditions.duplicatePerMille)) {
       this.#counts["messages doubled"] += 1;
@@ -130,7 +131,7 @@ export class Network {
 
   /** Returns true if a message can enter the path, and otherwise counts why it was dropped. */
   #admit(from: number, to: number): boolean {
-    const path = from * this.#hosts + to;
+    const path = from * this.#hostCount + to;
     if (this.#cut[path] === 1) this.#counts["messages cut off"] += 1;
     else if ((this.#inFlight[path] ?? 0) >= this.#mix.pathCapacity)
       this.#counts["messages over capacity"] += 1;
@@ -146,8 +147,8 @@ export class Network {
 
   #transmit(from: number, to: number, path: number, message: Message): void {
     const now = this.#eventQueue.now;
-    let at = now + (this.#reliable[path] === 1 ? this.#random.below(2) : this.#delay());
-    at = Math.max(at, this.#cloggedUntil[path] ?? 0);
+    let at = now + (this.#reliable[path] === 1 ? this.#random.below(2) : this.#randomDelayMs());
+    at = Math.max(at, this.#stalledUntil[path] ?? 0);
     if (this.#mix.ordered) at = Math.max(at, this.#lastArrival[path] ?? 0);
     this.#lastArrival[path] = at;
     this.#inFlight[path] = (this.#inFlight[path] ?? 0) + 1;
@@ -161,23 +162,23 @@ export class Network {
     const endpoint = this.#endpoint(to);
     if (this.#cut[path] === 1) {
       this.#counts["messages cut off"] += 1;
-      this.#report(from, message, false);
+      this.#reportSnapshotOutcome(from, message, false);
       return;
     }
     if (endpoint.deliver === null || endpoint.peer !== message.to) {
-      this.#report(from, message, false);
+      this.#reportSnapshotOutcome(from, message, false);
       return;
     }
     this.#counts["messages delivered"] += 1;
     this.#trace(1, from, to, message);
     endpoint.deliver(() => endpoint.receive(message));
-    this.#report(from, message, true);
+    this.#reportSnapshotOutcome(from, message, true);
   }
 
-  #report(from: number, message: Message, ok: boolean): void {
+  #reportSnapshotOutcome(from: number, message: Message, ok: boolean): void {
     if (message.kind !== "snapshot") return;
     const late = !this.isHealed && !this.#mix.snapshotsReported;
-    const delay = this.#delay() + (late ? this.#random.below(REPORT_MS_MAX) : 0);
+    const delay = this.#randomDelayMs() + (late ? this.#random.below(REPORT_MS_MAX) : 0);
     this.#eventQueue.after(delay, () => {
       const endpoint = this.#endpoint(from);
       if (endpoint.peer !== message.from) return;
@@ -189,17 +190,17 @@ export class Network {
     let sent = message;
     // Without the commit hint, a removed leader can block the last peer that needs its vote. Treat
     // all hosts as upgraded before progress is required.
-    const old = this.#endpoint(from).old && !this.isHealed;
-    if (old && (message.kind === "vote-reply" || message.kind === "prevote-reply")) {
+    const isOldVersion = this.#endpoint(from).old && !this.isHealed;
+    if (isOldVersion && (message.kind === "vote-reply" || message.kind === "prevote-reply")) {
       const { committed: _, ...rest } = message;
       sent = rest;
     }
     if (this.#mix.codec) sent = decodeMessages(encodeMessages([sent]))[0] ?? sent;
-    if (this.#mix.frozen) freeze(sent);
+    if (this.#mix.freezesMessages) freeze(sent);
     return sent;
   }
 
-  #delay(): number {
+  #randomDelayMs(): number {
     const { delayMsMin, delayMsMean } = this.conditions;
     const fraction = (this.#random.below(1_000_000) + 1) / 1_000_001;
     return delayMsMin + Math.min(10 * delayMsMean, Math.floor(-Math.log(fraction) * delayMsMean));
@@ -207,7 +208,7 @@ export class Network {
 
   /** Returns the number of the host with this peer ID, or -1 if there is none. */
   #findHostNumber(peer: PeerId): number {
-    for (let number = 0; number < this.#hosts; number += 1) {
+    for (let number = 0; number < this.#hostCount; number += 1) {
       if (this.#endpoint(number).peer === peer) return number;
     }
     return -1;

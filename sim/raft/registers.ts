@@ -26,9 +26,9 @@ export interface Command {
 /** The effect of a command. */
 export interface Outcome {
   /** False if the command is a duplicate or was superseded by a later one. */
-  readonly fresh: boolean;
+  readonly isNew: boolean;
   /** 1 for a write or a successful compare-and-swap, and 0 for a failed one. */
-  readonly answer: number;
+  readonly result: number;
 }
 
 const verbs: readonly Verb[] = ["write", "cas", "read"];
@@ -62,7 +62,7 @@ export function decodeCommand(bytes: Uint8Array): Command {
 
 interface Session {
   sequence: number;
-  answer: number;
+  result: number;
 }
 
 /**
@@ -89,9 +89,9 @@ export class Registers {
    * Returns the result of the client's last applied command if it has this sequence number, and
    * otherwise null.
    */
-  getAnswer(client: number, sequence: number): number | null {
+  getResult(client: number, sequence: number): number | null {
     const session = this.#sessions.get(client);
-    return session !== undefined && session.sequence === sequence ? session.answer : null;
+    return session !== undefined && session.sequence === sequence ? session.result : null;
   }
 
   getSequence(client: number): number {
@@ -101,15 +101,15 @@ export class Registers {
   apply(command: Command): Outcome {
     const session = this.#sessions.get(command.client);
     if (session !== undefined && command.sequence <= session.sequence) {
-      return { fresh: false, answer: session.sequence === command.sequence ? session.answer : 0 };
+      return { isNew: false, result: session.sequence === command.sequence ? session.result : 0 };
     }
-    let answer = 1;
+    let result = 1;
     if (command.verb === "write") this.#set(command.register, command.value);
     else if (this.value(command.register) === command.from)
       this.#set(command.register, command.value);
-    else answer = 0;
-    this.#recordSession(command.client, command.sequence, answer);
-    return { fresh: true, answer };
+    else result = 0;
+    this.#recordSession(command.client, command.sequence, result);
+    return { isNew: true, result };
   }
 
   save(): Uint8Array {
@@ -118,7 +118,7 @@ export class Registers {
     for (let offset = 0; offset < REGISTERS; offset += 1)
       view.setUint32(offset * 4, this.value(offset));
     let at = REGISTERS * 4;
-    for (const [client, { sequence, answer }] of this.#sessions) {
+    for (const [client, { sequence, result: answer }] of this.#sessions) {
       view.setUint32(at, client);
       view.setUint32(at + 4, sequence);
       view.setUint32(at + 8, answer);
@@ -150,20 +150,23 @@ export class Registers {
     if (register >= REGISTERS) return;
     const hashKey = register + 1;
     this.#hash =
-      (this.#hash - mix(hashKey, this.value(register), 0) + mix(hashKey, value, 0)) >>> 0;
+      (this.#hash -
+        hashTriple(hashKey, this.value(register), 0) +
+        hashTriple(hashKey, value, 0)) >>>
+      0;
     this.#values[register] = value;
   }
 
-  #recordSession(client: number, sequence: number, answer: number): void {
+  #recordSession(client: number, sequence: number, result: number): void {
     const session = this.#sessions.get(client);
     const hashKey = 1000 + client;
-    if (session === undefined) this.#sessions.set(client, { sequence, answer });
+    if (session === undefined) this.#sessions.set(client, { sequence, result });
     else {
-      this.#hash = (this.#hash - mix(hashKey, session.sequence, session.answer)) >>> 0;
+      this.#hash = (this.#hash - hashTriple(hashKey, session.sequence, session.result)) >>> 0;
       session.sequence = sequence;
-      session.answer = answer;
+      session.result = result;
     }
-    this.#hash = (this.#hash + mix(hashKey, sequence, answer)) >>> 0;
+    this.#hash = (this.#hash + hashTriple(hashKey, sequence, result)) >>> 0;
   }
 }
 
@@ -171,7 +174,7 @@ export class Registers {
  * Hashes three numbers to 32 bits. Returns 0 if `b` and `c` are 0, so that empty registers do not
  * affect the sum.
  */
-export function mix(a: number, b: number, c: number): number {
+export function hashTriple(a: number, b: number, c: number): number {
   if (b === 0 && c === 0) return 0;
   let h = Math.imul(a, 0x9e3779b1) ^ Math.imul(b + 0x7f4a7c15, 0x85ebca6b);
   h = Math.imul(h ^ (h >>> 15) ^ c, 0xc2b2ae35);

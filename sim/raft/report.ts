@@ -11,20 +11,20 @@ export class RaftReport {
   nodeTicks = 0;
   events = 0;
   simulatedMs = 0;
-  slowestMs = 0;
+  slowestRecoveryMs = 0;
   readonly violations: number[] = [];
   readonly counts: Counts = createCounts();
-  #traces = 0;
+  #traceHash = 0;
 
   add(run: RaftRun): void {
     this.seeds += 1;
     this.nodeTicks += run.nodeTicks;
     this.events += run.events;
     this.simulatedMs += run.simulatedMs;
-    this.slowestMs = Math.max(this.slowestMs, run.healedMs);
+    this.slowestRecoveryMs = Math.max(this.slowestRecoveryMs, run.healedMs);
     if (run.violation !== null) this.violations.push(run.seed);
     addCounts(this.counts, run.counts);
-    this.#traces = (Math.imul(this.#traces, 31) + Number.parseInt(run.traceHash, 16)) >>> 0;
+    this.#traceHash = (Math.imul(this.#traceHash, 31) + Number.parseInt(run.traceHash, 16)) >>> 0;
   }
 
   /**
@@ -42,8 +42,8 @@ export class RaftReport {
       ["node-ticks per second", formatCount(this.nodeTicks / seconds)],
       ["events", `${formatCount(this.events)} (${formatCount(this.events / seconds)} per second)`],
       ...counterNames().map((name) => [name, formatCount(this.counts[name])] as const),
-      ["slowest recovery after healing", `${(this.slowestMs / 1_000).toFixed(1)} s`],
-      ["trace of all seeds", this.#traces.toString(16).padStart(8, "0")],
+      ["slowest recovery after healing", `${(this.slowestRecoveryMs / 1_000).toFixed(1)} s`],
+      ["trace of all seeds", this.#traceHash.toString(16).padStart(8, "0")],
       ["violations", formatCount(this.violations.length)],
     ];
   }

@@ -187,7 +187,7 @@ export class SafetyChecker {
           this.violate(
             `${peer} acknowledges in term ${message.term}, but has term ${durability.term} on its disk`,
           );
-        if (message.index > Math.max(durability.lastIndex, durability.covered))
+        if (message.index > Math.max(durability.lastIndex, durability.snapshotIndex))
           this.violate(
             `${peer} acknowledges entry ${message.index}, but its disk has entries through ${durability.lastIndex}`,
           );
@@ -212,7 +212,7 @@ export class SafetyChecker {
     const expected = this.committed[entry.index];
     if (expected === undefined || !isSame(expected, entry))
       this.violate(`${watch.peer} applies an entry ${entry.index} that is not the committed one`);
-    if (!watch.durability.holds(entry.index, entry.term))
+    if (!watch.durability.hasDurableEntry(entry.index, entry.term))
       this.violate(`${watch.peer} applies entry ${entry.index}, which its disk does not have`);
     const recorded = this.#hashes[entry.index];
     if (recorded === undefined) this.#hashes[entry.index] = hash;
@@ -445,7 +445,8 @@ export class SafetyChecker {
    * if a quorum has it.
    */
   #findQuorumShortfall(membership: Membership, index: number, term: number): string | null {
-    const holds = (id: PeerId): boolean => this.#getDurability(id)?.holds(index, term) ?? false;
+    const holds = (id: PeerId): boolean =>
+      this.#getDurability(id)?.hasDurableEntry(index, term) ?? false;
     for (const voterSet of [membership.voters, membership.outgoing]) {
       const durable = voterSet.filter(holds).length;
       if (voterSet.length > 0 && durable <= voterSet.length / 2)

@@ -177,7 +177,7 @@ class Simulation {
     nemesis.start();
     probeLeaders({ eventQueue, hosts, clients });
     this.#startBackgroundWrites();
-    await eventQueue.run(eventQueue.now + this.#mix.safetyMs, () => this.#hasViolation());
+    await eventQueue.run(eventQueue.now + this.#mix.faultPhaseMs, () => this.#hasViolation());
     nemesis.stop();
     if (this.#hasViolation()) return 0;
     const random = this.#random.fork("heal");
@@ -185,13 +185,13 @@ class Simulation {
   }
 
   #startBackgroundWrites(): void {
-    const { noisePerMille } = this.#mix;
+    const { backgroundWritePerMille: noisePerMille } = this.#mix;
     if (noisePerMille === 0) return;
     const noise = this.#random.fork("noise");
     const tick = (): void => {
       if (this.#clients.stopped) return;
       if (noise.chance(noisePerMille)) {
-        this.#clients.writeNoise(this.#nemesis.leader() ?? noise.pick(this.#hosts));
+        this.#clients.submitBackgroundWrite(this.#nemesis.leader() ?? noise.pick(this.#hosts));
       }
       this.#eventQueue.after(10, tick);
     };

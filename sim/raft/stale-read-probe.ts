@@ -32,9 +32,9 @@ export function probeLeaders({ eventQueue, hosts, clients }: ProbeOptions): void
 }
 
 function isLeader({ running, process }: Host): boolean {
-  return running?.watch.role === "leader" && process?.stopped !== true;
+  return running?.observer.role === "leader" && process?.stopped !== true;
 }
 
 function getTerm({ running }: Host): number {
-  return running?.watch.term ?? 0;
+  return running?.observer.term ?? 0;
 }
