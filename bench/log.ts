@@ -8,7 +8,7 @@ import { closeSync, fdatasync, fdatasyncSync, openSync, writeSync } from "node:f
 import { mkdtemp, rm } from "node:fs/promises";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeKeyFile } from "../src/io/cluster/node-key-file.ts";
+import { createNodeKeyFile } from "../src/io/cluster/node-key-file.ts";
 import { openDataKeyCipher } from "../src/io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../src/io/raft-log/raft-log.ts";
 import { startSyncThread } from "../src/io/raft-log/sync/sync-thread.ts";
@@ -44,7 +44,7 @@ try {
 }
 
 async function benchLogs(): Promise<void> {
-  const cipher = await openDataKeyCipher(nodeKeyFile(join(root, "key.pem")));
+  const cipher = await openDataKeyCipher(createNodeKeyFile(join(root, "key.pem")));
   const subjects: Subject[] = [
     {
       name: "own log",

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
-import { nodeKeyFile } from "../../src/io/cluster/node-key-file.ts";
+import { createNodeKeyFile } from "../../src/io/cluster/node-key-file.ts";
 import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../../src/io/raft-log/raft-log.ts";
 import { silentLog } from "../../src/lib/log.ts";
@@ -44,7 +44,7 @@ export async function disagreements(managers: readonly FaultyManager[]): Promise
 }
 
 async function read(directory: string): Promise<SavedState> {
-  const keyFile = nodeKeyFile(join(dirname(directory), "certificates", "swarm-node.pem"));
+  const keyFile = createNodeKeyFile(join(dirname(directory), "certificates", "swarm-node.pem"));
   const cipher = await openDataKeyCipher(keyFile);
   const log = await openRaftLog({ directory, log: silentLog, cipher });
   try {

@@ -232,7 +232,7 @@ export class SimDisk {
         const written = file.undo.length;
         return this.#runOperation(process, () => this.#sync(file, written));
       },
-      isQuick: () => process.alive && this.slowMsMax === 0 && this.#random.chance(500),
+      canSyncInline: () => process.alive && this.slowMsMax === 0 && this.#random.chance(500),
       syncNow: () => this.#sync(file, file.undo.length),
       close: () => this.#runOperation(process, () => {}),
     };

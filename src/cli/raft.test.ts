@@ -9,7 +9,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 
 vi.setConfig({ testTimeout: 20_000 });
 
-import { nodeKeyFile } from "../io/cluster/node-key-file.ts";
+import { createNodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { lockLog, makeLog } from "../membership/testing/raft-fixture.ts";
 import { runCli } from "./testing/fixture-engine.ts";
 
@@ -42,7 +42,7 @@ test("check summarizes an intact log and exits 0, given a data root or a directo
 
 test("reads the log of an autolocked manager with the swarm's unlock key", async () => {
   const key = `SWMKEY-1-${"A".repeat(43)}`;
-  await nodeKeyFile(join(root, "swarm/certificates/swarm-node.pem")).lockWith(key);
+  await createNodeKeyFile(join(root, "swarm/certificates/swarm-node.pem")).lockWith(key);
   const refused = await raft("check", root);
   expect(refused.code).toBe(2);
   expect(refused.err).toContain("it is locked; give the swarm's unlock key with --unlock-key");

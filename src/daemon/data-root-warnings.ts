@@ -1,5 +1,5 @@
 /** The `docker info` warnings about files in the data root that Shoal neither uses nor removes. */
-import { foreignPaths, isPresent } from "../io/files/own-files.ts";
+import { listUnmanagedPaths, pathExists } from "../io/files/own-files.ts";
 import type { Log } from "../lib/log.ts";
 
 /** The maximum number of paths that are listed individually. */
@@ -14,13 +14,13 @@ export async function scanDataRoot(
   unknownVolumePaths: readonly string[],
   log: Log,
 ): Promise<() => Promise<readonly string[]>> {
-  const paths = [...unknownVolumePaths, ...(await foreignPaths(dataRoot))];
+  const paths = [...unknownVolumePaths, ...(await listUnmanagedPaths(dataRoot))];
   const listed = paths.slice(0, listedPathsMax);
   if (paths.length > 0) {
     log.warn({ paths: listed, count: paths.length }, "the data root has files without a record");
   }
   return async () => {
-    const present = await Promise.all(listed.map(isPresent));
+    const present = await Promise.all(listed.map(pathExists));
     const warnings = listed
       .filter((_, index) => present[index])
       .map(

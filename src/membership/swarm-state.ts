@@ -6,11 +6,11 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isRoot, isValidChain, parseIdentity } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
-import { type LockableKeyFile, nodeKeyFile } from "../io/cluster/node-key-file.ts";
+import { createNodeKeyFile, type LockableKeyFile } from "../io/cluster/node-key-file.ts";
 import { removeDurably, writeFileAtomic } from "../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { copyDurably, partSuffix } from "../io/files/copy-durably.ts";
-import { ownEntries } from "../io/files/own-files.ts";
+import { listManagedEntries } from "../io/files/own-files.ts";
 import { removeIfEmpty } from "../io/files/remove-tree.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
@@ -103,14 +103,14 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
     // The key and the certificate share one file, so that a crash cannot leave a mismatched pair.
     node: join(certificates, "swarm-node.pem"),
   };
-  const keyFile = nodeKeyFile(paths.node);
+  const keyFile = createNodeKeyFile(paths.node);
   return {
     keyFile,
     raftDirectory: (raftId) => join(root, `raft-${raftId}`),
     async removeOtherLogs(raftId) {
       // Remove the keys first, so that any log data that remains on the device is unreadable.
       if (raftId === null) await keyFile.saveDataKeys(null);
-      for (const name of await ownEntries(root, "swarm")) {
+      for (const name of await listManagedEntries(root, "swarm")) {
         if (name.startsWith("raft-") && name !== `raft-${raftId}`) {
           await removeDurably(join(root, name));
         }
@@ -146,10 +146,10 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
     async erase() {
       // Remove the state first, because the other files are ignored without it.
       await removeDurably(statePath);
-      for (const name of await ownEntries(certificates, "swarm/certificates")) {
+      for (const name of await listManagedEntries(certificates, "swarm/certificates")) {
         await removeDurably(join(certificates, name));
       }
-      for (const name of await ownEntries(root, "swarm")) {
+      for (const name of await listManagedEntries(root, "swarm")) {
         if (name !== "certificates") await removeDurably(join(root, name));
       }
       // Keep any files that the operator has stored here, and any disk that is mounted here.

@@ -5,7 +5,7 @@
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
 import { nodeLoadsPath } from "../../backend/nodes.ts";
-import { openEngine } from "../../io/cluster/client.ts";
+import { openEngineConnection } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { NodeLoad } from "../../model/node.ts";
@@ -26,7 +26,9 @@ export async function nodeLoads(
   const nodes = [...manager.store.view().table("nodes").all()];
   const node = nodes.find((candidate) => candidate.manager?.raftId === leader);
   if (node === undefined) throw failure("unavailable", "the swarm currently has no leader");
-  const loads = await getJson(await openEngine(node.clusterAddress, swarm.identity(), node.id));
+  const loads = await getJson(
+    await openEngineConnection(node.clusterAddress, swarm.identity(), node.id),
+  );
   return new Map(
     Object.entries(loads).map(([id, { CPU, Memory }]) => [
       id,

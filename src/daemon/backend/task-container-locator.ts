@@ -6,7 +6,7 @@
 import type { Duplex } from "node:stream";
 import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { openEngine } from "../../io/cluster/client.ts";
+import { openEngineConnection } from "../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
@@ -64,7 +64,7 @@ async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
     );
   }
   try {
-    return await openEngine(node.clusterAddress, identity, node.id);
+    return await openEngineConnection(node.clusterAddress, identity, node.id);
   } catch (error) {
     const reason = `node ${name}, which has this container, is unreachable: ${errorMessage(error)}`;
     throw failure("unavailable", reason, error);

@@ -61,7 +61,7 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   });
   const listener = certificate === null ? server : withTls(server, certificate, log);
   const limit = new ConnectionLimit(listenerCaps.registry, log);
-  limit.guard(listener, certificate === null);
+  limit.trackConnections(listener, certificate === null);
   limit.countRequests(server);
   await listen(listener, host, port, log);
   let cancelCleanup = () => {};

@@ -6,7 +6,7 @@ import { createHash, type Hash, randomBytes } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { ownEntries } from "../../io/files/own-files.ts";
+import { listManagedEntries } from "../../io/files/own-files.ts";
 import type { Digest } from "../format/content-store.ts";
 import { RegistryError } from "./errors.ts";
 import { blobBytesMax, uploadsMax } from "./limits.ts";
@@ -120,7 +120,7 @@ export class Uploads {
 
   /** Removes uploads that have been idle since `beforeMs`. */
   async clean(beforeMs: number): Promise<void> {
-    for (const id of await ownEntries(this.#root, "images/uploads")) {
+    for (const id of await listManagedEntries(this.#root, "images/uploads")) {
       const { mtimeMs } = await stat(this.#path(id));
       if (mtimeMs >= beforeMs || this.#uploads.get(id)?.writer) continue;
       this.#uploads.delete(id);

@@ -7,7 +7,7 @@ import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
-import { ownEntries } from "../../io/files/own-files.ts";
+import { listManagedEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { withDefaults } from "../../lib/with-defaults.ts";
 import { type Digest, digestHex, isDigest } from "../format/content-store.ts";
@@ -43,7 +43,7 @@ export class ImageRecords {
   async open(): Promise<readonly ImageRecord[]> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     const records: ImageRecord[] = [];
-    for (const file of await ownEntries(this.#root, "images/records")) {
+    for (const file of await listManagedEntries(this.#root, "images/records")) {
       const path = join(this.#root, file);
       if (file.endsWith(".json")) records.push(checkRecord(await readChecked(path), path));
       else await rm(path, { force: true });

@@ -3,9 +3,9 @@
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { diskError, isDiskFull } from "../../io/files/disk-full.ts";
+import { isDiskFull, toDiskFullError } from "../../io/files/disk-full.ts";
 import { unmountAllBelow } from "../../io/files/mount.ts";
-import { ownEntries } from "../../io/files/own-files.ts";
+import { listManagedEntries } from "../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -85,7 +85,7 @@ export interface ImageStoreOptions extends CatalogOptions {
 export async function openImageStore(options: ImageStoreOptions): Promise<ImageStore> {
   const temporaryRoot = join(options.dataRoot, "images", "tmp");
   // Remove the leftovers of builds that were interrupted by a crash.
-  for (const name of await ownEntries(temporaryRoot, "images/tmp")) {
+  for (const name of await listManagedEntries(temporaryRoot, "images/tmp")) {
     await unmountAllBelow(join(temporaryRoot, name));
     await removeTree(join(temporaryRoot, name));
   }
@@ -267,7 +267,7 @@ class DiskImageStore implements ImageStore {
       if (problem) yield { ...statusLine, status: `WARNING: ${problem}` };
     } catch (error) {
       if (isDiskFull(error)) unwanted = hold.digests();
-      throw diskError(error, `pulling ${name}`);
+      throw toDiskFullError(error, `pulling ${name}`);
     } finally {
       hold.release();
       if (!done) {
@@ -303,7 +303,7 @@ class DiskImageStore implements ImageStore {
         yield { ...statusLine, status: `${tag}: digest: ${digest} size: ${size}` };
         yield pushed;
       } catch (error) {
-        throw diskError(error, `pushing ${familiarReference(tagged)}`);
+        throw toDiskFullError(error, `pushing ${familiarReference(tagged)}`);
       } finally {
         this.#release(hold);
         await removeRecursively(directory);
@@ -533,7 +533,7 @@ class DiskImageStore implements ImageStore {
     try {
       return await createImage({ catalog: this.#catalog, unpack, pack, clock, directory }, image);
     } catch (error) {
-      throw diskError(error, operation);
+      throw toDiskFullError(error, operation);
     } finally {
       await removeRecursively(directory);
     }
@@ -580,7 +580,7 @@ class DiskImageStore implements ImageStore {
       await names.save();
       return loaded;
     } catch (error) {
-      throw diskError(error, "loading the image");
+      throw toDiskFullError(error, "loading the image");
     } finally {
       hold.release();
       await this.#catalog.dropUnused(hold.digests());

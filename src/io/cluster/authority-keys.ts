@@ -159,7 +159,7 @@ export function readRoot(certificatePem: string, keyPem: string, now: InstantMs)
   const text = `${certificate.toString().trim()}\n`;
   return {
     certificatePem: text,
-    keyPem: keyPem === "" ? "" : readKey(keyPem, certificate),
+    keyPem: keyPem === "" ? "" : parseRootKey(keyPem, certificate),
     digest: rootDigest(text),
     keyDigest: keyDigest(certificate),
   };
@@ -169,7 +169,7 @@ export function readRoot(certificatePem: string, keyPem: string, now: InstantMs)
  * Returns the key in PKCS#8 format. Throws if it does not match the certificate or has an
  * unsupported type.
  */
-function readKey(keyPem: string, certificate: X509Certificate): string {
+function parseRootKey(keyPem: string, certificate: X509Certificate): string {
   let key: KeyObject;
   try {
     key = createPrivateKey(keyPem);

@@ -170,8 +170,8 @@ export function parseIdentity(certificatePem: string): Identity | null {
 }
 
 /**
- * Builds an identity from a certificate's subject fields, or returns null if they are not a node
- * identity.
+ * Builds an identity from a certificate's subject fields. Returns null if the fields do not
+ * describe a node.
  */
 export function identityFromSubject(
   commonName: string | undefined,

@@ -233,7 +233,7 @@ const halfOpen = { allowHalfOpen: true };
  * Opens a connection to the API of node `nodeId` at `address`. Rejects with the node's error
  * message if it refuses.
  */
-export async function openEngine(
+export async function openEngineConnection(
   address: string,
   identity: TlsIdentity,
   nodeId: string,
@@ -277,14 +277,14 @@ export async function openEngine(
 
 /**
  * Streams logs from the node at `address` as lines of JSON. Fails if the node sends nothing for
- * `silentMsMax`.
+ * `idleMsMax`.
  */
 export async function* readLogs(
   address: string,
   identity: TlsIdentity,
   query: URLSearchParams,
   signal: AbortSignal,
-  silentMsMax: number = requestTimeoutMs,
+  idleMsMax: number = requestTimeoutMs,
 ): AsyncIterable<string> {
   const { host, port } = splitAddress(address);
   const response = await send(
@@ -295,7 +295,7 @@ export async function* readLogs(
       path: `${clusterPaths.logs}?${query}`,
       method: "GET",
       signal,
-      timeout: silentMsMax,
+      timeout: idleMsMax,
     },
     null,
     `reading logs from ${address}`,
@@ -311,13 +311,14 @@ export async function* readLogs(
   response.setEncoding("utf8");
   try {
     for await (const chunk of response) {
-      // The timeout applies only to a silent node, not to a slow consumer of these lines.
+      // Disable the timeout while the caller consumes the lines. It must detect only a node that
+      // sends nothing.
       response.socket.setTimeout(0);
       const lines = (partialLine + String(chunk)).split("\n");
       partialLine = lines.pop() ?? "";
       // Empty lines are keepalives.
       yield* lines.filter((line) => line !== "");
-      response.socket.setTimeout(silentMsMax);
+      response.socket.setTimeout(idleMsMax);
     }
   } catch (error) {
     throw failure("unavailable", `reading logs from ${address}: ${errorMessage(error)}`, error);
@@ -325,8 +326,8 @@ export async function* readLogs(
 }
 
 /**
- * Fetches a blob from the node at `address`. If that node is busy, returns other nodes that have
- * the blob. `path` is the digest and its query string.
+ * Fetches a blob from the node at `address`. If that node is busy, the result lists other nodes
+ * that have the blob. `path` is the digest and its query string.
  */
 export async function getBlob(
   address: string,
@@ -406,8 +407,12 @@ function requireManagerCertificate(host: string, certificate: PeerCertificate): 
 
 function parsePeerIdentity(certificate: PeerCertificate): Identity | null {
   const subject: Partial<Record<"CN" | "OU" | "O", unknown>> = certificate.subject ?? {};
-  const text = (value: unknown) => (typeof value === "string" ? value : undefined);
-  return identityFromSubject(text(subject.CN), text(subject.OU), text(subject.O));
+  const stringOrUndefined = (value: unknown) => (typeof value === "string" ? value : undefined);
+  return identityFromSubject(
+    stringOrUndefined(subject.CN),
+    stringOrUndefined(subject.OU),
+    stringOrUndefined(subject.O),
+  );
 }
 
 async function send(
@@ -417,17 +422,17 @@ async function send(
 ): Promise<IncomingMessage> {
   return await new Promise((resolve, reject) => {
     const { timeout = requestTimeoutMs } = options;
-    // Use the shorter connect timeout until the connection is established, so that the caller moves
-    // on from a dead host sooner.
+    // Use the shorter connect timeout until the connection is established, so that the caller
+    // detects an unreachable host sooner.
     let waitMs = Math.min(timeout, connectTimeoutMs);
     const outgoing = request({ agent: false, ...options, timeout: waitMs }, resolve);
     outgoing.once("socket", (socket) => {
-      const connected = (): void => {
+      const onConnected = (): void => {
         waitMs = timeout;
         socket.setTimeout(timeout);
       };
-      if (outgoing.reusedSocket) connected();
-      else socket.once("connect", connected);
+      if (outgoing.reusedSocket) onConnected();
+      else socket.once("connect", onConnected);
     });
     outgoing.once("timeout", () => outgoing.destroy(new Error(`no answer in ${waitMs} ms`)));
     let hasResponse = false;

@@ -1,6 +1,6 @@
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { drained } from "./drained.ts";
+import { waitForDrain } from "./drained.ts";
 
 test("each wait removes its listeners", async () => {
   const stream = new PassThrough({ highWaterMark: 1 });
@@ -9,13 +9,13 @@ test("each wait removes its listeners", async () => {
   const before = count();
   for (let turn = 0; turn < 20; turn++) {
     expect(stream.write("xx")).toBe(false);
-    const waiting = drained(stream);
+    const waiting = waitForDrain(stream);
     stream.read();
     await waiting;
   }
   expect(count()).toBe(before);
   stream.write("xx");
-  const last = drained(stream);
+  const last = waitForDrain(stream);
   stream.destroy();
   await last;
 });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import type { Writable } from "node:stream";
 
 /** Resolves when the stream can accept more data or has closed. */
-export async function drained(stream: Writable): Promise<void> {
+export async function waitForDrain(stream: Writable): Promise<void> {
   const listeners = new AbortController();
   const { signal } = listeners;
   try {

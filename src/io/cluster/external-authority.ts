@@ -1,6 +1,6 @@
 /**
- * The client for external CAs that use the CFSSL protocol. They hold the root's key and sign
- * certificates at the managers' request.
+ * The client for external CAs that use the CFSSL protocol. An external CA holds the root's key and
+ * signs certificates when a manager requests it.
  */
 import { X509Certificate } from "node:crypto";
 import { type RequestOptions, request } from "node:https";
@@ -18,8 +18,8 @@ const responseBytesMax = 256 * 1024;
 const authorityProfile = "CA";
 
 /**
- * Creates the managers' certificate authority. If a root has external URLs, signing requests go to
- * them, with `identity` as the client certificate.
+ * Creates the managers' certificate authority. If a root has external CA URLs, signing requests are
+ * sent to those URLs, with `identity` as the client certificate.
  */
 export function createManagerAuthority(identity: () => TlsIdentity): CertificateAuthority {
   return {
@@ -28,11 +28,15 @@ export function createManagerAuthority(identity: () => TlsIdentity): Certificate
       if (root.urls === undefined || root.urls.length === 0) {
         return await certificateAuthority.sign(root, csrPem, subject, lifetimeMs, now);
       }
-      const unit = roleUnits[subject.role];
+      const organizationalUnit = roleUnits[subject.role];
       const pem = await requestCertificate(root, identity(), {
         certificate_request: csrPem,
-        hosts: [unit, subject.nodeId, ...(subject.role === "manager" ? ["swarm-ca"] : [])],
-        subject: { CN: subject.nodeId, names: [{ OU: unit, O: subject.clusterId }] },
+        hosts: [
+          organizationalUnit,
+          subject.nodeId,
+          ...(subject.role === "manager" ? ["swarm-ca"] : []),
+        ],
+        subject: { CN: subject.nodeId, names: [{ OU: organizationalUnit, O: subject.clusterId }] },
       });
       requireSubject(pem, subject);
       return pem;
@@ -121,16 +125,16 @@ function parseSignResponse(text: string, status: number): string {
   throw new Error(`status ${status}: ${errors || "it sent no certificate"}`);
 }
 
-function requireSubject(pem: string, wanted: Identity): void {
+function requireSubject(pem: string, expected: Identity): void {
   const issued = parseIdentity(pem);
   const isSame =
-    issued?.nodeId === wanted.nodeId &&
-    issued.clusterId === wanted.clusterId &&
-    issued.role === wanted.role;
+    issued?.nodeId === expected.nodeId &&
+    issued.clusterId === expected.clusterId &&
+    issued.role === expected.role;
   if (isSame) return;
   throw failure(
     "unavailable",
-    `the external CA changed the subject of the certificate for node ${wanted.nodeId}; it must keep CN, OU and O`,
+    `the external CA changed the subject of the certificate for node ${expected.nodeId}; it must keep CN, OU and O`,
   );
 }
 

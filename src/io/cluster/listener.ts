@@ -23,7 +23,7 @@ import { clusterPaths } from "../../wire/session.ts";
 import { ConnectionLimit, listenerCaps } from "../connections/connection-limit.ts";
 import { keyDigest } from "./authority-keys.ts";
 import { identityFromSubject } from "./certificates.ts";
-import { drained } from "./drained.ts";
+import { waitForDrain } from "./drained.ts";
 import { OpenGrants, type PeerAccess, type RequiredRight } from "./open-grants.ts";
 
 /** A connection without an authorized request in progress is closed after this time. */
@@ -37,10 +37,11 @@ export interface TlsIdentity {
 }
 export interface ClusterHandlers {
   /**
-   * Returns the root certificate. It is public, and a joining node verifies it against its token.
+   * Returns the root certificate. The certificate is public, and a joining node verifies it against
+   * the digest in the join token.
    */
   ca(): unknown;
-  join(body: unknown, seenAddress: string): Promise<unknown>;
+  join(body: unknown, remoteAddress: string): Promise<unknown>;
   renew(body: unknown, peer: Identity): Promise<unknown>;
   /** Handles network attachment requests for the peer's containers. */
   attachments(body: unknown, peer: Identity): Promise<unknown>;
@@ -63,7 +64,9 @@ export interface ClusterHandlers {
     address: string,
     response: ServerResponse,
   ): Promise<void>;
-  /** Returns the current rights of a node to a worker that requests them. */
+  /**
+   * Returns the current rights of the node `nodeId`. Workers request them to authorize their peers.
+   */
   nodeRights(nodeId: string): Promise<unknown>;
   readonly access: PeerAccess;
   /** Returns true if this is the node's last known key. `key` is the SHA-256 of the public key. */
@@ -127,8 +130,8 @@ class MutualTlsListener implements ClusterListener {
   readonly #server: Server;
   readonly #limit: ConnectionLimit;
   readonly #grants: OpenGrants;
-  readonly #sessionServer = webSocketServer(messageBytesMax);
-  readonly #managerServer = webSocketServer(raftFrameBytesMax);
+  readonly #sessionServer = createWebSocketServer(messageBytesMax);
+  readonly #managerServer = createWebSocketServer(raftFrameBytesMax);
   /** The connections that have been upgraded from HTTP, or whose upgrade is being rejected. */
   readonly #upgraded = new Set<Duplex>();
 
@@ -148,7 +151,7 @@ class MutualTlsListener implements ClusterListener {
     const access = { requestCert: true, rejectUnauthorized: false };
     this.#server = createServer({ ...tlsOptions(identity), ...access });
     this.#limit = new ConnectionLimit(listenerCaps.cluster, log, { idleMs: unauthorizedMsMax });
-    this.#limit.guard(this.#server, false);
+    this.#limit.trackConnections(this.#server, false);
     this.#grants = new OpenGrants(handlers.access, log);
   }
 
@@ -170,7 +173,9 @@ class MutualTlsListener implements ClusterListener {
       log.debug({ error: error.message }, "TLS handshake failed"),
     );
     await listen(this.#server, host, port);
-    this.#server.on("error", (error) => log.error({ error: error.message }, "cluster listener"));
+    this.#server.on("error", (error) =>
+      log.error({ error: error.message }, "the cluster listener failed"),
+    );
   }
 
   setIdentity(identity: TlsIdentity): void {
@@ -192,8 +197,8 @@ class MutualTlsListener implements ClusterListener {
 
   /**
    * Returns the client's identity, or null if the path does not require one. Rejects with the error
-   * to send to the client. Until `exchange` closes, the connection counts as active, and it is
-   * closed if the client loses its rights.
+   * to send to the client. The connection counts as active until `exchange` closes. During that
+   * time, the connection is closed if the client loses its rights.
    */
   async #authorize(
     request: IncomingMessage,
@@ -236,14 +241,14 @@ class MutualTlsListener implements ClusterListener {
       throw failure("unavailable", `${path}: the connection of node ${nodeId} is closed`);
     }
     exchange.once("close", release);
-    exchange.once("close", this.#limit.use(socket));
+    exchange.once("close", this.#limit.markInUse(socket));
     return peer;
   }
 
   /**
-   * Returns true for a node that was offline during a root rotation. It may renew its certificate
-   * because it still has its last known key. An attacker with the old root's key could forge the
-   * node's certificate, but would not have that key.
+   * Returns true for a node that was offline during a root rotation. Such a node may renew its
+   * certificate, because it still has its last known key. An attacker with the old root's key could
+   * forge the node's certificate, but would not have the node's key.
    */
   #missedRootRotation(socket: TLSSocket): boolean {
     const certificate = socket.getPeerX509Certificate();
@@ -278,7 +283,7 @@ class MutualTlsListener implements ClusterListener {
     const handlers = this.#handlers;
     const isBlob = path.startsWith(`${clusterPaths.blobs}/`);
     const peer = await this.#authorize(request, isBlob ? clusterPaths.blobs : path, response);
-    const address = plainAddress(request.socket.remoteAddress);
+    const address = unmapIpv4Address(request.socket.remoteAddress);
     if (isBlob) {
       const digest = path.slice(clusterPaths.blobs.length + 1);
       return await handlers.blobs(digest, query, address, response);
@@ -286,7 +291,7 @@ class MutualTlsListener implements ClusterListener {
     if (path === clusterPaths.ca) return reply(response, 200, handlers.ca());
     if (path === clusterPaths.join) {
       const body = await readBody(request);
-      const joined = handlers.join(body, address).finally(this.#limit.use(request.socket));
+      const joined = handlers.join(body, address).finally(this.#limit.markInUse(request.socket));
       return reply(response, 200, await joined);
     }
     if (path === clusterPaths.nodeRights) {
@@ -302,7 +307,10 @@ class MutualTlsListener implements ClusterListener {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));
     }
     if (path === clusterPaths.logs) return await this.#writeLogs(response, query);
-    throw failure("not-found", `${path} is a websocket`);
+    throw failure(
+      "not-found",
+      `${path} accepts only upgrade requests, such as a WebSocket handshake`,
+    );
   }
 
   /**
@@ -319,7 +327,7 @@ class MutualTlsListener implements ClusterListener {
     }, pingIntervalMs);
     try {
       for await (const line of this.#handlers.logs(query, disconnected.signal)) {
-        if (!response.write(line)) await drained(response);
+        if (!response.write(line)) await waitForDrain(response);
       }
     } finally {
       clearInterval(keepAliveTimer);
@@ -328,7 +336,9 @@ class MutualTlsListener implements ClusterListener {
   }
 
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
-    socket.on("error", (error) => this.#log.debug({ error: error.message }, "upgraded connection"));
+    socket.on("error", (error) =>
+      this.#log.debug({ error: error.message }, "an upgraded connection failed"),
+    );
     const path = new URL(request.url ?? "/", "https://cluster").pathname;
     this.#upgraded.add(socket);
     socket.once("close", () => this.#upgraded.delete(socket));
@@ -360,7 +370,7 @@ class MutualTlsListener implements ClusterListener {
         this.#handlers.relay(webSocket, peer),
       );
     } else {
-      const address = plainAddress(request.socket.remoteAddress);
+      const address = unmapIpv4Address(request.socket.remoteAddress);
       this.#sessionServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.session(webSocket, peer, address),
       );
@@ -368,7 +378,7 @@ class MutualTlsListener implements ClusterListener {
   }
 }
 
-function webSocketServer(maxPayload: number): WebSocketServer {
+function createWebSocketServer(maxPayload: number): WebSocketServer {
   return new WebSocketServer({ noServer: true, maxPayload, perMessageDeflate: false });
 }
 
@@ -415,16 +425,16 @@ async function listen(server: Server, host: string, port: number): Promise<void>
 export function getPeerIdentity(socket: TLSSocket): Identity | null {
   const subject = socket.getPeerCertificate()?.subject;
   return subject
-    ? identityFromSubject(first(subject.CN), first(subject.OU), first(subject.O))
+    ? identityFromSubject(firstValue(subject.CN), firstValue(subject.OU), firstValue(subject.O))
     : null;
 }
 
-function first(value: string | string[] | undefined): string | undefined {
+function firstValue(value: string | string[] | undefined): string | undefined {
   return Array.isArray(value) ? value[0] : value;
 }
 
 /** Converts an IPv4-mapped address from a dual-stack socket to plain IPv4. */
-function plainAddress(address: string | undefined): string {
+function unmapIpv4Address(address: string | undefined): string {
   return (address ?? "").replace(/^::ffff:/, "");
 }
 

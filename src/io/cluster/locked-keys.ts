@@ -5,8 +5,10 @@
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { failure } from "../../lib/errors.ts";
 
-const BLOCK = "SHOAL LOCKED KEYS";
-const lockedPattern = new RegExp(`-----BEGIN ${BLOCK}-----([^-]+)-----END ${BLOCK}-----\\n?`);
+const PEM_LABEL = "SHOAL LOCKED KEYS";
+const lockedPattern = new RegExp(
+  `-----BEGIN ${PEM_LABEL}-----([^-]+)-----END ${PEM_LABEL}-----\\n?`,
+);
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/g;
 const ALGORITHM = "aes-256-gcm";
 const CHECKSUM_BYTES = 32;
@@ -21,11 +23,11 @@ export function lockText(text: string, unlockKey: string): string {
   const secrets = text.replace(certificatePattern, "");
   const salt = randomBytes(SALT_BYTES);
   const cipher = createCipheriv(ALGORITHM, deriveKey(unlockKey, salt), nonce);
-  const sealed = Buffer.concat([cipher.update(secrets, "utf8"), cipher.final()]);
-  const bytes = Buffer.concat([salt, cipher.getAuthTag(), sealed]);
+  const ciphertext = Buffer.concat([cipher.update(secrets, "utf8"), cipher.final()]);
+  const bytes = Buffer.concat([salt, cipher.getAuthTag(), ciphertext]);
   const body = Buffer.concat([checksum(bytes), bytes]).toString("base64");
   const lines = body.replace(/.{64}/g, "$&\n").trimEnd();
-  return `${certificates}-----BEGIN ${BLOCK}-----\n${lines}\n-----END ${BLOCK}-----\n`;
+  return `${certificates}-----BEGIN ${PEM_LABEL}-----\n${lines}\n-----END ${PEM_LABEL}-----\n`;
 }
 
 /**
@@ -34,7 +36,7 @@ export function lockText(text: string, unlockKey: string): string {
  * encrypted block is corrupt.
  */
 export function unlockText(text: string, unlockKey: string | null, path: string): string | null {
-  const blockIndex = text.indexOf(BLOCK);
+  const blockIndex = text.indexOf(PEM_LABEL);
   if (blockIndex < 0) return text;
   const decoded = Buffer.from(lockedPattern.exec(text)?.[1] ?? "", "base64");
   const bytes = decoded.subarray(CHECKSUM_BYTES);
@@ -59,7 +61,7 @@ export function unlockText(text: string, unlockKey: string | null, path: string)
     // final() throws only if authentication fails, which here means that the key is wrong.
     return null;
   }
-  return `${secrets}${text.slice(0, text.indexOf(`-----BEGIN ${BLOCK}`))}`;
+  return `${secrets}${text.slice(0, text.indexOf(`-----BEGIN ${PEM_LABEL}`))}`;
 }
 
 function checksum(bytes: Uint8Array): Buffer {

@@ -13,8 +13,10 @@ import { lockText, unlockText } from "./locked-keys.ts";
 
 /** The length of an AES-256 key. */
 export const DATA_KEY_BYTES = 32;
-const BLOCK = "SHOAL DATA KEYS";
-const blockPattern = new RegExp(`-----BEGIN ${BLOCK}-----([^-]+)-----END ${BLOCK}-----\\n?`);
+const PEM_LABEL = "SHOAL DATA KEYS";
+const blockPattern = new RegExp(
+  `-----BEGIN ${PEM_LABEL}-----([^-]+)-----END ${PEM_LABEL}-----\\n?`,
+);
 
 /** The data keys that encrypt the Raft log and snapshots. */
 export interface DataKeys {
@@ -77,7 +79,7 @@ export function dataKeyId(key: Uint8Array): string {
  * Returns a handle to the key file at `path` without reading it. Use only one handle per file,
  * because the handle serializes changes.
  */
-export function nodeKeyFile(path: string): LockableKeyFile {
+export function createNodeKeyFile(path: string): LockableKeyFile {
   return new PemKeyFile(path);
 }
 
@@ -104,8 +106,11 @@ class PemKeyFile implements LockableKeyFile {
   saveDataKeys(keys: DataKeys | null): Promise<void> {
     return this.#changes.run(async () => {
       const text = await this.#read();
-      const exposed = keys === null ? null : findExposedKeyId(text);
-      const next = withBlock(text, keys === null ? "" : formatDataKeys(keys, exposed));
+      const exposedKeyId = keys === null ? null : findExposedKeyId(text);
+      const next = replaceDataKeysBlock(
+        text,
+        keys === null ? "" : formatDataKeys(keys, exposedKeyId),
+      );
       if (text !== next) await this.#write(next);
     });
   }
@@ -133,17 +138,18 @@ class PemKeyFile implements LockableKeyFile {
       if (unlockKey === this.#unlockKey) return false;
       const text = await this.#read();
       const keys = parseDataKeys(text, this.path);
-      const before = this.#unlockKey;
+      const previousUnlockKey = this.#unlockKey;
       this.#unlockKey = unlockKey;
       try {
         // The data keys can be read from an old copy of the file, with the old unlock key if there
         // was one. Mark them as exposed.
-        const exposed = keys === null || unlockKey === null ? null : dataKeyId(keys.current);
-        const next = keys === null ? text : withBlock(text, formatDataKeys(keys, exposed));
+        const exposedKeyId = keys === null || unlockKey === null ? null : dataKeyId(keys.current);
+        const next =
+          keys === null ? text : replaceDataKeysBlock(text, formatDataKeys(keys, exposedKeyId));
         if (text !== "") await this.#write(next);
         return true;
       } catch (error) {
-        this.#unlockKey = before;
+        this.#unlockKey = previousUnlockKey;
         throw error;
       }
     });
@@ -186,7 +192,7 @@ class PemKeyFile implements LockableKeyFile {
   }
 }
 
-function withBlock(text: string, block: string): string {
+function replaceDataKeysBlock(text: string, block: string): string {
   return text.replace(blockPattern, "").replace(/[^\n]$/, "$&\n") + block;
 }
 
@@ -210,7 +216,7 @@ function formatDataKeys(keys: DataKeys, exposed: string | null): string {
     .toString("base64")
     .replace(/.{64}/g, "$&\n")
     .trimEnd();
-  return `-----BEGIN ${BLOCK}-----\n${lines}\n-----END ${BLOCK}-----\n`;
+  return `-----BEGIN ${PEM_LABEL}-----\n${lines}\n-----END ${PEM_LABEL}-----\n`;
 }
 
 /**
@@ -232,23 +238,23 @@ function findExposedKeyId(text: string): string | null {
 function parseDataKeys(text: string, path: string): DataKeys | null {
   const body = blockPattern.exec(text)?.[1];
   if (body === undefined) {
-    if (text.includes(BLOCK)) throw corruptKeysError(path, "their block is truncated");
+    if (text.includes(PEM_LABEL)) throw corruptKeysError(path, "their block is truncated");
     return null;
   }
-  let outer: { readonly sha256?: unknown; readonly value?: unknown } | null;
+  let envelope: { readonly sha256?: unknown; readonly value?: unknown } | null;
   try {
-    outer = JSON.parse(Buffer.from(body, "base64").toString("utf8"));
+    envelope = JSON.parse(Buffer.from(body, "base64").toString("utf8"));
   } catch (error) {
     throw corruptKeysError(path, errorMessage(error));
   }
   if (
-    typeof outer?.value !== "object" ||
-    outer.value === null ||
-    outer.sha256 !== checksum(outer.value)
+    typeof envelope?.value !== "object" ||
+    envelope.value === null ||
+    envelope.sha256 !== checksum(envelope.value)
   ) {
     throw corruptKeysError(path, "their checksum does not match");
   }
-  const parsed = outer.value as {
+  const parsed = envelope.value as {
     readonly version?: unknown;
     readonly current?: unknown;
     readonly previous?: unknown;

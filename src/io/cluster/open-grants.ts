@@ -1,4 +1,7 @@
-/** Authorizes requests on the cluster port, and closes their connections when the peer loses its rights. */
+/**
+ * Authorizes requests on the cluster port. If a peer loses its rights, its open connections are
+ * closed.
+ */
 import type { Duplex } from "node:stream";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -26,10 +29,10 @@ export interface PeerAccess {
    */
   check(peer: Peer, need: RequiredRight): Promise<void>;
   /**
-   * Calls `observe` whenever rights change, with the IDs of the nodes that are no longer managers.
+   * Calls `listener` whenever rights change, with the IDs of the nodes that are no longer managers.
    * Returns a function that unsubscribes.
    */
-  onChange(observe: (demoted: ReadonlySet<string>) => void): () => void;
+  onChange(listener: (demoted: ReadonlySet<string>) => void): () => void;
 }
 
 interface Grant {

@@ -26,7 +26,10 @@ const registryConnectionsMax = 4_096;
 const dashboardConnectionsMax = 1_024;
 const metricsConnectionsMax = 256;
 
-/** The shares add up to three quarters. The rest is for files and outgoing connections. */
+/**
+ * The shares add up to three quarters of the open-file limit. The rest is for files and outgoing
+ * connections.
+ */
 export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
   cluster: { name: "the cluster port", share: 0.4, max: clusterConnectionsMax },
   unixApi: { name: "the API socket", share: 0.15, max: unixApiConnectionsMax },
@@ -38,7 +41,7 @@ export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
 
 /** A connection without a request in progress is closed after this time. */
 const idleMsDefault = 120_000;
-/** An address with more idle connections than this is the first to have one evicted. */
+/** If an address has more idle connections than this, its connections are evicted first. */
 const idlePerAddressThreshold = 8;
 /**
  * How many refused connections stay open so that their clients can read the error response, and for
@@ -57,7 +60,7 @@ interface Connection {
   readonly address: string;
   readonly isPlainHttp: boolean;
   /** The number of requests and streams in progress. */
-  uses: number;
+  activeUses: number;
   idleTimer?: NodeJS.Timeout;
 }
 
@@ -76,7 +79,7 @@ export class ConnectionLimit {
   readonly #idle = new Set<Connection>();
   readonly #idleByAddress = new Map<string, Set<Connection>>();
   readonly #floodingAddresses = new Set<string>();
-  #lingering = 0;
+  #lingeringCount = 0;
   #loggedAt = Number.NEGATIVE_INFINITY;
   #closedSinceLog = 0;
 
@@ -89,15 +92,15 @@ export class ConnectionLimit {
 
   /** Limits an HTTP or HTTPS server. Call it after the server's `upgrade` handler, if any, is installed. */
   guardHttp(server: HttpServer): void {
-    this.guard(server, !(server instanceof TlsServer));
+    this.trackConnections(server, !(server instanceof TlsServer));
     this.countRequests(server);
   }
 
   /**
    * Tracks the server's connections. A connection counts as idle, and can be evicted, unless it is
-   * marked with `use`.
+   * marked with `markInUse`.
    */
-  guard(server: Server, isPlainHttp: boolean): void {
+  trackConnections(server: Server, isPlainHttp: boolean): void {
     const handlers = server.listeners("connection");
     server.removeAllListeners("connection");
     server.on("connection", (socket: Socket) => {
@@ -109,25 +112,25 @@ export class ConnectionLimit {
   /** Marks connections as in use during each request and after an upgrade. */
   countRequests(server: HttpServer): void {
     server.prependListener("request", (request: IncomingMessage, response: ServerResponse) => {
-      response.once("close", this.use(request.socket));
+      response.once("close", this.markInUse(request.socket));
     });
     if (server.listenerCount("upgrade") === 0) return;
-    server.prependListener("upgrade", (request: IncomingMessage) => this.use(request.socket));
+    server.prependListener("upgrade", (request: IncomingMessage) => this.markInUse(request.socket));
   }
 
   /**
    * Marks the connection as in use until the returned function is called. `socket` may be the TLS
    * socket that wraps it.
    */
-  use(socket: Socket): () => void {
+  markInUse(socket: Socket): () => void {
     const key = connectionKey(socket);
     const connection = this.#connections.get(key);
     if (connection === undefined) return () => {};
-    connection.uses += 1;
+    connection.activeUses += 1;
     this.#clearIdle(connection);
     return () => {
-      connection.uses -= 1;
-      if (connection.uses === 0 && this.#connections.get(key) === connection) {
+      connection.activeUses -= 1;
+      if (connection.activeUses === 0 && this.#connections.get(key) === connection) {
         this.#setIdle(connection);
       }
     };
@@ -152,7 +155,7 @@ export class ConnectionLimit {
       this.#evict(evicted, limit);
     }
     const key = connectionKey(socket);
-    const connection: Connection = { key, socket, address, isPlainHttp, uses: 0 };
+    const connection: Connection = { key, socket, address, isPlainHttp, activeUses: 0 };
     // The client can reuse its port before the previous connection has emitted its close event.
     const previous = this.#connections.get(key);
     if (previous !== undefined) this.#untrack(previous);
@@ -163,8 +166,8 @@ export class ConnectionLimit {
   }
 
   /**
-   * Picks an idle connection to evict. A flood from a few addresses evicts its own connections
-   * rather than other clients' handshakes.
+   * Picks an idle connection to evict. If a few addresses flood the listener, their connections are
+   * picked first, so that other clients can finish their handshakes.
    */
   #nextToEvict(newAddress: string): Connection | undefined {
     const address = this.#floodingAddresses.has(newAddress)
@@ -185,15 +188,15 @@ export class ConnectionLimit {
   #refuse(socket: Socket, isPlainHttp: boolean, limit: number): void {
     socket.on("error", () => socket.destroy());
     if (isPlainHttp) socket.end(this.#limitResponse(limit));
-    if (!isPlainHttp || this.#lingering >= lingeringMax) {
+    if (!isPlainHttp || this.#lingeringCount >= lingeringMax) {
       socket.destroy();
       return;
     }
-    this.#lingering += 1;
+    this.#lingeringCount += 1;
     const timer = setTimeout(() => socket.destroy(), lingerMs).unref();
     socket.resume().once("close", () => {
       clearTimeout(timer);
-      this.#lingering -= 1;
+      this.#lingeringCount -= 1;
     });
   }
 

@@ -5,9 +5,9 @@
 import { readFile } from "node:fs/promises";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 
-/** The TCP state codes in that table. */
-const established = "01";
-const listening = "0A";
+/** The TCP state codes in /proc/PID/net/tcp. */
+const establishedState = "01";
+const listeningState = "0A";
 /** The interval at which the table is polled before a container stops. */
 const pollIntervalMs = 20;
 
@@ -26,9 +26,9 @@ export function countClients(tables: readonly string[]): number {
       }),
   );
   const listeningPorts = new Set(
-    sockets.filter((item) => item.state === listening).map(({ port }) => port),
+    sockets.filter((item) => item.state === listeningState).map(({ port }) => port),
   );
-  return sockets.filter(({ port, state }) => state === established && listeningPorts.has(port))
+  return sockets.filter(({ port, state }) => state === establishedState && listeningPorts.has(port))
     .length;
 }
 

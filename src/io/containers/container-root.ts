@@ -49,19 +49,19 @@ export class ContainerRoots {
     await this.#cleanup;
     const release = await this.#options.holdVolumes(container);
     let target: string | null = null;
-    let work: string | null = null;
+    let workDirectory: string | null = null;
     const close = async () => {
       try {
         if (target !== null) await removeMountPoint(target);
-        if (work !== null) await rm(work, { recursive: true, force: true });
+        if (workDirectory !== null) await rm(workDirectory, { recursive: true, force: true });
       } finally {
         await release();
       }
     };
     try {
       target = await mkdtemp(join(this.#options.directory, "root-"));
-      work = await this.#createWorkDirectory(container);
-      await this.#mount(container, target, work);
+      workDirectory = await this.#createWorkDirectory(container);
+      await this.#mount(container, target, workDirectory);
       return { path: target, close };
     } catch (error) {
       await close();
@@ -69,26 +69,27 @@ export class ContainerRoots {
     }
   }
 
-  async #mount(container: Container, target: string, work: string): Promise<void> {
+  async #mount(container: Container, target: string, workDirectory: string): Promise<void> {
     const { getLayers, getRootfs } = this.#options;
     // Use short symlink names, because all mount options must fit in one memory page.
     const layers = getLayers(container).toReversed();
-    for (const [index, layer] of layers.entries()) await symlink(layer, join(work, String(index)));
-    await symlink(`${getRootfs(container)}/upper`, join(work, "upper"));
-    await mkdir(join(work, "work"));
+    for (const [index, layer] of layers.entries())
+      await symlink(layer, join(workDirectory, String(index)));
+    await symlink(`${getRootfs(container)}/upper`, join(workDirectory, "upper"));
+    await mkdir(join(workDirectory, "work"));
     const lower = `lowerdir=${[...layers.keys()].join(":")}`;
     const options = [lower, "upperdir=upper", "workdir=work", "private"];
-    await mountFileSystem({ type: "overlay", source: "overlay", target, options }, work);
+    await mountFileSystem({ type: "overlay", source: "overlay", target, options }, workDirectory);
     if (container.startedAt === null) await createWorkingDirectory(target, container.workingDir);
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
       const source = await resolveMountSource(mount);
-      const found = source === null ? null : await stat(source).catch(() => null);
-      // Skip a source that does not exist yet because the first start creates it.
-      if (source === null || found === null) continue;
-      const mountTarget = await ensureMountTarget(target, mount.target, found.isDirectory());
-      const bind = [mount.nonRecursive ? "bind" : "rbind", "rprivate"];
-      await mountFileSystem({ type: "none", source, target: mountTarget, options: bind });
+      const sourceStats = source === null ? null : await stat(source).catch(() => null);
+      // Skip a source that does not exist yet. It is created when the container first starts.
+      if (source === null || sourceStats === null) continue;
+      const mountTarget = await ensureMountTarget(target, mount.target, sourceStats.isDirectory());
+      const bindOptions = [mount.nonRecursive ? "bind" : "rbind", "rprivate"];
+      await mountFileSystem({ type: "none", source, target: mountTarget, options: bindOptions });
     }
   }
 
@@ -123,7 +124,7 @@ async function createWorkingDirectory(root: string, path: string): Promise<void>
   const { resolved, exists } = await followWithin(root, path);
   if (exists) return;
   await mkdir(resolved, { recursive: true, mode: 0o755 }).catch((error: NodeJS.ErrnoException) => {
-    // If a file is in the way, starting the container reports the error.
+    // If a file blocks the path, the error is reported when the container starts.
     if (!["ENOTDIR", "EEXIST", "ELOOP"].includes(error.code ?? "")) throw error;
   });
 }

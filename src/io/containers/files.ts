@@ -104,9 +104,9 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   return {
     read,
     async status(reference, path) {
-      const copy = await read(reference, path);
-      await copy.close();
-      return copy.status;
+      const file = await read(reference, path);
+      await file.close();
+      return file.status;
     },
     async write(reference, path, archive, { ownedByUser, replacesOtherTypes }) {
       const container = await get(reference);
@@ -116,8 +116,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       try {
         if ((await resolveWithin(root.path, path)) === null)
           throw fileNotFoundError(path, reference);
-        const refusal = findWriteError(container, await pathInRoot(root.path, path));
-        if (refusal !== null) throw failure("forbidden", refusal);
+        const writeError = findWriteError(container, await pathInRoot(root.path, path));
+        if (writeError !== null) throw failure("forbidden", writeError);
         const merge = { owner, replacesOtherTypes };
         const destination = { destination: root.path, into: absolutePath(path), merge };
         await unpackStream(
@@ -169,7 +169,10 @@ async function findOwner(
   return { uid, gid };
 }
 
-/** The mount points that every container has. As in Docker, `diff` and `commit` omit only these. */
+/**
+ * The mount points that every container has. As in Docker, `diff` and `commit` omit these paths but
+ * include all other mount points.
+ */
 export const engineMountPoints: ReadonlySet<string> = new Set([
   ...["resolv.conf", "hostname", "hosts"].map((name) => `/etc/${name}`),
   ...kernelDirectories.map((name) => `/${name}`),
@@ -189,7 +192,7 @@ export function mountTargets({ mounts, spec }: Container): ReadonlySet<string> {
 
 /**
  * Normalizes a path but keeps a final `/` or `/.`, which selects the contents of a directory.
- * Clients rename entries based on that suffix.
+ * Clients rename archive entries based on that suffix.
  */
 function absolutePath(path: string): string {
   const clean = posix.resolve("/", path);

@@ -6,7 +6,7 @@ import { chmod, chown, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerFile } from "../../engine/containers/records.ts";
 import { mountAt, mountFileSystem } from "../files/mount.ts";
-import { ownEntries } from "../files/own-files.ts";
+import { listManagedEntries } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
 export interface MemoryFiles {
@@ -18,8 +18,8 @@ export interface MemoryFiles {
 }
 
 /**
- * Stores files in `directory`, on which a tmpfs is mounted before the first write. It stays mounted
- * when the daemon exits, because containers keep running.
+ * Stores files in `directory`, on which a tmpfs is mounted before the first write. The tmpfs stays
+ * mounted when the daemon exits, because containers keep running.
  */
 export function createMemoryFiles(directory: string): MemoryFiles {
   let mounted: Promise<void> | null = null;
@@ -57,7 +57,7 @@ export function createMemoryFiles(directory: string): MemoryFiles {
       await rm(join(directory, containerId), { recursive: true, force: true });
     },
     async keepOnly(containerIds) {
-      for (const name of await ownEntries(directory, "containers")) {
+      for (const name of await listManagedEntries(directory, "containers")) {
         if (!containerIds.has(name)) await removeTree(join(directory, name));
       }
     },

@@ -17,7 +17,7 @@ import {
   writeChecked,
   writeCheckedUnsynced,
 } from "../files/checked-json.ts";
-import { listDirectory, ownEntries } from "../files/own-files.ts";
+import { listDirectory, listManagedEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { createBaseLayer } from "./base-layer.ts";
 import { createMemoryFiles } from "./memory-files.ts";
@@ -37,12 +37,12 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   const baseLayer = join(dataRoot, "base-layer");
   const containerDirectory = (id: string) => join(root, id);
   const configPath = (id: string) => join(root, id, "config.json");
-  const memory = createMemoryFiles(join(execRoot, "secrets"));
-  const shared = new SharedMemory(join(execRoot, "shm"));
+  const memoryFiles = createMemoryFiles(join(execRoot, "secrets"));
+  const sharedMemory = new SharedMemory(join(execRoot, "shm"));
   const queues = new Map<string, Promise<unknown>>();
 
   /** Runs the changes to one container's files in the order in which they were requested. */
-  function serialize<T>(id: string, work: () => Promise<T>): Promise<T> {
+  function runSerially<T>(id: string, work: () => Promise<T>): Promise<T> {
     const result = (queues.get(id) ?? Promise.resolve()).then(work);
     const settled = result.catch(() => {});
     queues.set(id, settled);
@@ -59,20 +59,22 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await mkdir(root, { recursive: true, mode: 0o700 });
       await createBaseLayer(baseLayer);
       await linkMountIds(dataRoot);
-      const found: Container[] = [];
-      for (const name of await ownEntries(root, "containers")) {
+      const containers: Container[] = [];
+      for (const name of await listManagedEntries(root, "containers")) {
         const entries = await listDirectory(containerDirectory(name));
         const isRemoved = name.endsWith(".removing");
         if (!isRemoved && entries.includes("config.json")) {
-          found.push(checkContainer(await readChecked(configPath(name)), configPath(name)));
+          containers.push(
+            parseContainerRecord(await readChecked(configPath(name)), configPath(name)),
+          );
           if (!entries.includes(mountIdFile)) await writeMountId(containerDirectory(name), name);
         } else if (isRemoved || entries.every((entry) => generatedFile.test(entry))) {
           // A leftover that cannot be removed must not stop the daemon. `docker info` reports it.
           await removeLeftover(containerDirectory(name)).catch(() => {});
         }
       }
-      await memory.keepOnly(new Set(found.map(({ id }) => id)));
-      return found;
+      await memoryFiles.keepOnly(new Set(containers.map(({ id }) => id)));
+      return containers;
     },
     async save(container, durable) {
       const path = configPath(container.id);
@@ -101,12 +103,12 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
         throw toWriteError(error, path);
       });
     },
-    writeInMemory: (containerId, files) => memory.write(containerId, files),
+    writeInMemory: (containerId, files) => memoryFiles.write(containerId, files),
     async sharedMemory(containerId, bytes) {
-      if (bytes !== null) await shared.open(containerId, bytes);
-      return shared.getPath(containerId);
+      if (bytes !== null) await sharedMemory.open(containerId, bytes);
+      return sharedMemory.getPath(containerId);
     },
-    closeSharedMemory: (containerId) => shared.close(containerId),
+    closeSharedMemory: (containerId) => sharedMemory.close(containerId),
     containerDirectory,
     async freeBytes() {
       const { bavail, bsize } = await withDirectory(root, () => statfs(root));
@@ -115,8 +117,8 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     async remove(containerId) {
       const directory = containerDirectory(containerId);
       await refuseIfMounted(directory);
-      await memory.remove(containerId);
-      await shared.close(containerId);
+      await memoryFiles.remove(containerId);
+      await sharedMemory.close(containerId);
       // Rename the directory first, so that a crash during removal leaves nothing that looks like a
       // container.
       const removingPath = join(root, `${containerId}.removing`);
@@ -132,12 +134,12 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   };
   return {
     ...records,
-    save: (container, durable) => serialize(container.id, () => records.save(container, durable)),
+    save: (container, durable) => runSerially(container.id, () => records.save(container, durable)),
     writeFiles: (containerId, files) =>
-      serialize(containerId, () => records.writeFiles(containerId, files)),
+      runSerially(containerId, () => records.writeFiles(containerId, files)),
     writeInMemory: (containerId, files) =>
-      serialize(containerId, () => records.writeInMemory(containerId, files)),
-    remove: (containerId) => serialize(containerId, () => records.remove(containerId)),
+      runSerially(containerId, () => records.writeInMemory(containerId, files)),
+    remove: (containerId) => runSerially(containerId, () => records.remove(containerId)),
   };
 }
 
@@ -145,7 +147,7 @@ async function removeLeftover(path: string): Promise<void> {
   if ((await lstat(path)).isDirectory()) await removeTree(path);
 }
 
-function checkContainer(value: unknown, path: string): Container {
+function parseContainerRecord(value: unknown, path: string): Container {
   const record = value as Partial<Container>;
   if (typeof record.id !== "string" || typeof record.name !== "string" || !record.labels) {
     throw failure(

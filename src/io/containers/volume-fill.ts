@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { PopulateRequest } from "../../engine/volumes/volume-store.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
 import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts";
-import { isPresent } from "../files/own-files.ts";
+import { pathExists } from "../files/own-files.ts";
 import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 
 /** The timeout for the copy. */
@@ -27,36 +27,43 @@ export async function fillVolume(
   // The marker's name includes the directory's inode, so that an interrupted copy is never resumed
   // onto a disk that was mounted there later.
   const marker = join(root, name, `filling-${destination.ino}`);
-  // A container is about to write here, and a resumed copy would overwrite its files.
+  // A container is about to write to the volume. Remove the marker, because a resumed copy would
+  // overwrite the container's files.
   if (when === "never") return await removeIfEmpty(marker);
-  const isInterrupted = await isPresent(marker);
+  const isInterrupted = await pathExists(marker);
   if (!isInterrupted && (when === "interrupted" || (await readdir(directory)).length > 0)) return;
-  const work = await mkdtemp(join(root, ".image-"));
+  const workDirectory = await mkdtemp(join(root, ".image-"));
   try {
-    const source = await resolveWithin(await mountImage(layers, work), path);
+    const source = await resolveWithin(await mountImage(layers, workDirectory), path);
     if (source !== null && (await stat(source)).isDirectory()) {
       await mkdir(marker, { recursive: true });
       await runProgram("cp", ["-a", "--", `${source}/.`, `${directory}/`], copyTimeoutMs);
     }
     await removeIfEmpty(marker);
   } finally {
-    await unmountAllBelow(work);
-    await removeTree(work);
+    await unmountAllBelow(workDirectory);
+    await removeTree(workDirectory);
   }
 }
 
-/** Mounts the layers read-only below `work`, as a container would see them, and returns the mount point. */
-async function mountImage(layers: readonly string[], work: string): Promise<string> {
-  const merged = join(work, "merged");
+/**
+ * Mounts the layers read-only below `workDirectory`, as a container would see them, and returns the
+ * mount point.
+ */
+async function mountImage(layers: readonly string[], workDirectory: string): Promise<string> {
+  const merged = join(workDirectory, "merged");
   await mkdir(merged);
   // Use short names, because all mount options must fit in one memory page. An overlay needs two
   // layers, so the empty mount point serves as the lowest.
   const names = ["merged"];
   for (const [index, layer] of layers.entries()) {
-    await symlink(layer, join(work, String(index)));
+    await symlink(layer, join(workDirectory, String(index)));
     names.unshift(String(index));
   }
   const options = ["ro", `lowerdir=${names.join(":")}`];
-  await mountFileSystem({ type: "overlay", source: "overlay", target: merged, options }, work);
+  await mountFileSystem(
+    { type: "overlay", source: "overlay", target: merged, options },
+    workDirectory,
+  );
   return merged;
 }

@@ -1,13 +1,13 @@
 /**
- * Mounts the file systems that the volume options `type`, `device` and `o` describe. Any other
- * mount belongs to the operator.
+ * Mounts the file systems that the volume options `type`, `device` and `o` describe. Mounts that an
+ * operator created are left unchanged.
  */
 import { lookup } from "node:dns/promises";
 import { realpath, stat } from "node:fs/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Volume } from "../../model/volume.ts";
 import { type MountEntry, mountAt, mountFileSystem, unmountTree } from "../files/mount.ts";
-import { isPresent } from "../files/own-files.ts";
+import { pathExists } from "../files/own-files.ts";
 
 export class VolumeMounts {
   /** The IDs of the mounts that this process created, keyed by volume name. */
@@ -21,7 +21,7 @@ export class VolumeMounts {
         type,
         source: device,
         target: mountpoint,
-        options: await withAddress(options["o"] ?? "", type),
+        options: await resolveServerAddress(options["o"] ?? "", type),
       });
     } catch (error) {
       throw failure(
@@ -39,7 +39,7 @@ export class VolumeMounts {
    */
   async unmount(volume: Volume): Promise<void> {
     const { name, options, mountpoint } = volume;
-    if (!options["type"] || !options["device"] || !(await isPresent(mountpoint))) return;
+    if (!options["type"] || !options["device"] || !(await pathExists(mountpoint))) return;
     const mount = await mountAt(mountpoint);
     if (mount === null) return;
     if (mount.id !== this.#mountIds.get(name) && !(await matchesOptions(mount, volume))) return;
@@ -62,13 +62,13 @@ async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<b
   }
   // The kernel lists `nfs` as `nfs4`, and a symlink in /dev/disk as the device that it points to.
   if (type !== "auto" && !mount.type.startsWith(type)) return false;
-  const trimmed = (path: string) => path.replace(/(?<!\/)\/+$/, "");
-  if (trimmed(mount.source) === trimmed(device)) return true;
+  const trimTrailingSlashes = (path: string) => path.replace(/(?<!\/)\/+$/, "");
+  if (trimTrailingSlashes(mount.source) === trimTrailingSlashes(device)) return true;
   return mount.source === (await realpath(device).catch(() => null));
 }
 
 /** Replaces the name of a file server with its address, because the kernel does not resolve names (moby volume/local). */
-async function withAddress(text: string, type: string): Promise<readonly string[]> {
+async function resolveServerAddress(text: string, type: string): Promise<readonly string[]> {
   const options = text.split(",").filter((option) => option !== "");
   if (!/^(nfs|cifs)/.test(type)) return options;
   return await Promise.all(

@@ -12,7 +12,7 @@ import { readJson } from "../files/atomic-files.ts";
 import { directorySize } from "../files/bytes-below.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { unmountAllBelow } from "../files/mount.ts";
-import { isPresent, listDirectory } from "../files/own-files.ts";
+import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
@@ -51,7 +51,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       return { containerId: null, ...record, ...location };
     }
     if (!entries.includes("_data") || entries.includes(removalName)) return null;
-    return await adopt(directory, location);
+    return await readVolumeWithoutRecord(directory, location);
   }
 
   /** Cleans up after an operation that a crash interrupted. */
@@ -65,8 +65,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       if (entries.every((entry) => entry === "_data" || metadataFile.test(entry))) {
         await removeTree(path);
       }
-    } else if (await isPresent(join(path, removalName))) {
-      if (!(await isPresent(join(path, recordName)))) await removeContent(path);
+    } else if (await pathExists(join(path, removalName))) {
+      if (!(await pathExists(join(path, recordName)))) await removeContent(path);
     }
   }
 
@@ -74,8 +74,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     getMountpoint: getMountpoint,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o701 });
-      // A leftover that cannot be removed must not stop the daemon. It is reported as foreign
-      // below.
+      // A leftover that cannot be removed must not stop the daemon. The next loop reports it as a
+      // path that is not a volume.
       for (const name of await listDirectory(root)) await cleanUp(name).catch(() => {});
       const volumes: Volume[] = [];
       const foreign: string[] = [];
@@ -106,11 +106,11 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       const directory = join(root, volume.name);
       await mounts.unmount(volume);
       await refuseIfMounted(directory);
-      const found = await lstat(directory).catch(() => null);
+      const stats = await lstat(directory).catch(() => null);
       // Remove only the symlink. Its target belongs to the operator who created it.
-      if (found === null || found.isSymbolicLink()) return await rm(directory, { force: true });
+      if (stats === null || stats.isSymbolicLink()) return await rm(directory, { force: true });
       const [record, removal] = [join(directory, recordName), join(directory, removalName)];
-      if (!(await isPresent(record))) await writeChecked(record, volume);
+      if (!(await pathExists(record))) await writeChecked(record, volume);
       await rename(record, removal);
       try {
         await removeContent(directory);
@@ -148,7 +148,7 @@ export async function volumeSubpath(mountpoint: string, subpath: string): Promis
 }
 
 /** Describes a volume that was copied in without a record, such as one from dockerd. Nothing is written. */
-async function adopt(
+async function readVolumeWithoutRecord(
   directory: string,
   location: Pick<Volume, "name" | "mountpoint">,
 ): Promise<Volume | null> {

@@ -1,7 +1,7 @@
 /**
- * Confines the faults of one request to that request. An exception in a callback, an `error` event
- * without a listener and an unhandled rejection normally stop the process. If they come from work
- * in a scope, only that work fails.
+ * Confines unexpected errors to the request that caused them. An exception in a callback, an
+ * `error` event without a listener and an unhandled rejection normally stop the process. If such an
+ * error comes from work in a scope, only that work fails.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -19,9 +19,9 @@ const scopes = new AsyncLocalStorage<Scope | null>();
 let openScopes = 0;
 
 /**
- * Runs `work` in a scope. After an uncaught error, its signal is aborted and the result rejects
- * with ShoalError("internal"). `component` names the part of the daemon in the log and in the
- * error.
+ * Runs `work` in a scope. After an uncaught error, the signal passed to `work` is aborted and the
+ * result rejects with ShoalError("internal"). `component` names the part of the daemon in the log
+ * and in the error.
  */
 export function inFaultScope<T>(
   component: string,
@@ -47,9 +47,9 @@ export function inFaultScope<T>(
     openScopes += 1;
     const result = scopes.run(scope, async () => await work(faulted.signal));
     result.then(resolve, reject);
-    const aborted = new Promise((end) => faulted.signal.addEventListener("abort", end));
-    const linger = () => void setTimeout(close, lingerMs).unref();
-    Promise.race([result, aborted]).then(linger, linger);
+    const aborted = new Promise((onAbort) => faulted.signal.addEventListener("abort", onAbort));
+    const scheduleClose = () => void setTimeout(close, lingerMs).unref();
+    Promise.race([result, aborted]).then(scheduleClose, scheduleClose);
   });
 }
 

@@ -37,9 +37,10 @@ export async function writeCheckedUnsynced(path: string, value: unknown): Promis
  * if it is corrupt.
  */
 export async function readChecked(path: string): Promise<unknown> {
-  const outer = await readJson(path);
-  if (outer === null) return null;
-  const record = typeof outer === "object" ? (outer as { sha256?: unknown; value?: unknown }) : {};
+  const envelope = await readJson(path);
+  if (envelope === null) return null;
+  const record =
+    typeof envelope === "object" ? (envelope as { sha256?: unknown; value?: unknown }) : {};
   if (record.value === undefined || record.sha256 !== checksum(JSON.stringify(record.value))) {
     throw failure(
       "internal",

@@ -42,15 +42,15 @@ export async function lockDirectory(directory: string): Promise<() => Promise<vo
 
 /** Removes a stale lock. Throws ShoalError("conflict") if its owner is still running. */
 async function removeStale(directory: string, path: string): Promise<void> {
-  const found = await readFile(path, "utf8").catch(nullIfMissing);
-  if (found === null) return;
-  await refuseIfOwnerRuns(directory, found);
-  // Two processes may both find the lock stale, but only one can rename it. If this process moved a
-  // new lock by mistake, it restores that lock.
+  const lockContent = await readFile(path, "utf8").catch(nullIfMissing);
+  if (lockContent === null) return;
+  await refuseIfOwnerRuns(directory, lockContent);
+  // Two processes may both find the lock stale, but only one can rename it. The other process may
+  // then rename the winner's new lock by mistake, in which case it restores that lock.
   const stalePath = join(directory, `${lockFileName}.stale.${process.pid}`);
   await rename(path, stalePath).catch(nullIfMissing);
-  const moved = await readFile(stalePath, "utf8").catch(nullIfMissing);
-  if (moved !== null && moved !== found) await tryLink(stalePath, path);
+  const movedContent = await readFile(stalePath, "utf8").catch(nullIfMissing);
+  if (movedContent !== null && movedContent !== lockContent) await tryLink(stalePath, path);
   await rm(stalePath, { force: true });
 }
 

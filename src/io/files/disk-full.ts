@@ -18,7 +18,7 @@ export function isDiskFull(error: unknown): boolean {
  * Converts a disk-full error into an "unavailable" error for `operation`. Other errors are returned
  * unchanged.
  */
-export function diskError(error: unknown, operation: string): unknown {
+export function toDiskFullError(error: unknown, operation: string): unknown {
   return isDiskFull(error)
     ? failure("unavailable", `${operation}: no space left on device`, error)
     : error;

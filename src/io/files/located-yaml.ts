@@ -35,8 +35,11 @@ export function readLocatedYaml(text: string, file: string): Located {
     }
     if (!isScalar(node)) throw failure("invalid", `${file}:${line}: aliases are not supported`);
     const { value } = node;
-    const isPlain = ["string", "number", "boolean"].includes(typeof value) || value === null;
-    return { line, value: isPlain ? (value as string | number | boolean | null) : String(value) };
+    const isPrimitive = ["string", "number", "boolean"].includes(typeof value) || value === null;
+    return {
+      line,
+      value: isPrimitive ? (value as string | number | boolean | null) : String(value),
+    };
   };
   return locate(document.contents, 1);
 }

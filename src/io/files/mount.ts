@@ -5,7 +5,7 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
 
-const run = promisify(execFile);
+const execFileAsync = promisify(execFile);
 /** The timeout for a mount, which can hang if a file server is unreachable. */
 const mountTimeoutMs = 30_000;
 /** The timeout for flushing a file system to disk. */
@@ -53,8 +53,8 @@ export interface MountEntry {
 
 /** Returns the topmost mount at `path`, or null if it is not a mount point. */
 export async function mountAt(path: string): Promise<MountEntry | null> {
-  const real = await realpath(path);
-  return (await mountsBelow(real)).findLast(({ point }) => point === real) ?? null;
+  const realPath = await realpath(path);
+  return (await mountsBelow(realPath)).findLast(({ point }) => point === realPath) ?? null;
 }
 
 /**
@@ -62,12 +62,12 @@ export async function mountAt(path: string): Promise<MountEntry | null> {
  * creates mounts.
  */
 export async function unmountAllBelow(path: string): Promise<void> {
-  for (const point of await topMounts(path)) await unmountTree(point, "--recursive");
+  for (const point of await outermostMountPoints(path)) await unmountTree(point, "--recursive");
 }
 
 /** Like `unmountAllBelow`, but a busy file system is detached now and released later. */
 export async function detachAllBelow(path: string): Promise<void> {
-  for (const point of await topMounts(path)) await unmountTree(point, "--lazy");
+  for (const point of await outermostMountPoints(path)) await unmountTree(point, "--lazy");
 }
 
 /** Unmounts the topmost mount at `point` with its submounts. */
@@ -79,7 +79,7 @@ export async function unmountTree(point: string, mode: "--recursive" | "--lazy")
 }
 
 /** Returns the outermost mount points at or below `path`. */
-async function topMounts(path: string): Promise<readonly string[]> {
+async function outermostMountPoints(path: string): Promise<readonly string[]> {
   const points = (await mountsBelow(path)).map(({ point }) => point);
   return points.filter((point) => !points.some((other) => point.startsWith(`${other}/`)));
 }
@@ -100,9 +100,9 @@ export async function mountsBelow(
     },
   );
   if (resolved === null) return [];
-  const real = followsLink ? resolved : join(resolved, basename(path));
-  const table = parseMounts(await readFile("/proc/self/mountinfo", "utf8"), real);
-  return table.filter(({ point }) => point === real || point.startsWith(`${real}/`));
+  const realPath = followsLink ? resolved : join(resolved, basename(path));
+  const table = parseMounts(await readFile("/proc/self/mountinfo", "utf8"), realPath);
+  return table.filter(({ point }) => point === realPath || point.startsWith(`${realPath}/`));
 }
 
 /** Parses the lines of a mount table that mention `path`. */
@@ -134,7 +134,10 @@ export async function runProgram(
   directory = "/",
 ): Promise<string> {
   try {
-    const { stdout } = await run(program, [...args], { timeout: timeoutMs, cwd: directory });
+    const { stdout } = await execFileAsync(program, [...args], {
+      timeout: timeoutMs,
+      cwd: directory,
+    });
     return stdout;
   } catch (error) {
     const { stderr, code, killed } = error as { stderr?: string; code?: unknown; killed?: boolean };

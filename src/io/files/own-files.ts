@@ -8,7 +8,7 @@ import { join } from "node:path";
 const digest = "[0-9a-f]{64}";
 /** The suffix of a file that is being written atomically. */
 const temporarySuffix = "(?:\\.tmp-\\d+)?";
-const matching = (source: string): RegExp => new RegExp(`^(?:${source})$`);
+const fullMatchPattern = (source: string): RegExp => new RegExp(`^(?:${source})$`);
 
 /** The directories that are cleaned up, relative to the data root. */
 export type CleanedDirectory =
@@ -23,36 +23,38 @@ export type CleanedDirectory =
   | "swarm"
   | "swarm/certificates";
 
-const ownNames: Readonly<Record<CleanedDirectory, RegExp>> = {
-  containers: matching(`${digest}(?:\\.removing)?`),
-  "images/blobs/sha256": matching(`${digest}${temporarySuffix}`),
-  "images/incoming": matching(`${digest}\\.part`),
-  "images/records": matching(`${digest}\\.json${temporarySuffix}`),
-  "images/repositories": matching(`${digest}\\.json${temporarySuffix}`),
-  "images/tmp": matching("[0-9a-f]{16}"),
-  "images/uploads": matching("[0-9a-f]{32}"),
-  "layers/sha256": matching(`${digest}(?:\\.check)?(?:\\.unpacking-\\d+-\\d+)?`),
-  swarm: matching(`state\\.json${temporarySuffix}|certificates|worker|raft-[0-9a-z]{25}`),
-  "swarm/certificates": matching(`(?:swarm-root-ca\\.crt|swarm-node\\.pem)${temporarySuffix}`),
+const managedNamePatterns: Readonly<Record<CleanedDirectory, RegExp>> = {
+  containers: fullMatchPattern(`${digest}(?:\\.removing)?`),
+  "images/blobs/sha256": fullMatchPattern(`${digest}${temporarySuffix}`),
+  "images/incoming": fullMatchPattern(`${digest}\\.part`),
+  "images/records": fullMatchPattern(`${digest}\\.json${temporarySuffix}`),
+  "images/repositories": fullMatchPattern(`${digest}\\.json${temporarySuffix}`),
+  "images/tmp": fullMatchPattern("[0-9a-f]{16}"),
+  "images/uploads": fullMatchPattern("[0-9a-f]{32}"),
+  "layers/sha256": fullMatchPattern(`${digest}(?:\\.check)?(?:\\.unpacking-\\d+-\\d+)?`),
+  swarm: fullMatchPattern(`state\\.json${temporarySuffix}|certificates|worker|raft-[0-9a-z]{25}`),
+  "swarm/certificates": fullMatchPattern(
+    `(?:swarm-root-ca\\.crt|swarm-node\\.pem)${temporarySuffix}`,
+  ),
 };
 
 /**
  * Lists the entries of `directory` whose names match Shoal's pattern for this kind of directory.
  */
-export async function ownEntries(
+export async function listManagedEntries(
   directory: string,
   kind: CleanedDirectory,
 ): Promise<readonly string[]> {
-  return (await listDirectory(directory)).filter((name) => ownNames[kind].test(name));
+  return (await listDirectory(directory)).filter((name) => managedNamePatterns[kind].test(name));
 }
 
 /** Returns the paths that Shoal neither uses nor removes. Call it after the stores have cleaned up. */
-export async function foreignPaths(dataRoot: string): Promise<readonly string[]> {
+export async function listUnmanagedPaths(dataRoot: string): Promise<readonly string[]> {
   const found: string[] = [];
-  for (const [kind, pattern] of Object.entries(ownNames)) {
+  for (const [kind, pattern] of Object.entries(managedNamePatterns)) {
     for (const name of await listDirectory(join(dataRoot, kind))) {
       const path = join(dataRoot, kind, name);
-      const lacksRecord = kind === "containers" && !(await isPresent(join(path, "config.json")));
+      const lacksRecord = kind === "containers" && !(await pathExists(join(path, "config.json")));
       if (!pattern.test(name) || lacksRecord) found.push(path);
     }
   }
@@ -60,7 +62,7 @@ export async function foreignPaths(dataRoot: string): Promise<readonly string[]>
 }
 
 /** Returns true if anything exists at the path, including a dangling symlink. */
-export function isPresent(path: string): Promise<boolean> {
+export function pathExists(path: string): Promise<boolean> {
   return lstat(path).then(
     () => true,
     () => false,

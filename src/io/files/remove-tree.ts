@@ -27,13 +27,13 @@ export async function removeTree(path: string): Promise<void> {
 
 /**
  * Removes a file or a tree, if it exists, without following symlinks. The caller must ensure that
- * it contains no mount. This replaces `fs.rm`, which starts on all files at once. For a large tree,
- * that blocks the event loop and delays Raft's writes in the thread pool.
+ * it contains no mount. This replaces `fs.rm`, which starts removing all files concurrently. For a
+ * large tree, that blocks the event loop and delays Raft's writes in the thread pool.
  */
 export async function removeRecursively(path: string): Promise<void> {
-  const status = await lstat(path).catch(ignoreIfMissing);
-  if (status === undefined) return;
-  if (status.isDirectory()) await removeDirectory(Buffer.from(path), { free: removersMax - 1 });
+  const stats = await lstat(path).catch(ignoreIfMissing);
+  if (stats === undefined) return;
+  if (stats.isDirectory()) await removeDirectory(Buffer.from(path), { free: removersMax - 1 });
   else await unlink(path).catch(ignoreIfMissing);
 }
 
@@ -43,7 +43,7 @@ export async function removeRecursively(path: string): Promise<void> {
  */
 async function removeDirectory(path: Buffer, parallel: { free: number }): Promise<void> {
   const directories = await removeFiles(path);
-  const work = async () => {
+  const removeSubdirectories = async () => {
     for (let next = directories.pop(); next !== undefined; next = directories.pop()) {
       await removeDirectory(next, parallel);
     }
@@ -51,9 +51,9 @@ async function removeDirectory(path: Buffer, parallel: { free: number }): Promis
   const extraWorkerCount = Math.max(0, Math.min(parallel.free, directories.length - 1));
   parallel.free -= extraWorkerCount;
   const extraWorkers = Array.from({ length: extraWorkerCount }, () =>
-    work().finally(() => parallel.free++),
+    removeSubdirectories().finally(() => parallel.free++),
   );
-  for (const result of await Promise.allSettled([work(), ...extraWorkers])) {
+  for (const result of await Promise.allSettled([removeSubdirectories(), ...extraWorkers])) {
     if (result.status === "rejected") throw result.reason;
   }
   await rmdir(path).catch(ignoreIfMissing);

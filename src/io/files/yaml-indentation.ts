@@ -7,9 +7,9 @@ import { CST, Lexer } from "yaml";
 /**
  * The maximum total number of characters to scan for one file. Each repair scans the file again.
  */
-const scannedMax = 4_000_000;
+const scannedCharsMax = 4_000_000;
 /** The maximum number of characters that one repair may add. */
-const addedMax = 1_000_000;
+const addedCharsMax = 1_000_000;
 
 /**
  * Returns equivalent text with the same line numbers. Anything that cannot be repaired is left for
@@ -17,16 +17,16 @@ const addedMax = 1_000_000;
  */
 export function indentContinuationLines(source: string): string {
   let text = source;
-  let repaired = -1;
-  for (let scanned = 0; scanned < scannedMax; scanned += text.length) {
+  let lastRepairOffset = -1;
+  for (let scanned = 0; scanned < scannedCharsMax; scanned += text.length) {
     const start = findUnclosed(text);
-    const end = start > repaired ? findEnd(text, start) : -1;
+    const end = start > lastRepairOffset ? findEnd(text, start) : -1;
     if (end < 0) break;
     const lines = text.slice(start, end).split("\n");
     const width = start - text.lastIndexOf("\n", start);
-    if (lines.length * width > addedMax) break;
+    if (lines.length * width > addedCharsMax) break;
     text = text.slice(0, start) + lines.join(`\n${" ".repeat(width)}`) + text.slice(end);
-    repaired = start;
+    lastRepairOffset = start;
   }
   return text;
 }
@@ -34,10 +34,10 @@ export function indentContinuationLines(source: string): string {
 /** Returns the offset of the first quoted string or flow collection that the lexer ends early, or -1. */
 function findUnclosed(text: string): number {
   let [offset, start, depth] = [0, -1, 0];
-  let isPlain = false;
+  let isPlainScalar = false;
   for (const token of new Lexer().lex(text)) {
-    const type: string | null = isPlain ? null : CST.tokenType(token);
-    isPlain = type === "scalar";
+    const type: string | null = isPlainScalar ? null : CST.tokenType(token);
+    isPlainScalar = type === "scalar";
     if (type === "flow-error-end") return start;
     if (type === "scalar" || type === "doc-mode") continue;
     if (depth === 0) start = offset;

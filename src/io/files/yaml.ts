@@ -22,7 +22,7 @@ import { indentContinuationLines } from "./yaml-indentation.ts";
 const expandedBytesMax = 16 * 1024 * 1024;
 /** The maximum nesting depth of mappings and sequences, with all aliases expanded. */
 const depthMax = 100;
-const tooDeep = `the document is nested more than ${depthMax} levels deep`;
+const tooDeepMessage = `the document is nested more than ${depthMax} levels deep`;
 /** The size that is counted for each value in addition to its text. */
 const valueOverheadBytes = 32;
 const standardTag = "tag:yaml.org,2002:";
@@ -61,7 +61,7 @@ function* parseTokens(
   for (const lexeme of new Lexer().lex(source)) {
     yield* parser.next(lexeme);
     // The stack also holds the document and the current scalar.
-    if (parser.stack.length > depthMax + 2) throw reader.errorAt(parser.offset, tooDeep);
+    if (parser.stack.length > depthMax + 2) throw reader.errorAt(parser.offset, tooDeepMessage);
   }
   yield* parser.end();
 }
@@ -95,22 +95,22 @@ class DocumentReader {
       return anchor.value;
     }
     if (!isScalar(node) && !isSeq(node) && !isMap(node)) return null;
-    const before = this.#bytes;
+    const bytesBefore = this.#bytes;
     if (node.anchor !== undefined) this.#anchors.set(node.anchor, null);
     this.#countBytes(node, valueOverheadBytes + (isScalar(node) ? (node.source?.length ?? 0) : 0));
     const deepestBefore = this.#deepest;
     this.#deepest = this.#depth;
     let value: unknown;
-    if (isScalar(node)) value = this.#scalar(node);
+    if (isScalar(node)) value = this.#readScalar(node);
     else {
       this.#trackDepth(node, ++this.#depth);
-      value = isMap(node) ? this.#mapping(node) : node.items.map((item) => this.read(item));
+      value = isMap(node) ? this.#readMapping(node) : node.items.map((item) => this.read(item));
       this.#depth -= 1;
     }
     const height = this.#deepest - this.#depth;
     this.#deepest = Math.max(this.#deepest, deepestBefore);
     if (node.anchor !== undefined) {
-      this.#anchors.set(node.anchor, { value, bytes: this.#bytes - before, height });
+      this.#anchors.set(node.anchor, { value, bytes: this.#bytes - bytesBefore, height });
     }
     return value;
   }
@@ -122,7 +122,7 @@ class DocumentReader {
   }
 
   #trackDepth(node: Node, depth: number): void {
-    if (depth > depthMax) throw this.errorAt(node, tooDeep);
+    if (depth > depthMax) throw this.errorAt(node, tooDeepMessage);
     this.#deepest = Math.max(this.#deepest, depth);
   }
 
@@ -135,7 +135,7 @@ class DocumentReader {
     );
   }
 
-  #scalar(node: Scalar): unknown {
+  #readScalar(node: Scalar): unknown {
     const text = node.source ?? "";
     if (node.tag === undefined || node.tag === "!") {
       return node.type === "PLAIN" ? resolvePlainScalar(text) : text;
@@ -155,17 +155,17 @@ class DocumentReader {
     return tag === "float" ? Number(value) : value;
   }
 
-  #mapping(node: YAMLMap): object {
+  #readMapping(node: YAMLMap): object {
     const entries = new Map<string, unknown>();
     const keyNodes = new Map<string, unknown>();
     let merged: unknown[] = [];
     for (const { key: keyNode, value: valueNode } of node.items) {
       const key = this.read(keyNode);
       if (typeof key !== "string") {
-        const shown = isScalar(keyNode) ? ` ${keyNode.source}` : "";
+        const keyText = isScalar(keyNode) ? ` ${keyNode.source}` : "";
         throw this.errorAt(
           keyNode ?? node,
-          `mapping key${shown} is not a string; put it in quotes`,
+          `mapping key${keyText} is not a string; put it in quotes`,
         );
       }
       if (keyNodes.has(key)) {

@@ -10,7 +10,7 @@ export async function readFirewall(kernel: KernelFacts, isRoot: boolean): Promis
   if (!isRoot) return [{ unavailable: "Reading the firewall rules requires root." }];
   const version = await toolOutput("iptables", "--version");
   const defaultBackend = version === null ? null : version.includes("nf_tables") ? "nft" : "legacy";
-  const iptables = async (backend: string) => {
+  const readIptables = async (backend: string) => {
     const tool = backend === defaultBackend ? "iptables" : `iptables-${backend}`;
     const listing = await toolOutput(tool, "-S");
     return listing?.includes("-P FORWARD") ? parseIptables(tool, listing) : null;
@@ -18,12 +18,12 @@ export async function readFirewall(kernel: KernelFacts, isRoot: boolean): Promis
   const rulesets: Rulesets[number][] = [];
   if (/^filter$/m.test(readText("/proc/net/ip_tables_names") ?? "")) {
     const unavailable = "The legacy iptables rules could not be listed with iptables-legacy.";
-    rulesets.push((await iptables("legacy")) ?? { unavailable });
+    rulesets.push((await readIptables("legacy")) ?? { unavailable });
   }
   if (["loadable", "missing"].includes(moduleState(kernel, "nf_tables", "NF_TABLES"))) {
     return rulesets;
   }
-  const iptablesNft = await iptables("nft");
+  const iptablesNft = await readIptables("nft");
   if (iptablesNft !== null) rulesets.push(iptablesNft);
   return [...rulesets, ...(await readNftTables(iptablesNft !== null))];
 }

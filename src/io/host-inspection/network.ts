@@ -28,8 +28,8 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
   const links = JSON.parse((await toolOutput("ip", "-j", "link", "show")) || "[]") as Link[];
   const routes = readTable("/proc/net/route").map(
     ([device = "", base = "", , , , , , mask = ""]) => {
-      const bits = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
-      return { device, destination: `${littleEndianAddress(base)}/${bits}` };
+      const prefixLength = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
+      return { device, destination: `${littleEndianAddress(base)}/${prefixLength}` };
     },
   );
   const namedDevices = links
@@ -37,11 +37,12 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
       ({ group, ifname }) => group === String(deviceGroup) && !ifname.startsWith(uplinkPrefix),
     )
     .map(({ ifname }) => ifname);
-  const foreign = routes.filter(
+  const hostRoutes = routes.filter(
     ({ device }) =>
       device !== "*" && !device.startsWith(uplinkPrefix) && !namedDevices.includes(device),
   );
-  const mainRoute = foreign.find(({ destination }) => destination === "0.0.0.0/0") ?? foreign[0];
+  const mainRoute =
+    hostRoutes.find(({ destination }) => destination === "0.0.0.0/0") ?? hostRoutes[0];
   return {
     routes,
     nameServers: readNameServers(configuredServers),

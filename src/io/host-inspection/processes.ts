@@ -2,7 +2,7 @@
 import { readlinkSync, realpathSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import type { HostFacts, Listener, Settings } from "../../doctor/types.ts";
-import { attempt, readNames, readTable, readText } from "./read.ts";
+import { readDirectoryNames, readTable, readText, tryRead } from "./read.ts";
 
 const tcpListening = "0A";
 const udpUnconnected = "07";
@@ -14,26 +14,26 @@ export interface Daemon {
 }
 
 function processIds(): readonly number[] {
-  return readNames("/proc").map(Number).filter(Number.isInteger);
+  return readDirectoryNames("/proc").map(Number).filter(Number.isInteger);
 }
 
 /** Returns the shoald process in this network namespace, or null. */
 export function findDaemon(): Daemon | null {
   // Each network namespace has its own inode for this file, and every user can read it.
   const networkNamespaceId = (pid: number | "self") =>
-    attempt(() => statSync(`/proc/${pid}/net/dev`).ino);
+    tryRead(() => statSync(`/proc/${pid}/net/dev`).ino);
   for (const pid of processIds()) {
-    const [program = "", ...words] = (readText(`/proc/${pid}/cmdline`) ?? "")
+    const [program = "", ...args] = (readText(`/proc/${pid}/cmdline`) ?? "")
       .split("\0")
       .slice(0, -1);
-    const scriptIndex = words.findIndex((word) => !word.startsWith("-"));
+    const scriptIndex = args.findIndex((word) => !word.startsWith("-"));
     const isDaemon =
-      basename(program).startsWith("node") && basename(words[scriptIndex] ?? "") === "shoald";
+      basename(program).startsWith("node") && basename(args[scriptIndex] ?? "") === "shoald";
     // The daemon's arguments select the files that are inspected, so only a process that runs as
     // root is trusted.
     const isRoot = () => /^Uid:\s+0\s/m.test(readText(`/proc/${pid}/status`) ?? "");
     if (isDaemon && isRoot() && networkNamespaceId(pid) === networkNamespaceId("self")) {
-      return { pid, args: words.slice(scriptIndex + 1) };
+      return { pid, args: args.slice(scriptIndex + 1) };
     }
   }
   return null;
@@ -56,42 +56,42 @@ export function readSockets(
     if (pid === undefined) return { owner: null };
     return { owner: { pid, name: readText(`/proc/${pid}/comm`)?.trim() ?? "a process" } };
   };
-  const onPort = (protocol: "tcp" | "udp", port: number) => {
+  const findPortListener = (protocol: "tcp" | "udp", port: number) => {
     const state = protocol === "tcp" ? tcpListening : udpUnconnected;
     const rows = [...readTable(`/proc/net/${protocol}`), ...readTable(`/proc/net/${protocol}6`)];
     const row = rows.find(
-      ([, local = "", , actual]) =>
-        actual === state && Number.parseInt(local.slice(-4), 16) === port,
+      ([, local = "", , rowState]) =>
+        rowState === state && Number.parseInt(local.slice(-4), 16) === port,
     );
     return findListener(row?.[9]);
   };
-  const resolved = (path: string) => attempt(() => realpathSync(path)) ?? path;
-  const onPath = (path: string) => {
+  const resolvePath = (path: string) => tryRead(() => realpathSync(path)) ?? path;
+  const findPathListener = (path: string) => {
     const row = readTable("/proc/net/unix").findLast(
-      ([, , , flags, , , , bound = ""]) =>
-        flags === unixListening && resolved(bound) === resolved(path),
+      ([, , , flags, , , , boundPath = ""]) =>
+        flags === unixListening && resolvePath(boundPath) === resolvePath(path),
     );
     return findListener(row?.[6]);
   };
   const dockerPath = "/var/run/docker.sock";
   const pointsToShoal = api.some(
-    (address) => typeof address === "string" && resolved(address) === resolved(dockerPath),
+    (address) => typeof address === "string" && resolvePath(address) === resolvePath(dockerPath),
   );
   return {
-    cluster: onPort("tcp", clusterPort),
-    dataPath: onPort("udp", dataPathPort),
+    cluster: findPortListener("tcp", clusterPort),
+    dataPath: findPortListener("udp", dataPathPort),
     api: api.map((address) =>
       typeof address === "string"
-        ? { address: address, listener: onPath(address) }
-        : { address: `tcp ${address}`, listener: onPort("tcp", address) },
+        ? { address: address, listener: findPathListener(address) }
+        : { address: `tcp ${address}`, listener: findPortListener("tcp", address) },
     ),
-    docker: pointsToShoal ? "shoal" : onPath(dockerPath),
+    docker: pointsToShoal ? "shoal" : findPathListener(dockerPath),
   };
 }
 
 /**
- * Maps socket descriptors to the PIDs that hold them. For a shared socket, the daemon takes
- * precedence and init has the lowest priority.
+ * Maps socket descriptors to the PIDs that hold them. If several processes share a socket, the
+ * daemon is preferred, and init is chosen last.
  */
 function socketOwners(daemonPid: number | null): ReadonlyMap<string, number> {
   const owners = new Map<string, number>();
@@ -100,8 +100,8 @@ function socketOwners(daemonPid: number | null): ReadonlyMap<string, number> {
     ...(daemonPid === null ? [] : [daemonPid]),
   ];
   for (const pid of pids) {
-    for (const fd of readNames(`/proc/${pid}/fd`)) {
-      const target = attempt(() => readlinkSync(`/proc/${pid}/fd/${fd}`));
+    for (const fd of readDirectoryNames(`/proc/${pid}/fd`)) {
+      const target = tryRead(() => readlinkSync(`/proc/${pid}/fd/${fd}`));
       if (target?.startsWith("socket:")) owners.set(target, pid);
     }
   }

@@ -9,7 +9,7 @@ const toolOutputBytesMax = 64 * 1024 * 1024;
  * Returns the result of `read`, or null if a system call fails, for example because a file is
  * missing or a process has exited.
  */
-export function attempt<T>(read: () => T): T | null {
+export function tryRead<T>(read: () => T): T | null {
   try {
     return read();
   } catch (error) {
@@ -18,9 +18,9 @@ export function attempt<T>(read: () => T): T | null {
   }
 }
 
-export const readText = (path: string): string | null => attempt(() => readFileSync(path, "utf8"));
-export const readNames = (path: string): readonly string[] =>
-  attempt(() => readdirSync(path)) ?? [];
+export const readText = (path: string): string | null => tryRead(() => readFileSync(path, "utf8"));
+export const readDirectoryNames = (path: string): readonly string[] =>
+  tryRead(() => readdirSync(path)) ?? [];
 
 /** Returns the rows of a table in /proc, without its heading. */
 export function readTable(path: string): readonly (readonly string[])[] {

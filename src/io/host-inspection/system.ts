@@ -5,18 +5,18 @@ import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import type { HostFacts, KernelFacts } from "../../doctor/types.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
-import { attempt, readNames, readText, toolOutput } from "./read.ts";
+import { readDirectoryNames, readText, toolOutput, tryRead } from "./read.ts";
 
-/** The kernel's maximum error stays at this value while the clock is not synchronized. */
+/** While the clock is not synchronized, adjtimex(2) reports this value as `maxerror`. */
 const unsynchronizedErrorUs = 16_000_000;
 
 export function readKernel(): KernelFacts {
   const version = release();
   return {
     release: version,
-    loaded: readNames("/sys/module"),
+    loaded: readDirectoryNames("/sys/module"),
     config:
-      attempt(() => gunzipSync(readFileSync("/proc/config.gz")).toString()) ??
+      tryRead(() => gunzipSync(readFileSync("/proc/config.gz")).toString()) ??
       readText(`/boot/config-${version}`),
     builtIn: readText(`/lib/modules/${version}/modules.builtin`),
     installed: readText(`/lib/modules/${version}/modules.dep`),
@@ -24,21 +24,21 @@ export function readKernel(): KernelFacts {
 }
 
 export function readCgroups(): HostFacts["cgroups"] {
-  return attempt(cgroupSupport) ?? { unavailable: "The cgroup file system is not readable." };
+  return tryRead(cgroupSupport) ?? { unavailable: "The cgroup file system is not readable." };
 }
 
 /** Inspects the data root or, if it does not exist yet, the directory in which it would be created. */
 export async function readStorage(dataRoot: string): Promise<HostFacts["storage"]> {
   const unreadable = { unavailable: `This user cannot inspect ${dataRoot}.` };
-  let existing = dataRoot;
-  while (!existsSync(existing)) {
-    existing = dirname(existing);
+  let existingPath = dataRoot;
+  while (!existsSync(existingPath)) {
+    existingPath = dirname(existingPath);
     // The trailing dot requires search permission. Without that permission, an entry can appear to
     // be missing although it exists.
-    if (existsSync(existing) && !existsSync(`${existing}/.`)) return unreadable;
+    if (existsSync(existingPath) && !existsSync(`${existingPath}/.`)) return unreadable;
   }
-  const path = attempt(() => realpathSync(existing));
-  const space = attempt(() => statfsSync(existing));
+  const path = tryRead(() => realpathSync(existingPath));
+  const space = tryRead(() => statfsSync(existingPath));
   const mount = (readText("/proc/self/mounts") ?? "")
     .split("\n")
     .map((line) => {

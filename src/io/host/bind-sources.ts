@@ -29,16 +29,22 @@ export async function resolveBindSource(engine: EnginePaths, source: string): Pr
   const { apiSocket, dataRoot } = engine;
   const path = posix.resolve("/", source);
   if (apiSocket !== null && (path === apiSocket || dockerSockets.includes(path))) {
-    const [found, apiSocketStats] = await Promise.all([statOrNull(path), statOrNull(apiSocket)]);
-    if (found !== null && (found.ino !== apiSocketStats?.ino || found.dev !== apiSocketStats.dev))
+    const [sourceStats, apiSocketStats] = await Promise.all([
+      statOrNull(path),
+      statOrNull(apiSocket),
+    ]);
+    if (
+      sourceStats !== null &&
+      (sourceStats.ino !== apiSocketStats?.ino || sourceStats.dev !== apiSocketStats.dev)
+    )
       return source;
-    // Restart policies run before the API listens. The container must not get a stale socket, or a
-    // directory instead of the socket.
+    // Containers with a restart policy start before the API listens. Such a container must not get
+    // a stale socket, or a directory instead of the socket.
     if (await isListening(apiSocket)) return apiSocket;
     throw failure("unavailable", `waiting for this engine's own socket ${apiSocket} to open`);
   }
-  const top = dockerDataPath.exec(path)?.[1];
-  if (top === undefined || (await statOrNull(top)) !== null) return source;
+  const dockerDirectory = dockerDataPath.exec(path)?.[1];
+  if (dockerDirectory === undefined || (await statOrNull(dockerDirectory)) !== null) return source;
   return join(dataRoot, posix.relative("/var/lib/docker", path));
 }
 
@@ -51,9 +57,9 @@ export async function createBindSource(path: string): Promise<void> {
   try {
     await mkdir(path, { recursive: true, mode: 0o755 });
   } catch (error) {
-    const { message, path: failed = path } = error as NodeJS.ErrnoException;
+    const { message, path: failedPath = path } = error as NodeJS.ErrnoException;
     const reason = /^[A-Z]+: ([^,]+),/.exec(message)?.[1] ?? message;
-    const description = `error while creating mount source path '${path}': mkdir ${failed}: ${reason}`;
+    const description = `error while creating mount source path '${path}': mkdir ${failedPath}: ${reason}`;
     throw failure("internal", description, error);
   }
 }

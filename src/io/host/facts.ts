@@ -30,7 +30,7 @@ const openFilesUnlimited = 1_048_576;
 /** The directory in which the kernel has a subdirectory for each CPU. */
 const cpuDirectory = "/sys/devices/system/cpu";
 
-const run = promisify(execFile);
+const execFileAsync = promisify(execFile);
 
 type StaticFacts = Omit<HostFacts, "appArmorProfile">;
 
@@ -68,8 +68,8 @@ export const hostFacts: StaticFacts = {
   bindSource: (path) => Promise.resolve(path),
   async openFilesMax() {
     const limits = readFileSync("/proc/self/limits", "utf8");
-    const hard = /^Max open files\s+\S+\s+(\S+)/m.exec(limits)?.[1] ?? "";
-    return /^\d+$/.test(hard) ? Number(hard) : openFilesUnlimited;
+    const hardLimit = /^Max open files\s+\S+\s+(\S+)/m.exec(limits)?.[1] ?? "";
+    return /^\d+$/.test(hardLimit) ? Number(hardLimit) : openFilesUnlimited;
   },
   cgroupSupport,
   thermalThrottlePaths() {
@@ -82,7 +82,7 @@ export const hostFacts: StaticFacts = {
   mountInfo: () => readFile("/proc/self/mountinfo", "utf8"),
   async ps(args) {
     try {
-      const { stdout } = await run("ps", [...args], {
+      const { stdout } = await execFileAsync("ps", [...args], {
         timeout: psTimeoutMs,
         maxBuffer: psBytesMax,
       });

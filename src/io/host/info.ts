@@ -27,7 +27,7 @@ export interface HostInfo {
   readonly osVersion: string;
   readonly cpus: number;
   /** The online CPUs and NUMA nodes in the kernel's list format, such as `0-3,8`. */
-  readonly processors: string;
+  readonly onlineCpus: string;
   readonly memoryNodes: string;
   /** The type of the data root's file system as Docker names it, such as `extfs`. */
   readonly fileSystem: string;
@@ -47,7 +47,7 @@ export async function hostInfo(dataRoot: string, coreBinary: string): Promise<Ho
     operatingSystem: field("PRETTY_NAME") || "Linux",
     osVersion: field("VERSION_ID"),
     cpus: availableParallelism(),
-    processors: await readOnlineList("cpu", `0-${availableParallelism() - 1}`),
+    onlineCpus: await readOnlineList("cpu", `0-${availableParallelism() - 1}`),
     memoryNodes: await readOnlineList("node", "0"),
     fileSystem: await detectFileSystem(dataRoot),
     memoryBytes: totalmem(),
@@ -99,8 +99,8 @@ export async function ipv4Routes(
       const [device, destination, , , , , , mask] = fields;
       if (isOwnDevice(device ?? "")) return [];
       if (destination === undefined || mask === undefined || mask === "00000000") return [];
-      const bits = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
-      return [`${littleEndianAddress(destination)}/${bits}`];
+      const prefixLength = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
+      return [`${littleEndianAddress(destination)}/${prefixLength}`];
     });
   return [...new Set(routes)];
 }
@@ -129,8 +129,11 @@ export async function interfaceNames(): Promise<readonly string[]> {
 interface Link {
   readonly kind: string;
 }
-let linksCache: { readonly addresses: string; readonly at: number; readonly links: Links } | null =
-  null;
+let linksCache: {
+  readonly addresses: string;
+  readonly cachedAt: number;
+  readonly links: Links;
+} | null = null;
 type Links = Promise<ReadonlyMap<string, Link>>;
 
 /**
@@ -143,9 +146,9 @@ function currentLinks(): Links {
   if (
     linksCache === null ||
     linksCache.addresses !== addresses ||
-    now - linksCache.at > linksCacheMs
+    now - linksCache.cachedAt > linksCacheMs
   ) {
-    linksCache = { addresses, at: now, links: readLinks() };
+    linksCache = { addresses, cachedAt: now, links: readLinks() };
   }
   return linksCache.links;
 }
@@ -155,11 +158,11 @@ function currentLinks(): Links {
  * if `ip` fails.
  */
 async function readLinks(): Links {
-  const out = await new Promise<string>((resolve) => {
+  const output = await new Promise<string>((resolve) => {
     const args = ["-j", "-d", "link", "show"];
     execFile("ip", args, { timeout: ipTimeoutMs }, (error, text) => resolve(error ? "" : text));
   });
-  const links = (out === "" ? [] : JSON.parse(out)) as readonly {
+  const links = (output === "" ? [] : JSON.parse(output)) as readonly {
     readonly ifname?: string;
     readonly group?: string;
     readonly linkinfo?: { readonly info_kind?: string };

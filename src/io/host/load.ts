@@ -5,7 +5,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { NodeLoad } from "../../model/node.ts";
 
 /** The minimum time between two readings of a load meter. */
-const meterSeconds = 3;
+const meterIntervalSeconds = 3;
 
 export interface HostLoad {
   /** The non-idle CPU time since boot. */
@@ -28,20 +28,21 @@ export function hostLoad(): HostLoad {
 }
 
 /**
- * Creates a function that returns the load since its previous reading. It returns null until
- * `meterSeconds` have passed.
+ * Creates a function that returns the load since its previous reading. That function returns null
+ * until `meterIntervalSeconds` have passed.
  */
 export function createLoadMeter(clock: Pick<Clock, "now">): () => NodeLoad | null {
-  let before = { at: clock.now(), cpuSeconds: hostLoad().cpuSeconds };
+  let previous = { at: clock.now(), cpuSeconds: hostLoad().cpuSeconds };
   return () => {
     const now = clock.now();
-    const seconds = (now - before.at) / 1000;
-    if (seconds >= 0 && seconds < meterSeconds) return null;
+    const seconds = (now - previous.at) / 1000;
+    if (seconds >= 0 && seconds < meterIntervalSeconds) return null;
     const { cpuSeconds, memoryBytes, memoryAvailableBytes } = hostLoad();
-    const busy = (cpuSeconds - before.cpuSeconds) / Math.max(seconds, 1) / availableParallelism();
-    before = { at: now, cpuSeconds };
+    const busyFraction =
+      (cpuSeconds - previous.cpuSeconds) / Math.max(seconds, 1) / availableParallelism();
+    previous = { at: now, cpuSeconds };
     return {
-      cpuShare: roundFraction(busy),
+      cpuShare: roundFraction(busyFraction),
       memoryShare: roundFraction(1 - memoryAvailableBytes / memoryBytes),
     };
   };

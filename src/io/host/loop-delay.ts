@@ -47,10 +47,10 @@ export class LoopDelay {
   }
 }
 
-let shared: LoopDelay | undefined;
+let sharedSampler: LoopDelay | undefined;
 
 /** Returns the sampler of this process, and starts it on the first call. */
 export function loopDelay(): LoopDelay {
-  shared ??= new LoopDelay();
-  return shared;
+  sharedSampler ??= new LoopDelay();
+  return sharedSampler;
 }

@@ -5,12 +5,12 @@ import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { errorMessage } from "../../lib/errors.ts";
 
-const request = "shutdown\n";
-const success = "done\n";
+const shutdownRequest = "shutdown\n";
+const successReply = "done\n";
 /** During the shutdown, the daemon sends a space at this interval as a keepalive. */
 const keepAliveMs = 1_000;
 /** A daemon that sends nothing for this long is considered hung. */
-const silenceMsMax = 20_000;
+const idleMsMax = 20_000;
 
 function socketPath(execRoot: string): string {
   return join(execRoot, "host.sock");
@@ -33,10 +33,10 @@ function serve(socket: Socket, shutDown: () => Promise<void>): void {
   // A client that disconnects does not cancel the shutdown.
   socket.on("error", () => {});
   socket.once("data", (data) => {
-    if (data.toString() !== request) return void socket.destroy();
+    if (data.toString() !== shutdownRequest) return void socket.destroy();
     const timer = setInterval(() => socket.write(" "), keepAliveMs);
     void shutDown()
-      .then(() => success, errorMessage)
+      .then(() => successReply, errorMessage)
       .then((reply) => {
         clearInterval(timer);
         socket.end(reply);
@@ -48,9 +48,9 @@ function serve(socket: Socket, shutDown: () => Promise<void>): void {
 export function requestShutdown(execRoot: string): Promise<string | null> {
   return new Promise((resolve) => {
     let reply = "";
-    const socket = connect(socketPath(execRoot), () => socket.write(request));
-    socket.setTimeout(silenceMsMax, () => {
-      resolve(`the daemon did not respond for ${silenceMsMax / 1_000} seconds`);
+    const socket = connect(socketPath(execRoot), () => socket.write(shutdownRequest));
+    socket.setTimeout(idleMsMax, () => {
+      resolve(`the daemon did not respond for ${idleMsMax / 1_000} seconds`);
       socket.destroy();
     });
     socket.setEncoding("utf8").on("data", (text: string) => {
@@ -60,6 +60,6 @@ export function requestShutdown(execRoot: string): Promise<string | null> {
       const isAbsent = error.code === "ENOENT" || error.code === "ECONNREFUSED";
       resolve(isAbsent ? "the daemon is not running" : error.message);
     });
-    socket.on("close", () => resolve(reply === success ? null : reply || "the daemon exited"));
+    socket.on("close", () => resolve(reply === successReply ? null : reply || "the daemon exited"));
   });
 }

@@ -41,14 +41,14 @@ export async function packArchive<C extends "diff" | "export">(
   const { stream } = await client.stream(call, fields);
   let result: NativePacked | null = null;
   async function* archive(): AsyncGenerator<Buffer> {
-    const bytes = new ByteReader(stream);
+    const reader = new ByteReader(stream);
     try {
       for (;;) {
-        const length = await bytes.length(chunkBytesMax, call);
+        const length = await reader.readLength(chunkBytesMax, call);
         if (length === 0) break;
-        yield await bytes.readBytes(length, call);
+        yield await reader.readBytes(length, call);
       }
-      result = await readResultFrame<NativePacked>(bytes, call);
+      result = await readResultFrame<NativePacked>(reader, call);
     } finally {
       stream.destroy();
     }
@@ -66,8 +66,8 @@ export async function unpackStream(
   archive: AsyncIterable<Uint8Array>,
 ): Promise<NativeUnpacked> {
   const { stream } = await client.stream("unpack", { archive: null, ...fields });
-  const bytes = new ByteReader(stream);
-  const response = readResultFrame<NativeUnpacked>(bytes, "unpack");
+  const reader = new ByteReader(stream);
+  const response = readResultFrame<NativeUnpacked>(reader, "unpack");
   let hasResponse = false;
   const markResponded = () => {
     hasResponse = true;
@@ -76,7 +76,7 @@ export async function unpackStream(
   try {
     for await (const chunk of archive) {
       if (hasResponse) break;
-      if (!stream.write(chunk)) await Promise.race([drained(stream), done]);
+      if (!stream.write(chunk)) await Promise.race([waitForDrain(stream), done]);
     }
     if (!hasResponse) stream.end();
     return await response;
@@ -87,14 +87,14 @@ export async function unpackStream(
   }
 }
 
-async function readResultFrame<T>(bytes: ByteReader, call: string): Promise<T> {
-  const length = await bytes.length(nativeFrameBytesMax, call);
-  const reply = JSON.parse((await bytes.readBytes(length, call)).toString("utf8")) as NativeReply;
+async function readResultFrame<T>(reader: ByteReader, call: string): Promise<T> {
+  const length = await reader.readLength(nativeFrameBytesMax, call);
+  const reply = JSON.parse((await reader.readBytes(length, call)).toString("utf8")) as NativeReply;
   if (!reply.ok) throw new NativeError(`asking the native core to ${call}`, reply);
   return reply.value as T;
 }
 
-function drained(stream: Duplex): Promise<void> {
+function waitForDrain(stream: Duplex): Promise<void> {
   return new Promise((resolve) => {
     const done = () => {
       stream.off("drain", done).off("close", done);
@@ -118,24 +118,24 @@ class ByteReader {
 
   async readBytes(count: number, call: string): Promise<Buffer> {
     const parts: Buffer[] = [];
-    let missing = count;
-    while (missing > 0) {
+    let remainingBytes = count;
+    while (remainingBytes > 0) {
       if (this.#buffered.byteLength === 0) this.#buffered = await this.#next(call);
-      const part = this.#buffered.subarray(0, missing);
+      const part = this.#buffered.subarray(0, remainingBytes);
       parts.push(part);
       this.#buffered = this.#buffered.subarray(part.byteLength);
-      missing -= part.byteLength;
+      remainingBytes -= part.byteLength;
     }
     const [firstPart] = parts;
     return parts.length === 1 && firstPart !== undefined ? firstPart : Buffer.concat(parts);
   }
 
-  async length(lengthMax: number, call: string): Promise<number> {
-    const length = (await this.readBytes(lengthBytes, call)).readUInt32BE(0);
-    if (length <= lengthMax) return length;
+  async readLength(lengthMax: number, call: string): Promise<number> {
+    const readLength = (await this.readBytes(lengthBytes, call)).readUInt32BE(0);
+    if (readLength <= lengthMax) return readLength;
     throw failure(
       "internal",
-      `reading from the native core (${call}): a frame of ${length} bytes is too large`,
+      `reading from the native core (${call}): a frame of ${readLength} bytes is too large`,
     );
   }
 

@@ -49,17 +49,17 @@ function parseMounts(mountInfo: string): readonly CgroupMount[] {
 }
 
 function detectV1(mounts: readonly CgroupMount[]): CgroupSupport {
-  const has = (controller: string, file = "") => {
+  const hasControllerFile = (controller: string, file = "") => {
     const mount = mounts.find(({ options }) => options.includes(controller));
     return mount !== undefined && existsSync(join(mount.point, file));
   };
   return {
-    memory: has("memory"),
-    swap: has("memory", "memory.memsw.limit_in_bytes"),
-    cpuShares: has("cpu", "cpu.shares"),
-    cpuQuota: has("cpu", "cpu.cfs_quota_us"),
-    cpuset: has("cpuset"),
-    pids: has("pids"),
+    memory: hasControllerFile("memory"),
+    swap: hasControllerFile("memory", "memory.memsw.limit_in_bytes"),
+    cpuShares: hasControllerFile("cpu", "cpu.shares"),
+    cpuQuota: hasControllerFile("cpu", "cpu.cfs_quota_us"),
+    cpuset: hasControllerFile("cpuset"),
+    pids: hasControllerFile("pids"),
   };
 }
 

@@ -61,7 +61,7 @@ class SocketNativeClient implements NativeClient {
   readonly #options: NativeClientOptions;
   #socket: Socket | null = null;
   #identity: NativeResults["hello"] | null = null;
-  #connections = 0;
+  #connectionCount = 0;
   #pending = new Map<number, PendingCall>();
   #nextId = 1;
   #listeners = new Set<(event: NativeEvent) => void>();
@@ -79,7 +79,7 @@ class SocketNativeClient implements NativeClient {
   }
 
   get connectionCount(): number {
-    return this.#connections;
+    return this.#connectionCount;
   }
 
   get identity(): NativeResults["hello"] | null {
@@ -215,7 +215,7 @@ class SocketNativeClient implements NativeClient {
           return;
         }
         this.#identity = identity;
-        this.#connections++;
+        this.#connectionCount++;
         this.#reconnectDelayMs = reconnectMsMin;
         this.#options.log.info({ pid: identity.pid }, "native core connected");
         for (const listener of [...this.#connectedListeners]) listener();
@@ -288,11 +288,11 @@ class FrameReader {
         throw new Error(`a frame of ${length} bytes exceeds the limit of ${nativeFrameBytesMax}`);
       }
       if (this.#bytes < headerBytes + length) return;
-      const all = Buffer.concat(this.#parts);
+      const buffered = Buffer.concat(this.#parts);
       const end = headerBytes + length;
-      this.#parts = all.byteLength > end ? [all.subarray(end)] : [];
-      this.#bytes = all.byteLength - end;
-      yield JSON.parse(all.toString("utf8", headerBytes, end)) as NativeReply | NativeEvent;
+      this.#parts = buffered.byteLength > end ? [buffered.subarray(end)] : [];
+      this.#bytes = buffered.byteLength - end;
+      yield JSON.parse(buffered.toString("utf8", headerBytes, end)) as NativeReply | NativeEvent;
     }
   }
 

@@ -64,8 +64,8 @@ export interface CoreSupervisor {
 /**
  * Starts a core unless one is already running, and restarts it whenever it exits. A running core
  * whose binary has been replaced by an upgrade is stopped first. Its containers keep running, and
- * the new core adopts them. Resolves when the core responds, and rejects with advice if it cannot
- * be started.
+ * the new core adopts them. Resolves when the core responds. If the core cannot be started, rejects
+ * with an error that says what to check.
  */
 export async function spawnCore(options: CoreOptions): Promise<CoreSupervisor> {
   const supervisor = new ProcessSupervisor(options);
@@ -78,7 +78,7 @@ class ProcessSupervisor implements CoreSupervisor {
   #timer: NodeJS.Timeout | null = null;
   #restartDelayMs = restartMsMin;
   #startedAt = 0;
-  #watched: Socket | null = null;
+  #watchSocket: Socket | null = null;
   #closed = false;
 
   constructor(options: CoreOptions) {
@@ -97,7 +97,7 @@ class ProcessSupervisor implements CoreSupervisor {
   close(): void {
     this.#closed = true;
     if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#watched?.destroy();
+    this.#watchSocket?.destroy();
   }
 
   /**
@@ -105,7 +105,7 @@ class ProcessSupervisor implements CoreSupervisor {
    * avoids polling.
    */
   #watch(socket: Socket | null): void {
-    this.#watched = socket;
+    this.#watchSocket = socket;
     if (this.#closed || socket === null) return void socket?.destroy();
     socket.unref();
     // Discard incoming data, which would otherwise fill the socket's buffer.
@@ -172,8 +172,9 @@ class ProcessSupervisor implements CoreSupervisor {
   }
 
   /**
-   * Keeps containers' DNS lookups from failing during an upgrade. When a core of the first release
-   * exits, lookups are refused. After this call they are retried instead.
+   * Keeps containers' DNS lookups from failing during an upgrade. When a core from Shoal's first
+   * release exits, DNS queries are refused until the new core runs. After this call, clients retry
+   * their queries instead of failing.
    */
   async #holdLookups(native: NativeCore): Promise<void> {
     const { binary, log } = this.#options;
@@ -191,7 +192,7 @@ class ProcessSupervisor implements CoreSupervisor {
     const root = join(execRoot, "core");
     mkdirSync(root, { recursive: true, mode: 0o700 });
     mkdirSync(dirname(socketPath), { recursive: true, mode: 0o700 });
-    writeBuild(this.#buildPath, binary);
+    writeBuildFingerprint(this.#buildPath, binary);
     const logPath = join(execRoot, "core.log");
     const output = openSync(logPath, "a", 0o600);
     const logStart = fstatSync(output).size;
@@ -223,9 +224,9 @@ class ProcessSupervisor implements CoreSupervisor {
       if (socket !== null || this.#closed) return socket;
       if (isPastDeadline) {
         const reason = exitReason ?? `no response at ${socketPath} within ${startTimeoutMs} ms`;
-        const reported = exitReason === null ? "" : lastLine(logPath, logStart);
+        const lastLogLine = exitReason === null ? "" : lastLine(logPath, logStart);
         const detail =
-          reported || `see ${logPath}, and check that script/setup has built the binary`;
+          lastLogLine || `see ${logPath}, and check that script/setup has built the binary`;
         throw failure("unavailable", `starting ${binary}: ${reason}; ${detail}`);
       }
       await new Promise((resolve) => setTimeout(resolve, pollMs));
@@ -255,7 +256,7 @@ function buildFingerprint(binary: string): string {
   return `${dev} ${ino} ${size} ${mtimeMs}\n`;
 }
 
-function writeBuild(path: string, binary: string): void {
+function writeBuildFingerprint(path: string, binary: string): void {
   try {
     writeFileSync(path, buildFingerprint(binary));
   } catch {

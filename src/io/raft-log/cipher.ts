@@ -11,13 +11,13 @@ export interface LogKey {
    */
   readonly id: string;
   /** The number of bytes that encryption adds. */
-  readonly sealBytes: number;
+  readonly overheadBytes: number;
   /**
-   * Encrypts `plain` into `into`, which must have `plain.length + sealBytes` bytes and is
-   * overwritten. `associatedData` is authenticated but not encrypted. A nonce is never reused with
-   * the same key.
+   * Encrypts `plaintext` into `output`, which must have `plaintext.length + overheadBytes` bytes
+   * and is overwritten. `associatedData` is authenticated but not encrypted. A nonce is never
+   * reused with the same key.
    */
-  seal(plain: Uint8Array, associatedData: Uint8Array, into: Uint8Array): void;
+  seal(plaintext: Uint8Array, associatedData: Uint8Array, output: Uint8Array): void;
   /**
    * Decrypts the data. Returns null if it was not encrypted with this key and this associated data.
    */
@@ -27,7 +27,7 @@ export interface LogKey {
 /** The data keys of one node. */
 export interface LogCipher {
   /** The path of the key file, for use in messages. */
-  readonly source: string;
+  readonly keyFilePath: string;
   /** The IDs of the keys in the key file. */
   readonly keyIds: readonly string[];
   /** The key that encrypts all new data. */
@@ -40,14 +40,14 @@ export interface LogCipher {
    * Saves the current key durably if it is new. Called after existing data has been read and before
    * anything is encrypted.
    */
-  ensure(): Promise<void>;
+  ensureSaved(): Promise<void>;
   /**
    * Creates and durably saves a new current key. The old one becomes the previous key. Must not be
    * called while a previous key exists.
    */
   rotate(): Promise<void>;
   /** Durably deletes the previous key once no data is encrypted with it. */
-  retire(): Promise<void>;
+  deletePreviousKey(): Promise<void>;
 }
 
 /**

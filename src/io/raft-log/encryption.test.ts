@@ -9,10 +9,10 @@ import { describe, expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Entry, SavedState, Snapshot } from "../../raft/types.ts";
-import { type DataKeys, dataKeyId, nodeKeyFile } from "../cluster/node-key-file.ts";
+import { createNodeKeyFile, type DataKeys, dataKeyId } from "../cluster/node-key-file.ts";
 import { MemoryKeyFile } from "../testing/memory-key-file.ts";
 import { MemoryLogDisk, systemError } from "../testing/memory-log-disk.ts";
-import { logKey, openDataKeyCipher } from "./data-key-cipher.ts";
+import { createLogKey, openDataKeyCipher } from "./data-key-cipher.ts";
 import { decodeSegmentHeader, frameAt, SEGMENT_HEADER_BYTES } from "./format.ts";
 import { openLogOn } from "./raft-log.ts";
 import { segmentName } from "./recovery.ts";
@@ -79,13 +79,13 @@ describe("the data on disk", () => {
 
   test("a key generates a new salt when its counter is exhausted, and never repeats a ciphertext", () => {
     let salts = 0;
-    const key = logKey(new Uint8Array(32).fill(7), () => {
+    const key = createLogKey(new Uint8Array(32).fill(7), () => {
       salts += 1;
       return new Uint8Array(8).fill(salts);
     });
     const seen = new Set<string>();
     for (let i = 0; i < 1000; i += 1) {
-      const into = new Uint8Array(3 + key.sealBytes);
+      const into = new Uint8Array(3 + key.overheadBytes);
       key.seal(new Uint8Array([1, 2, 3]), new Uint8Array(0), into);
       seen.add(Buffer.from(into.subarray(0, 12)).toString("hex"));
       expect(key.open(into, new Uint8Array(0))).toEqual(new Uint8Array([1, 2, 3]));
@@ -141,12 +141,12 @@ describe("a missing key", () => {
     if (a === undefined || b === undefined) throw new Error("two logs");
     const [target, source] = [b.get(segmentName(1)).slice(), a.get(segmentName(1))];
     const from = frameAt(source, SEGMENT_HEADER_BYTES);
-    const second = frameAt(target, frameAt(target, SEGMENT_HEADER_BYTES)?.next ?? 0);
+    const second = frameAt(target, frameAt(target, SEGMENT_HEADER_BYTES)?.nextOffset ?? 0);
     expect(from?.payload.length).toBe(second?.payload.length);
     // Fix up the checksum as an attacker would, after setting the header's number to that of the
     // second record.
     const patched = target.slice();
-    const at = frameAt(target, SEGMENT_HEADER_BYTES)?.next ?? 0;
+    const at = frameAt(target, SEGMENT_HEADER_BYTES)?.nextOffset ?? 0;
     patched.set(from?.payload ?? new Uint8Array(0), at + 32);
     const { crc32c } = await import("../../lib/crc32c.ts");
     const end = at + 32 + (from?.payload.length ?? 0);
@@ -349,7 +349,7 @@ describe("nodeKeyFile()", () => {
     const directory = await mkdtemp(join(tmpdir(), "shoal-key-file-"));
     try {
       const path = join(directory, "swarm-node.pem");
-      const file = nodeKeyFile(path);
+      const file = createNodeKeyFile(path);
       expect(await file.dataKeys()).toBeNull();
       await file.saveIdentity(
         "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----",
@@ -367,7 +367,7 @@ describe("nodeKeyFile()", () => {
         const { writeFile } = await import("node:fs/promises");
         const spoiled = `${text.slice(0, offset)}${text[offset] === "A" ? "B" : "A"}${text.slice(offset + 1)}`;
         await writeFile(path, spoiled);
-        const outcome = await nodeKeyFile(path)
+        const outcome = await createNodeKeyFile(path)
           .dataKeys()
           .catch((e: unknown) => e);
         if (outcome instanceof ShoalError) {
@@ -417,7 +417,7 @@ function collectNonces(disk: MemoryLogDisk): string[] {
     if (!name.startsWith("segment")) continue;
     for (let frame = frameAt(bytes, SEGMENT_HEADER_BYTES); frame !== null; ) {
       note(frame.payload);
-      frame = frameAt(bytes, frame.next);
+      frame = frameAt(bytes, frame.nextOffset);
     }
   }
   return found;

@@ -66,7 +66,7 @@ export interface Frame {
   readonly associatedData: Uint8Array;
   readonly payload: Uint8Array;
   /** The offset of the next record. */
-  readonly next: number;
+  readonly nextOffset: number;
 }
 
 export function encodeSegmentHeader(header: SegmentHeader): Uint8Array {
@@ -101,7 +101,7 @@ export function decodeSegmentHeader(bytes: Uint8Array): SegmentHeader | null {
 
 /** Returns the size of `record` in a segment that is encrypted with `key`. */
 export function recordBytes(record: LogRecord, key: LogKey | null): number {
-  const length = payloadBytes(record) + (key?.sealBytes ?? 0);
+  const length = payloadBytes(record) + (key?.overheadBytes ?? 0);
   assert(length <= RECORD_BYTES_MAX, "one save fits in one record");
   return RECORD_HEADER_BYTES + align(length);
 }
@@ -113,9 +113,9 @@ export function recordBytes(record: LogRecord, key: LogKey | null): number {
 export function encodeRecord(record: LogRecord, bytes: Uint8Array, key: LogKey | null): void {
   const view = toDataView(bytes);
   const plainBytes = payloadBytes(record);
-  const length = plainBytes + (key?.sealBytes ?? 0);
+  const length = plainBytes + (key?.overheadBytes ?? 0);
   const end = RECORD_HEADER_BYTES + length;
-  assert(align(end) === bytes.length, "a record fills its bytes");
+  assert(align(end) === bytes.length, "the buffer has the size of the encoded record");
   view.setUint32(0, RECORD_MAGIC, true);
   view.setUint32(4, length, true);
   view.setUint32(12, 0, true);
@@ -124,9 +124,9 @@ export function encodeRecord(record: LogRecord, bytes: Uint8Array, key: LogKey |
   const payload = bytes.subarray(RECORD_HEADER_BYTES, end);
   if (key === null) encodePayload(record, payload);
   else {
-    const plain = new Uint8Array(plainBytes);
-    encodePayload(record, plain);
-    key.seal(plain, associatedDataBytes(bytes), payload);
+    const plaintext = new Uint8Array(plainBytes);
+    encodePayload(record, plaintext);
+    key.seal(plaintext, associatedDataBytes(bytes), payload);
   }
   bytes.fill(0, end);
   view.setUint32(8, recordChecksum(bytes.subarray(0, end)), true);
@@ -140,21 +140,21 @@ export function frameAt(bytes: Uint8Array, offset: number): Frame | null {
   const length = head.getUint32(4, true);
   const end = offset + RECORD_HEADER_BYTES + length;
   if (length > RECORD_BYTES_MAX || end > bytes.length) return null;
-  const whole = bytes.subarray(offset, end);
-  if (head.getUint32(8, true) !== recordChecksum(whole)) return null;
+  const recordData = bytes.subarray(offset, end);
+  if (head.getUint32(8, true) !== recordChecksum(recordData)) return null;
   return {
     number: getNumber(head, 16),
     firstIndex: getNumber(head, 24),
-    associatedData: associatedDataBytes(whole),
-    payload: whole.subarray(RECORD_HEADER_BYTES),
-    next: offset + RECORD_HEADER_BYTES + align(length),
+    associatedData: associatedDataBytes(recordData),
+    payload: recordData.subarray(RECORD_HEADER_BYTES),
+    nextOffset: offset + RECORD_HEADER_BYTES + align(length),
   };
 }
 
 /** Decodes the record in `frame`. Returns null if `key` cannot decrypt it. */
 export function decodeFrame(frame: Frame, key: LogKey | null): LogRecord | null {
-  const plain = key === null ? frame.payload : key.open(frame.payload, frame.associatedData);
-  return plain === null ? null : decodePayload(frame, plain);
+  const plaintext = key === null ? frame.payload : key.open(frame.payload, frame.associatedData);
+  return plaintext === null ? null : decodePayload(frame, plaintext);
 }
 
 function payloadBytes(record: LogRecord): number {
@@ -175,7 +175,7 @@ function encodePayload(record: LogRecord, bytes: Uint8Array): void {
   view.setUint16(17, vote === null ? NO_VOTE : vote.length, true);
   let offset = 19;
   if (vote !== null) {
-    assert(vote.length < NO_VOTE, "a vote's name is short");
+    assert(vote.length < NO_VOTE, "the ID of the voted-for node fits in its length field");
     bytes.set(vote, offset);
     offset += vote.length;
   }
@@ -194,7 +194,7 @@ function encodePayload(record: LogRecord, bytes: Uint8Array): void {
     bytes.set(entry.data, offset + ENTRY_HEADER_BYTES);
     offset += ENTRY_HEADER_BYTES + entry.data.length;
   }
-  assert(offset === bytes.length, "a payload fills its bytes");
+  assert(offset === bytes.length, "the buffer has the size of the encoded payload");
 }
 
 /**
@@ -230,7 +230,7 @@ function decodePayload(frame: Frame, bytes: Uint8Array): LogRecord {
   const entries: Entry[] = [];
   for (let i = 0; i < count; i += 1) {
     const kind = KINDS[view.getUint8(offset + 8)];
-    assert(kind !== undefined, "a record with a good checksum has known kinds");
+    assert(kind !== undefined, "a record with a valid checksum has only known entry kinds");
     const length = view.getUint32(offset + 9, true);
     const start = offset + ENTRY_HEADER_BYTES;
     // Copy the data, so that the entry does not keep the whole segment in memory.

@@ -25,7 +25,7 @@ export interface LogFile {
    * Returns true if `syncNow` may be called: no sync is in flight, and the device has been
    * consistently fast (see sync-pace.ts).
    */
-  isQuick(): boolean;
+  canSyncInline(): boolean;
   /** Like `sync`, but blocks the event loop until it finishes. Throws the system error. */
   syncNow(): void;
   close(): Promise<void>;
@@ -64,7 +64,7 @@ const ZERO_BYTES = 1024 * 1024;
 
 const openFd = promisify(open);
 const closeFd = promisify(close);
-const syncAll = promisify(fsync);
+const fsyncFd = promisify(fsync);
 
 /** Opens the directory `path`, creating it if necessary. */
 export async function openLogDisk(path: string): Promise<OpenLogDisk> {
@@ -86,15 +86,15 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
       const bytes = await readFile(filePath(name));
       return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     },
-    open: async (name) => logFile(await openFd(filePath(name), "r+"), getSyncThread),
+    open: async (name) => createLogFile(await openFd(filePath(name), "r+"), getSyncThread),
     create: async (name, contents, bytes) => {
       const file = await openHandle(filePath(name), "w", 0o600);
       try {
-        await writeWhole(file, contents, 0);
+        await writeAll(file, contents, 0);
         const zeros = new Uint8Array(ZERO_BYTES);
         for (let offset = contents.length; offset < bytes; offset += ZERO_BYTES) {
           const chunk = zeros.subarray(0, Math.min(ZERO_BYTES, bytes - offset));
-          await writeWhole(file, chunk, offset);
+          await writeAll(file, chunk, offset);
         }
         await file.sync();
       } finally {
@@ -114,13 +114,13 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
 async function syncDirectoryAt(path: string): Promise<void> {
   const fd = await openFd(path, "r");
   try {
-    await syncAll(fd);
+    await fsyncFd(fd);
   } finally {
     await closeFd(fd);
   }
 }
 
-function logFile(fd: number, getSyncThread: () => SyncThread): LogFile {
+function createLogFile(fd: number, getSyncThread: () => SyncThread): LogFile {
   return {
     write: (bytes, offset) => {
       for (let written = 0; written < bytes.length; ) {
@@ -128,14 +128,14 @@ function logFile(fd: number, getSyncThread: () => SyncThread): LogFile {
       }
     },
     sync: (mayBlock) => getSyncThread().sync(fd, mayBlock),
-    isQuick: () => getSyncThread().isQuick(),
+    canSyncInline: () => getSyncThread().isQuick(),
     syncNow: () => getSyncThread().syncNow(fd),
     close: () => closeFd(fd),
   };
 }
 
 /** Writes all bytes. On a full disk, a write can be short before the next one fails. */
-async function writeWhole(
+async function writeAll(
   file: Awaited<ReturnType<typeof openHandle>>,
   bytes: Uint8Array,
   offset: number,

@@ -27,7 +27,7 @@ export interface RaftLogOptions {
    * The encryption keys. Without them, nothing is encrypted and an encrypted log cannot be read.
    */
   readonly cipher?: LogCipher | null;
-  /** See WriterOptions. If absent, long operations do not yield to the event loop. */
+  /** Yields to the event loop during long operations. If it is absent, they do not yield. */
   readonly nextTurn?: () => Promise<void>;
   /**
    * Returns how many superseded snapshots to keep on disk. It is called at each snapshot. The
@@ -86,16 +86,16 @@ export async function openLogOn(
   assert(segmentBytes >= 2 * SEGMENT_HEADER_BYTES, "a segment holds more than its header");
   const keyId = cipher?.current.id ?? null;
   const existing = await recover(disk, log, cipher);
-  await cipher?.ensure();
-  const found = existing ?? (await createFirstSegment(disk, segmentBytes, keyId));
-  const file = await disk.open(activeSegment(found.segments).name);
+  await cipher?.ensureSaved();
+  const recovered = existing ?? (await createFirstSegment(disk, segmentBytes, keyId));
+  const file = await disk.open(activeSegment(recovered.segments).name);
   try {
-    await prepareForWriting(disk, found, file);
+    await prepareForWriting(disk, recovered, file);
   } catch (error) {
     await file.close();
     throw error;
   }
-  return new SegmentedLog(disk, log, found, file, {
+  return new SegmentedLog(disk, log, recovered, file, {
     segmentBytes,
     freeMarginBytes: options.freeMarginBytes ?? FREE_MARGIN_BYTES,
     unlock: options.unlock ?? (async () => {}),
@@ -133,18 +133,24 @@ async function createFirstSegment(
  * Prepares a recovered log for writing: writes a missing header, zeroes a torn tail and removes
  * leftover files.
  */
-async function prepareForWriting(disk: LogDisk, found: Recovered, file: LogFile): Promise<void> {
-  if (found.headerMissing) file.write(encodeSegmentHeader(activeSegment(found.segments)), 0);
-  if (found.cutBytes > 0) file.write(new Uint8Array(found.cutBytes), found.writeAt);
+async function prepareForWriting(
+  disk: LogDisk,
+  recovered: Recovered,
+  file: LogFile,
+): Promise<void> {
+  if (recovered.headerMissing)
+    file.write(encodeSegmentHeader(activeSegment(recovered.segments)), 0);
+  if (recovered.cutBytes > 0) file.write(new Uint8Array(recovered.cutBytes), recovered.writeAt);
   // Rewrite the records that were just read, because they may exist only in the page cache. A sync
   // alone is not enough, since the kernel marks pages as clean after a failed sync. Earlier
   // segments were synced before this one was started.
-  const { name } = activeSegment(found.segments);
-  const read = await disk.read(name);
-  const from = found.headerMissing ? SEGMENT_HEADER_BYTES : 0;
-  if (found.writeAt > from) file.write(read.subarray(from, found.writeAt), from);
+  const { name } = activeSegment(recovered.segments);
+  const segmentData = await disk.read(name);
+  const startOffset = recovered.headerMissing ? SEGMENT_HEADER_BYTES : 0;
+  if (recovered.writeAt > startOffset)
+    file.write(segmentData.subarray(startOffset, recovered.writeAt), startOffset);
   await file.sync();
-  for (const leftover of found.leftovers) await disk.remove(leftover);
+  for (const leftover of recovered.leftovers) await disk.remove(leftover);
   await disk.syncDirectory();
 }
 

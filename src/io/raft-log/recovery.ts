@@ -91,7 +91,7 @@ export function missingKeyError(path: string, keyId: string, cipher: LogCipher |
   const keySource =
     cipher === null
       ? "no key was given"
-      : `${cipher.source} holds ${keyIds.length === 0 ? "no data key" : `data key ${keyIds.join(" and ")}`}`;
+      : `${cipher.keyFilePath} holds ${keyIds.length === 0 ? "no data key" : `data key ${keyIds.join(" and ")}`}`;
   return failure(
     "internal",
     `opening the raft log: ${path} is encrypted with data key ${keyId}, and ${keySource}. ` +
@@ -244,7 +244,7 @@ class Replay {
       if (record === null)
         throw corruptLogError(this.#disk, name, offset, describeDecryptionFailure(header.keyId));
       this.#applyRecord(name, offset, record);
-      offset = frame.next;
+      offset = frame.nextOffset;
     }
     this.writeAt = offset;
     this.#previousSegment = { name, bytes, end: offset };

@@ -181,7 +181,7 @@ export class SegmentedLog implements RaftLog {
     if (this.#fatalError !== null) throw this.#fatalError;
     const isSmall = change.snapshot === null && change.entries.length <= 1;
     const isIdle = !this.#working && this.#queue.length === 0;
-    if (!isSmall || !isIdle || !this.#file.isQuick()) return false;
+    if (!isSmall || !isIdle || !this.#file.canSyncInline()) return false;
     const group = mergeSaves([change], this.#hardState, this.#lastIndex);
     if (group.entries.length === 0 && !group.termOrVoteChanged) return false;
     const record = this.#buildRecord(group.hardState, group.entries, false);
@@ -629,10 +629,10 @@ export class SegmentedLog implements RaftLog {
       // Old snapshots may be encrypted with this key, and would be unreadable without it.
       await pruneOldSnapshots(this.#disk, 0);
       await this.#disk.syncDirectory();
-      await cipher.retire();
+      await cipher.deletePreviousKey();
     } catch (error) {
       this.#log.warn(
-        { file: cipher.source, error: errorMessage(error) },
+        { file: cipher.keyFilePath, error: errorMessage(error) },
         "raft log: could not remove the old data key; retrying after the next snapshot",
       );
     } finally {

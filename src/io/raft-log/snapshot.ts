@@ -45,7 +45,7 @@ export function* encodeSnapshotInSlices(
 ): Generator<undefined, Uint8Array> {
   const membership = new TextEncoder().encode(JSON.stringify(snapshot.membership));
   const plainBytes = membership.length + snapshot.data.length;
-  const bytes = new Uint8Array(HEADER_BYTES + plainBytes + (key?.sealBytes ?? 0));
+  const bytes = new Uint8Array(HEADER_BYTES + plainBytes + (key?.overheadBytes ?? 0));
   const view = toDataView(bytes);
   view.setUint32(0, SNAPSHOT_MAGIC, true);
   view.setUint32(4, VERSION, true);

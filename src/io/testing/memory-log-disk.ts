@@ -140,7 +140,7 @@ export class MemoryLogDisk implements LogDisk {
         this.onChange?.();
       },
       sync: () => this.#sync(file),
-      isQuick: () => this.isQuick,
+      canSyncInline: () => this.isQuick,
       syncNow: () => this.#syncNow(file),
       close: async () => {},
     };

@@ -96,17 +96,17 @@ export async function initializeAsOnlyManager(
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
   const keys = await openDataKeyCipher(files.keyFile);
-  const { source, keyIds: keyIds, current } = keys;
+  const { keyFilePath: source, keyIds: keyIds, current } = keys;
   // The old log may still need the previous key, so hide that key from the new log to keep it from
   // being retired.
   const cipher: LogCipher = {
-    source,
+    keyFilePath: source,
     keyIds: keyIds,
     current,
     previous: null,
-    ensure: () => keys.ensure(),
+    ensureSaved: () => keys.ensureSaved(),
     rotate: () => keys.rotate(),
-    retire: () => keys.retire(),
+    deletePreviousKey: () => keys.deletePreviousKey(),
   };
   await withLog(files.raftDirectory(state.raftId), cipher, log, async (storage) => {
     await storage.load();

@@ -1,7 +1,7 @@
 /** Implements `shoal raft`, which finds the Raft log of a stopped node and checks or repairs it. */
 import { readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { nodeKeyFile } from "../../io/cluster/node-key-file.ts";
+import { createNodeKeyFile } from "../../io/cluster/node-key-file.ts";
 import { lockDirectory, refuseIfLocked } from "../../io/files/directory-lock.ts";
 import { openDataKeyCipher } from "../../io/raft-log/data-key-cipher.ts";
 import { type OpenLogDisk, openLogDisk } from "../../io/raft-log/log-disk.ts";
@@ -68,7 +68,7 @@ async function withCheckedLog<T>(
 ): Promise<T> {
   const keyPath = files.keyFile ?? join(dirname(directory), "certificates", "swarm-node.pem");
   if (files.keyFile !== null) await requirePathType(files.keyFile, "isFile");
-  const keyFile = nodeKeyFile(resolve(keyPath));
+  const keyFile = createNodeKeyFile(resolve(keyPath));
   if (files.unlockKey !== null && !(await keyFile.unlock(readUnlockKey(files.unlockKey)))) {
     throw failure("unauthorized", `reading ${keyFile.path}: it is locked with another unlock key`);
   }

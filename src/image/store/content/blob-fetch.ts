@@ -6,7 +6,7 @@ import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { ownEntries } from "../../../io/files/own-files.ts";
+import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -78,7 +78,7 @@ export class BlobFetcher {
   /** Removes partial downloads that have not been written to since `beforeMs`. */
   async clean(beforeMs: number): Promise<void> {
     const { directory } = this.#options;
-    for (const name of await ownEntries(directory, "images/incoming")) {
+    for (const name of await listManagedEntries(directory, "images/incoming")) {
       const path = join(directory, name);
       if ((await stat(path)).mtimeMs < beforeMs) await rm(path, { force: true });
     }

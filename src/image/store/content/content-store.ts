@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { mkdir, open, readFile, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { removeDurably, syncDirectory, writeFileAtomic } from "../../../io/files/atomic-files.ts";
-import { ownEntries } from "../../../io/files/own-files.ts";
+import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ContentStore, Digest } from "../../format/content-store.ts";
 import { digestHex, isDigest } from "../../format/content-store.ts";
@@ -17,7 +17,7 @@ export async function openContentStore(root: string): Promise<ContentStore> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const stored = new Set<Digest>();
   const writesInFlight = new Map<Digest, Promise<void>>();
-  for (const name of await ownEntries(directory, "images/blobs/sha256")) {
+  for (const name of await listManagedEntries(directory, "images/blobs/sha256")) {
     if (isDigest(`sha256:${name}`)) stored.add(`sha256:${name}`);
     else await rm(join(directory, name), { force: true });
   }

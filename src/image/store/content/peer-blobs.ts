@@ -3,7 +3,7 @@
  * digests that it learned from the cluster.
  */
 import type { ServerResponse } from "node:http";
-import { drained } from "../../../io/cluster/drained.ts";
+import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { NamedImage } from "../../../wire/session.ts";
@@ -131,7 +131,7 @@ export class PeerBlobs {
       for await (const chunk of bytes) {
         if (response.destroyed) return;
         size += chunk.byteLength;
-        if (!response.write(chunk)) await drained(response);
+        if (!response.write(chunk)) await waitForDrain(response);
       }
       response.end();
     } finally {

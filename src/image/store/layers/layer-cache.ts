@@ -7,7 +7,7 @@ import { access, mkdir, readdir, rename } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { syncDirectory } from "../../../io/files/atomic-files.ts";
-import { ownEntries } from "../../../io/files/own-files.ts";
+import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../../io/files/remove-tree.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
@@ -135,7 +135,7 @@ export class LayerCache {
 
   /** Removes the layers that are not `used`. */
   async clean(used: (diffId: Digest) => boolean): Promise<void> {
-    for (const name of await ownEntries(this.#root, "layers/sha256")) {
+    for (const name of await listManagedEntries(this.#root, "layers/sha256")) {
       const diffId = `sha256:${name}`;
       if (used(diffId) || this.#unpacking.has(diffId)) continue;
       this.#sizes.delete(diffId);

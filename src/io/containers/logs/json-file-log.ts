@@ -49,13 +49,13 @@ export async function* readJsonFileLog(
   path: string,
   query: ContainerLogQuery,
 ): AsyncIterable<ContainerLogLine> {
-  const changes = query.follow === null ? null : watchChanges(path, query.signal);
-  const seen = new SeenLines();
+  const watcher = query.follow === null ? null : watchChanges(path, query.signal);
+  const seenLines = new SeenLines();
   const decode = (text: string) => {
     const line = decodeLine(text, path);
-    return line === null || seen.isRepeated(line.time) ? null : applyFilters(line, query);
+    return line === null || seenLines.isRepeated(line.time) ? null : applyFilters(line, query);
   };
-  let position: Position | null = null;
+  let position: ReadCursor | null = null;
   try {
     const files = await existingFiles(path);
     const open = async (file: string) => (await openAt(file, 0))?.handle ?? null;
@@ -72,15 +72,15 @@ export async function* readJsonFileLog(
       if (query.follow === null) position.end = (await position.handle.stat()).size;
       for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
     }
-    if (changes === null || query.follow === null) return;
+    if (watcher === null || query.follow === null) return;
     let hasExited = false;
     query.follow.then(() => {
       hasExited = true;
-      changes.notify();
-    }, changes.notify);
+      watcher.notify();
+    }, watcher.notify);
     while (!query.signal.aborted) {
       const hadExited = hasExited;
-      const mark = changes.mark();
+      const changeCount = watcher.changeCount();
       for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
       const next = await openNext(path, position);
       if (next !== null) {
@@ -89,15 +89,15 @@ export async function* readJsonFileLog(
         for await (const lines of readToEnd(position, decode, query.signal)) yield* lines;
         await position?.handle.close();
         position = next;
-        if (next.mayRepeat) seen.rewind();
+        if (next.mayRepeat) seenLines.rewind();
       } else if (hadExited) {
         return;
       } else {
-        await changes.after(mark);
+        await watcher.waitForChange(changeCount);
       }
     }
   } finally {
-    changes?.close();
+    watcher?.close();
     await position?.handle.close();
   }
 }
@@ -131,7 +131,7 @@ class SeenLines {
   }
 }
 
-interface Position {
+interface ReadCursor {
   readonly handle: FileHandle;
   readonly inode: number | null;
   offset: number;
@@ -148,7 +148,7 @@ interface Position {
   mayRepeat: boolean;
 }
 
-async function openAt(path: string, offset: number): Promise<Position | null> {
+async function openAt(path: string, offset: number): Promise<ReadCursor | null> {
   let handle: FileHandle;
   try {
     handle = path.endsWith(".gz") ? await openCompressed(path) : await open(path, "r");
@@ -201,18 +201,18 @@ function isMissing(error: unknown): boolean {
 }
 
 /**
- * Opens the file that was written after the one at `position`. Returns null if that one is still
- * the current file.
+ * Opens the log file that follows the file at `position`. Returns null if the file at `position` is
+ * still the newest.
  */
-async function openNext(path: string, position: Position | null): Promise<Position | null> {
+async function openNext(path: string, position: ReadCursor | null): Promise<ReadCursor | null> {
   if (position === null) return await openAt(path, 0);
   if ((await getInode(path)) === position.inode) return null;
   for (let tries = 1; ; tries++) {
     const inodes = await Promise.all((await existingFiles(path)).map(getInode));
     const files = await existingFiles(path);
     const isStable = (await Promise.all(files.map(getInode))).join() === inodes.join();
-    // If the file was deleted by rotation or compressed, this is 0, so reading continues with the
-    // oldest remaining file.
+    // If the file was compressed or deleted by rotation, `nextIndex` is 0, so reading continues
+    // with the oldest remaining file.
     const nextIndex = inodes.indexOf(position.inode) + 1;
     const [next, inode] = [files[nextIndex], inodes[nextIndex] ?? null];
     if (isStable && (next === undefined || inode === null)) return null;
@@ -240,7 +240,7 @@ async function getInode(path: string): Promise<number | null> {
  * example by logrotate's copytruncate.
  */
 async function* readToEnd(
-  position: Position | null,
+  position: ReadCursor | null,
   decode: (text: string) => ContainerLogLine | null,
   signal: AbortSignal,
 ): AsyncGenerator<readonly ContainerLogLine[]> {
@@ -309,8 +309,8 @@ function applyFilters(
 }
 
 /**
- * Returns the log's existing files, oldest first. One number may be missing, because a rotation
- * renames the oldest file first.
+ * Returns the log's existing files, oldest first. The numbers may have a gap of one during a
+ * rotation, which renames the oldest file first.
  */
 async function existingFiles(path: string): Promise<readonly string[]> {
   const files = [path];
@@ -327,36 +327,42 @@ async function existingFiles(path: string): Promise<readonly string[]> {
 }
 
 /**
- * Watches `path` for changes through its directory, because rotation replaces the file. A change
- * between `mark` and `after` is not missed.
+ * Watches `path` for changes through its directory, because rotation replaces the file.
+ * `waitForChange` takes an earlier result of `changeCount`, so that a change between the two calls
+ * is not missed.
  */
 function watchChanges(
   path: string,
   signal: AbortSignal,
-): { mark(): number; notify(): void; after(mark: number): Promise<void>; close(): void } {
+): {
+  changeCount(): number;
+  notify(): void;
+  waitForChange(changeCount: number): Promise<void>;
+  close(): void;
+} {
   let count = 0;
   let wake: (() => void) | null = null;
-  const changed = () => {
+  const notify = () => {
     count++;
     wake?.();
     wake = null;
   };
   const name = basename(path);
   const watcher = watch(dirname(path), (_kind, file) => {
-    if (file === null || file === name) changed();
+    if (file === null || file === name) notify();
   });
-  watcher.on("error", changed);
-  signal.addEventListener("abort", changed);
+  watcher.on("error", notify);
+  signal.addEventListener("abort", notify);
   return {
-    mark: () => count,
-    notify: changed,
-    after: (mark) =>
+    changeCount: () => count,
+    notify: notify,
+    waitForChange: (changeCount) =>
       new Promise((resolve) => {
-        if (count !== mark || signal.aborted) resolve();
+        if (count !== changeCount || signal.aborted) resolve();
         else wake = resolve;
       }),
     close: () => {
-      signal.removeEventListener("abort", changed);
+      signal.removeEventListener("abort", notify);
       watcher.close();
     },
   };

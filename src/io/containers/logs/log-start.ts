@@ -108,13 +108,13 @@ async function startOfTime(search: LogSearch, sinceNs: bigint): Promise<LogPosit
 }
 
 /**
- * Returns the offset of a line that is older than `ns` and close to the last such line. Returns
- * null if the file has no older line at its start.
+ * Returns the offset of a line that is older than `sinceNs` and close to the last such line.
+ * Returns null if the file does not start with an older line.
  */
 async function lineBefore(
   search: LogSearch,
   handle: FileHandle,
-  ns: bigint,
+  sinceNs: bigint,
 ): Promise<number | null> {
   const buffer = Buffer.allocUnsafe(2 * search.lineBytesMax);
   const readFirstLineAt = async (offset: number) => {
@@ -122,16 +122,16 @@ async function lineBefore(
     return firstLine(search, buffer.subarray(0, bytesRead), offset);
   };
   const first = await readFirstLineAt(0);
-  if (first === null || first.timeNs >= ns) return null;
-  let from = 0;
-  let to = (await handle.stat()).size;
-  while (to - from > chunkBytes) {
-    const middle = from + Math.floor((to - from) / 2);
+  if (first === null || first.timeNs >= sinceNs) return null;
+  let low = 0;
+  let high = (await handle.stat()).size;
+  while (high - low > chunkBytes) {
+    const middle = low + Math.floor((high - low) / 2);
     const found = await readFirstLineAt(middle);
-    if (found !== null && found.offset < to && found.timeNs < ns) from = found.offset;
-    else to = middle;
+    if (found !== null && found.offset < high && found.timeNs < sinceNs) low = found.offset;
+    else high = middle;
   }
-  return from;
+  return low;
 }
 
 /**

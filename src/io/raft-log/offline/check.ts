@@ -96,7 +96,7 @@ export interface LogReport {
 /** The result of a check, which is also the input of `repairLog`. */
 export interface CheckResult {
   readonly report: LogReport;
-  readonly found: Recovered | null;
+  readonly recovered: Recovered | null;
 }
 
 const leftoverRemedy = "The next start removes it; so does `shoal raft repair`.";
@@ -107,33 +107,41 @@ const leftoverRemedy = "The next start removes it; so does `shoal raft repair`."
  */
 export async function checkLog(disk: LogDisk, cipher: LogCipher | null): Promise<CheckResult> {
   const names = (await disk.list()).sort();
-  const scan = new Scan(disk, cipher);
+  const scanner = new LogScanner(disk, cipher);
   const segments = names.filter((name) => /^segment-\d{16}$/.test(name));
-  for (const name of segments) await scan.segment(name, name === segments.at(-1));
+  for (const name of segments) await scanner.segment(name, name === segments.at(-1));
   for (const name of names.filter((fileName) => /^snapshot-/.test(fileName)))
-    await scan.snapshot(name);
-  let found: Recovered | null = null;
+    await scanner.snapshot(name);
+  let recovered: Recovered | null = null;
   try {
-    found = await recover(disk, silentLog, cipher);
+    recovered = await recover(disk, silentLog, cipher);
   } catch (error) {
     // The scan reports every problem within a file. Add this error only if it is a problem that the
     // scan did not find, such as an inconsistency between files.
     const message = errorMessage(error);
-    const isAlreadyReported = scan.problems.some(
+    const isAlreadyReported = scanner.problems.some(
       ({ file, offset }) =>
         message.includes(`${file} is damaged at byte ${offset}`) ||
         message.includes(`${file} is encrypted`),
     );
-    if (!isAlreadyReported) scan.addProblem(segments[0] ?? "", 0, "damage", message);
+    if (!isAlreadyReported) scanner.addProblem(segments[0] ?? "", 0, "damage", message);
   }
-  const spare = names.includes(SPARE_NAME) ? (await disk.read(SPARE_NAME)).length : 0;
-  const problems = found === null ? scan.problems : findRecoverableProblems(disk, found, scan);
-  const state = found === null ? null : describeState(found, scan);
-  const keyIds = [...new Set([...scan.segments, ...scan.snapshots].flatMap(keyIdList))];
-  const { segments: reports } = scan;
+  const spareBytes = names.includes(SPARE_NAME) ? (await disk.read(SPARE_NAME)).length : 0;
+  const problems =
+    recovered === null ? scanner.problems : findRecoverableProblems(disk, recovered, scanner);
+  const state = recovered === null ? null : describeState(recovered, scanner);
+  const keyIds = [...new Set([...scanner.segments, ...scanner.snapshots].flatMap(keyIdList))];
+  const { segments: reports } = scanner;
   return {
-    report: { directory: disk.path, segments: reports, state, keyIds, problems, spareBytes: spare },
-    found,
+    report: {
+      directory: disk.path,
+      segments: reports,
+      state,
+      keyIds,
+      problems,
+      spareBytes: spareBytes,
+    },
+    recovered,
   };
 }
 
@@ -142,20 +150,26 @@ function keyIdList({ keyId }: { readonly keyId: string | null }): string[] {
 }
 
 /** Returns the problems of a usable log, which a manager would clean up when it starts. */
-function findRecoverableProblems(disk: LogDisk, found: Recovered, scan: Scan): LogProblem[] {
+function findRecoverableProblems(
+  disk: LogDisk,
+  recovered: Recovered,
+  scanner: LogScanner,
+): LogProblem[] {
   const problems: LogProblem[] = [];
-  const last = found.segments.at(-1);
-  if (found.cutBytes > 0 && last !== undefined) {
+  const last = recovered.segments.at(-1);
+  if (recovered.cutBytes > 0 && last !== undefined) {
     problems.push({
       file: `${disk.path}/${last.name}`,
-      offset: found.writeAt,
+      offset: recovered.writeAt,
       kind: "torn",
-      why: `${found.cutBytes} bytes are not a complete record: the last write was interrupted`,
+      why: `${recovered.cutBytes} bytes are not a complete record: the last write was interrupted`,
       remedy: "The next start truncates it; so does `shoal raft repair`, which keeps a copy.",
-      loss: scan.torn ?? `record ${found.nextRecord}, which was never acknowledged`,
+      loss:
+        scanner.tornRecordDescription ??
+        `record ${recovered.nextRecord}, which was never acknowledged`,
     });
   }
-  for (const name of found.leftovers) {
+  for (const name of recovered.leftovers) {
     const why = name.endsWith(".tmp")
       ? "an incomplete snapshot"
       : name.startsWith("segment")
@@ -174,25 +188,25 @@ function findRecoverableProblems(disk: LogDisk, found: Recovered, scan: Scan): L
   return problems;
 }
 
-function describeState(found: Recovered, scan: Scan): NonNullable<LogReport["state"]> {
-  const { entries, hardState } = found.state;
-  const name = found.mark === null ? null : snapshotName(found.mark);
+function describeState(recovered: Recovered, scanner: LogScanner): NonNullable<LogReport["state"]> {
+  const { entries, hardState } = recovered.state;
+  const name = recovered.mark === null ? null : snapshotName(recovered.mark);
   const terms = entries.map(({ term }) => term);
   return {
     hardState,
-    snapshot: scan.snapshots.find((snapshot) => snapshot.name === name) ?? null,
+    snapshot: scanner.snapshots.find((snapshot) => snapshot.name === name) ?? null,
     indexes: toRange(entries.map(({ index }) => index)),
     terms: toRange(terms),
   };
 }
 
 /** Reads the files one by one and collects their problems without stopping. */
-class Scan {
+class LogScanner {
   readonly segments: SegmentReport[] = [];
   readonly snapshots: SnapshotReport[] = [];
   readonly problems: LogProblem[] = [];
   /** A description of the torn last write, if its header is readable. */
-  torn: string | null = null;
+  tornRecordDescription: string | null = null;
   readonly #disk: LogDisk;
   readonly #cipher: LogCipher | null;
   #nextSegment: number | null = null;
@@ -255,16 +269,16 @@ class Scan {
     for (;;) {
       const frame = frameAt(bytes, position);
       if (frame === null) {
-        const later = findRecord(bytes, position, this.#nextRecord ?? 0);
-        if (later === null) break;
+        const nextValidOffset = findRecord(bytes, position, this.#nextRecord ?? 0);
+        if (nextValidOffset === null) break;
         this.addProblem(
           name,
           position,
           "damage",
-          `record ${this.#nextRecord ?? "?"} is broken, though there is a good record at byte ${later}`,
+          `record ${this.#nextRecord ?? "?"} is broken, though there is a good record at byte ${nextValidOffset}`,
         );
         this.#nextRecord = null;
-        position = later;
+        position = nextValidOffset;
         continue;
       }
       this.#expectRecordNumber(name, position, frame.number);
@@ -277,10 +291,10 @@ class Scan {
         indexes.push(entry.index);
         terms.push(entry.term);
       }
-      position = frame.next;
+      position = frame.nextOffset;
     }
     this.#trailingData = usedBytes(bytes) > position ? { name, offset: position } : null;
-    if (isLast) this.torn = describeTornRecord(bytes, position, this.#nextRecord);
+    if (isLast) this.tornRecordDescription = describeTornRecord(bytes, position, this.#nextRecord);
     this.segments.push({
       name,
       bytes: bytes.length,

@@ -19,19 +19,21 @@ export interface RepairStep {
  * be decrypted. A repair cannot restore acknowledged data, and continuing without it could undo the
  * cluster's decisions.
  */
-export function planRepair(checked: CheckResult): readonly RepairStep[] {
-  const { report } = checked;
-  const broken = report.problems.filter(({ kind }) => kind === "damage" || kind === "sealed");
-  const [first] = broken;
+export function planRepair(checkResult: CheckResult): readonly RepairStep[] {
+  const { report } = checkResult;
+  const fatalProblems = report.problems.filter(
+    ({ kind }) => kind === "damage" || kind === "sealed",
+  );
+  const [first] = fatalProblems;
   if (first !== undefined) {
     const remedy = first.kind === "sealed" ? first.remedy : lostLogRemedy;
     throw failure(
       "failed-precondition",
-      `repairing ${report.directory}: ${first.file}, byte ${first.offset}: ${first.why}${formatOtherCount(broken)}. ` +
+      `repairing ${report.directory}: ${first.file}, byte ${first.offset}: ${first.why}${formatOtherCount(fatalProblems)}. ` +
         `This cannot be repaired without losing acknowledged data, so nothing was changed. ${remedy}`,
     );
   }
-  const steps = report.problems.map((problem) => toRepairStep(problem, checked));
+  const steps = report.problems.map((problem) => toRepairStep(problem, checkResult));
   if (steps.length > 0 && report.spareBytes > 0) {
     const what = `remove ${SPARE_NAME} (${report.spareBytes} bytes, preallocated; the next start recreates it)`;
     steps.push({ what, loses: "nothing" });
@@ -43,14 +45,14 @@ export function planRepair(checked: CheckResult): readonly RepairStep[] {
  * Performs the steps of `planRepair`. Truncated bytes are saved in a file next to the log. If the
  * repair is interrupted, it can be run again.
  */
-export async function repairLog(disk: LogDisk, checked: CheckResult): Promise<void> {
-  const { found, report } = checked;
-  if (planRepair(checked).length === 0) return;
+export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promise<void> {
+  const { recovered: found, report } = checkResult;
+  if (planRepair(checkResult).length === 0) return;
   assert(found !== null, "a log that can be repaired can be read");
   const last = found.segments.at(-1);
   if (found.cutBytes > 0 && last !== undefined) {
     const bytes = (await disk.read(last.name)).slice(found.writeAt, found.writeAt + found.cutBytes);
-    await disk.create(copyName(last.name, found.writeAt), bytes, bytes.length);
+    await disk.create(tailBackupName(last.name, found.writeAt), bytes, bytes.length);
     await disk.syncDirectory();
     const file = await disk.open(last.name);
     try {
@@ -65,17 +67,17 @@ export async function repairLog(disk: LogDisk, checked: CheckResult): Promise<vo
   await disk.syncDirectory();
 }
 
-function toRepairStep(problem: LogProblem, { found, report }: CheckResult): RepairStep {
+function toRepairStep(problem: LogProblem, { recovered: found, report }: CheckResult): RepairStep {
   const name = problem.file.slice(report.directory.length + 1);
   if (problem.kind === "torn") {
-    const what = `cut ${name} at byte ${problem.offset}: ${found?.cutBytes ?? 0} bytes, kept as ${copyName(name, problem.offset)}`;
+    const what = `cut ${name} at byte ${problem.offset}: ${found?.cutBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
     return { what, loses: problem.loss };
   }
   return { what: `remove ${name}: ${problem.why}`, loses: problem.loss };
 }
 
 /** Returns the file name for truncated bytes. The log never reads files with such a name. */
-function copyName(segment: string, offset: number): string {
+function tailBackupName(segment: string, offset: number): string {
   return `cut-${segment}-${offset}`;
 }
 
