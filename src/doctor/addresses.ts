@@ -13,7 +13,7 @@ const spareRanges = ["10.192.0.0/10", "172.16.0.0/16", "198.18.0.0/15"];
  */
 const sitePrefixLength = 16;
 
-interface Blocks {
+interface HostAddressRanges {
   /** The routes of Shoal's networks. */
   readonly own: readonly Cidr[];
   /** The other routes, without the default route. */
@@ -55,13 +55,13 @@ export function addressFindings(
   ];
 }
 
-function suggestPool({ own, routes, servers }: Blocks): string {
+function suggestPool({ own, routes, servers }: HostAddressRanges): string {
   const taken = [...own, ...routes, ...servers];
   const free = firstFreeSubnet(parseBlocks(spareRanges), sitePrefixLength, taken);
   return free === null ? "UNUSED_RANGE" : formatCidr(free);
 }
 
-function nameServerFinding(blocks: Blocks): Finding {
+function nameServerFinding(blocks: HostAddressRanges): Finding {
   const check = "name servers";
   const shadowedServers = overlapping(blocks.servers, blocks.own);
   if (shadowedServers.length === 0) {
@@ -75,7 +75,7 @@ function nameServerFinding(blocks: Blocks): Finding {
   };
 }
 
-function swarmPoolFinding(blocks: Blocks): Finding {
+function swarmPoolFinding(blocks: HostAddressRanges): Finding {
   const check = "swarm address pool";
   const conflicts = overlapping(
     [...blocks.routes, ...blocks.servers],
@@ -97,7 +97,10 @@ function swarmPoolFinding(blocks: Blocks): Finding {
   };
 }
 
-function bridgePoolFinding(blocks: Blocks, pools: HostFacts["settings"]["bridgePools"]): Finding {
+function bridgePoolFinding(
+  blocks: HostAddressRanges,
+  pools: HostFacts["settings"]["bridgePools"],
+): Finding {
   const check = "bridge address pools";
   const advice = `Set a range that your network does not use in daemon.json, for example "default-address-pools": [{"base": "${suggestPool(blocks)}", "size": 24}], and restart the daemon.`;
   const hasRoom = pools.some(

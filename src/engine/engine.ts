@@ -236,7 +236,7 @@ class NativeEngine implements Engine {
       this.#table.add(withCurrentPaths(stored, directory, volumes.getMountpoint));
     }
     await this.volumes.open();
-    this.#options.images.setUses((imageId) =>
+    this.#options.images.setUsageLookup((imageId) =>
       this.#table
         .containers()
         .filter((container) => container.imageId === imageId)
@@ -476,7 +476,7 @@ class NativeEngine implements Engine {
       if (this.#table.find(id) !== entry || entry.container.startedAt !== startedAt) return;
       if (coreState?.health) this.#table.change(entry, { health: coreState.health });
     }
-    await (hostConfig === undefined ? this.#tasks : this.#standalone).exited(entry, exit);
+    await (hostConfig === undefined ? this.#tasks : this.#standalone).handleExitEvent(entry, exit);
   }
 
   #handleHealthChange(id: string, status: ContainerHealth["status"]): void {

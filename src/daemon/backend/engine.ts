@@ -34,7 +34,7 @@ export function createEngineBackend(options: {
       info,
       swarm: () => swarm.local(),
       events: (query) => engine.events.read(query),
-      diskUsage: async () => ({ layersBytes: images.layersBytes() }),
+      diskUsage: async () => ({ layersBytes: images.totalLayerBytes() }),
     },
     images,
     volumes: {

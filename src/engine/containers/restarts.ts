@@ -33,8 +33,8 @@ export function restartDelayMs(
 }
 
 /** Returns the backoff delay that follows `previousDelayMs`. */
-export function nextDelayMs(waitedMs: number): number {
-  return waitedMs === 0 ? initialDelayMs : Math.min(2 * waitedMs, delayMsMax);
+export function nextDelayMs(previousDelayMs: number): number {
+  return previousDelayMs === 0 ? initialDelayMs : Math.min(2 * previousDelayMs, delayMsMax);
 }
 
 /** Returns true if a stopped container should be started when the daemon starts. */

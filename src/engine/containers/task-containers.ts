@@ -174,7 +174,7 @@ export class TaskContainers {
     entry.existsInCore = true;
     if (entry.exit !== null) return;
     if (coreState.status === "stopped") {
-      await this.exited(entry, coreState.exit ?? lostExit(this.#options.clock.now()));
+      await this.handleExitEvent(entry, coreState.exit ?? lostExit(this.#options.clock.now()));
     } else if (coreState.status === "running" || coreState.status === "paused") {
       this.#options.table.change(entry, {
         paused: coreState.status === "paused",
@@ -191,14 +191,14 @@ export class TaskContainers {
     // The daemon crashed between saving the record and creating the container. The task runner will
     // request it again.
     if (entry.container.state === "created") return await this.#discardContainer(entry, null);
-    await this.exited(entry, lostExit(this.#options.clock.now()));
+    await this.handleExitEvent(entry, lostExit(this.#options.clock.now()));
   }
 
   /**
    * Saves an exit durably and then publishes it. The core keeps its own record of the exit until
    * `delete`.
    */
-  async exited(entry: Entry, exit: NativeExit): Promise<void> {
+  async handleExitEvent(entry: Entry, exit: NativeExit): Promise<void> {
     if (entry.exit !== null) return;
     const { records, table, log, onExit } = this.#options;
     const { id } = entry.container;

@@ -138,7 +138,7 @@ export class UserContainers {
   }
 
   /** Handles an exit event from the core. Duplicate events are ignored. */
-  async exited({ container: { id } }: Entry, exit: NativeExit): Promise<void> {
+  async handleExitEvent({ container: { id } }: Entry, exit: NativeExit): Promise<void> {
     const runState = this.#getRunState(id);
     if (!runState.expectsExit) return;
     runState.expectsExit = false;

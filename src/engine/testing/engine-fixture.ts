@@ -169,7 +169,7 @@ function fakeImageStore(): ImageStore {
     },
     layerDirectories: () => ["/layer"],
     readFile: async () => null,
-    setUses: () => {},
+    setUsageLookup: () => {},
     setListener: () => {},
   };
   return store as ImageStore;

@@ -86,21 +86,21 @@ export class Build {
   readonly #options: BuilderOptions;
   readonly #request: BuildRequest;
   /** The target platform of the image. */
-  readonly #target: Platform;
+  readonly #targetPlatform: Platform;
   readonly #emit: (line: BuildLine) => Promise<void>;
-  readonly #work: ImageWorkspace;
+  readonly #workspace: ImageWorkspace;
   readonly #cache: StepRecorder;
   readonly #cacheMounts: CacheMounts;
   readonly #builtStages = new Map<number, StageState>();
   /** The instructions executed so far, including the ONBUILD triggers of base images. */
-  readonly #executed: Instruction[] = [];
+  readonly #executedInstructions: Instruction[] = [];
   readonly #report: BuildReport;
-  readonly #slices: TimeSlices;
+  readonly #timeSlices: TimeSlices;
   readonly #sourceDependencies: SourceDependencies;
   /** The Dockerfile location of the current instruction. */
   #location: BuildErrorLocation = { file: "", text: "", first: 0, last: 0 };
   /** The local directory of each named context that has been loaded. */
-  readonly #contexts = new Map<string, string>();
+  readonly #contextDirectories = new Map<string, string>();
   #stepNames: ReadonlyMap<Stage | Instruction, string> = new Map();
   #usesCache = true;
   /** True while the ONBUILD triggers of a base image are running. */
@@ -118,26 +118,26 @@ export class Build {
   ) {
     this.#options = options;
     this.#request = request;
-    this.#target = parsePlatform(request.platform ?? "", options.platform);
-    if (this.#target.os !== "linux") {
-      const message = `building for ${platformName(this.#target)}: operating system is not supported`;
+    this.#targetPlatform = parsePlatform(request.platform ?? "", options.platform);
+    if (this.#targetPlatform.os !== "linux") {
+      const message = `building for ${platformName(this.#targetPlatform)}: operating system is not supported`;
       throw failure("invalid", message);
     }
     this.#emit = emit;
-    this.#slices = new TimeSlices(request.signal);
+    this.#timeSlices = new TimeSlices(request.signal);
     this.#report = new BuildReport(emit, () => options.clock.now());
     let directoryCount = 0;
     const newDirectory = () => join(work.directory, `files-${directoryCount++}`);
     const { native, downloader } = options;
     this.#sourceDependencies = { native, downloader, place: newDirectory, report: this.#report };
-    this.#work = work;
+    this.#workspace = work;
     this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;
   }
 
   /** Runs the build. Rejects with CommandFailure if a RUN command fails. */
   async run(): Promise<BuildOutcome> {
-    const { dockerfile, tags, take, embedsCache } = this.#request;
+    const { dockerfile, tags, take: exportImage, embedsCache } = this.#request;
     // Validate the tags first, so that an invalid tag does not waste a whole build.
     const names = tags.map((tag) => familiarReference(withDefaultTag(parseReference(tag))));
     const source = await openSource(this.#request, this.#sourceDependencies);
@@ -155,32 +155,33 @@ export class Build {
       state = await this.#buildStages(source);
     } catch (error) {
       if (error instanceof ParseFailure)
-        await this.#report.place(this.#setLocation(error.line, error.line));
-      else if (this.#location.first > 0) await this.#report.place(this.#location);
+        await this.#report.reportErrorLocation(this.#setLocation(error.line, error.line));
+      else if (this.#location.first > 0) await this.#report.reportErrorLocation(this.#location);
       throw error;
     }
-    await this.#betweenSteps();
+    await this.#yieldAndCheckAbort();
     if (this.#request.client !== null && this.#request.platform !== null) {
-      state = withPlatform(state, this.#target);
+      state = withPlatform(state, this.#targetPlatform);
     }
     if (embedsCache) state = withInlineCache(state, this.#cache.steps());
-    if (take !== null) {
+    if (exportImage !== null) {
       const imageId =
-        state.imageId ?? (await this.#work.keep(state.file, temporaryImageOptions(state)));
+        state.imageId ??
+        (await this.#workspace.createImage(state.file, temporaryImageOptions(state)));
       const { native, images } = this.#options;
-      await take(
+      await exportImage(
         createBuiltImage(state, imageId, {
           ...this.#sourceDependencies,
           native,
           images,
-          work: this.#work,
+          work: this.#workspace,
         }),
       );
       return { imageId };
     }
     const imageId = await this.#storeImage(state);
     await this.#emit({ imageId });
-    const unused = unusedArguments(this.#request.args, this.#executed);
+    const unused = unusedArguments(this.#request.args, this.#executedInstructions);
     if (unused.length > 0) {
       const list = unused.join(" ");
       await this.#print(`[Warning] One or more build-args [${list}] were not consumed\n`);
@@ -198,13 +199,14 @@ export class Build {
     const { args, client, labels, target } = this.#request;
     const file = readDockerfile(source.dockerfile);
     if (client !== null) requireBuiltInFrontend(args.get("BUILDKIT_SYNTAX") ?? file.syntax);
-    await this.#betweenSteps();
-    const known = platformArguments(this.#options.platform, target, this.#target);
-    const globalArgs = evaluateGlobalArgs(file, args, known);
-    const needed = requiredStages(file, target, globalArgs);
+    await this.#yieldAndCheckAbort();
+    const platformArgs = platformArguments(this.#options.platform, target, this.#targetPlatform);
+    const globalArgs = evaluateGlobalArgs(file, args, platformArgs);
+    const neededStages = requiredStages(file, target, globalArgs);
     // The classic builder builds every stage up to the target. BuildKit builds only the stages that
     // the target depends on.
-    const stages = client === null ? file.stages.slice(0, (needed.at(-1)?.index ?? 0) + 1) : needed;
+    const stages =
+      client === null ? file.stages.slice(0, (neededStages.at(-1)?.index ?? 0) + 1) : neededStages;
     const extraLabels = Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1));
     this.#stepCount =
       file.args.length +
@@ -212,13 +214,13 @@ export class Build {
       stages.reduce((sum, stage) => sum + 1 + stage.instructions.length, 0);
     for (const warning of file.warnings) await this.#print(`[WARNING]: ${warning}\n`);
     for (const arg of file.args) await this.#printStep(arg.text);
-    this.#executed.push(...file.args);
+    this.#executedInstructions.push(...file.args);
     this.#stepNames = stepNames(stages, file.stages.length === 1, (stage) =>
       this.#baseImageName(stage, file, globalArgs),
     );
     const paths = contextPaths(stages.flatMap(({ instructions }) => instructions));
     if (paths === null || paths.length > 0) await source.files(paths);
-    await this.#report.plan(this.#stepNames.values());
+    await this.#report.announceSteps(this.#stepNames.values());
     if (this.#request.usesCache) await this.#importCaches();
     // ONBUILD triggers may need any file, so they get the whole context.
     const files = () => source.files(this.#isRunningTriggers ? null : paths);
@@ -252,8 +254,11 @@ export class Build {
     const { client, cacheImages, cacheDirectories = [], unsupportedCaches = [] } = this.#request;
     const { images } = this.#options;
     for (const type of unsupportedCaches) {
-      const refusal = failure("not-implemented", `--cache-from type=${type} is not supported`);
-      await this.#importCache(type, () => Promise.reject(refusal));
+      const unsupportedError = failure(
+        "not-implemented",
+        `--cache-from type=${type} is not supported`,
+      );
+      await this.#importCache(type, () => Promise.reject(unsupportedError));
     }
     for (const { digest, blobs } of cacheDirectories) {
       const importSteps = () =>
@@ -263,12 +268,12 @@ export class Build {
       await this.#importCache("client directory", importSteps);
     }
     for (const name of cacheImages) {
-      const known = this.#options.images.find(name);
+      const localImage = this.#options.images.find(name);
       const importSteps = async () => {
-        this.#importSteps(known ?? (await this.#resolveImage(name)));
+        this.#importSteps(localImage ?? (await this.#resolveImage(name)));
       };
       // The classic builder does not pull cache images.
-      if (client === null && known === null) continue;
+      if (client === null && localImage === null) continue;
       await this.#importCache(name, importSteps);
     }
   }
@@ -280,7 +285,7 @@ export class Build {
   }
 
   #importSteps({ buildSteps = [] }: Image): void {
-    this.#cache.importSteps(buildSteps, (diffId) => this.#work.layerBytes(diffId));
+    this.#cache.importSteps(buildSteps, (diffId) => this.#workspace.layerBytes(diffId));
   }
 
   #setLocation(first: number, last: number): BuildErrorLocation {
@@ -294,8 +299,8 @@ export class Build {
    */
   #baseImageName(stage: Stage, file: Dockerfile, globalArgs: Variables): string | null {
     const base = withLineNumber(stage.line, () => expandWord(stage.base, globalArgs, file.escape));
-    const earlier = findStage(file.stages, base, stage.index);
-    if (base === "scratch" || earlier?.name === base.toLowerCase()) return null;
+    const earlierStage = findStage(file.stages, base, stage.index);
+    if (base === "scratch" || earlierStage?.name === base.toLowerCase()) return null;
     try {
       const reference = withDefaultTag(parseReference(base));
       const { tag, digest } = reference;
@@ -314,14 +319,14 @@ export class Build {
     const { signal, container, args, client } = this.#request;
     return new LayerBuilder({
       ...this.#options,
-      work: this.#work,
+      work: this.#workspace,
       cache: this.#cache,
       usesCache: () => this.#usesCache,
       epoch: parseSourceDateEpoch(args),
       cacheMounts: this.#cacheMounts,
       cacheNamespace: args.get("BUILDKIT_CACHE_MOUNT_NS") ?? "",
       run: {
-        kept: this.#request.keptContainers,
+        keptContainers: this.#request.keptContainers,
         control: this.#options.control,
         container,
         report: this.#report,
@@ -333,12 +338,12 @@ export class Build {
       client,
       getLayers: async (from) => {
         const namedContext = this.#request.contexts.get(from);
-        if (namedContext !== undefined && !isImage(namedContext))
+        if (namedContext !== undefined && !isImageContext(namedContext))
           return [await this.#namedContextDirectory(from, namedContext)];
         const stage =
           namedContext === undefined ? findStage(file.stages, from, file.stages.length) : null;
         const state = stage === null ? null : (this.#builtStages.get(stage.index) ?? null);
-        if (state !== null) return this.#work.layerDirectories(state.file.diffIds);
+        if (state !== null) return this.#workspace.layerDirectories(state.file.diffIds);
         if (stage !== null) {
           throw failure("invalid", `stage ${from} is not built before it is copied from`);
         }
@@ -371,7 +376,7 @@ export class Build {
     try {
       this.#isRunningTriggers = triggers.length > 0;
       for (const trigger of triggers) {
-        await this.#betweenSteps();
+        await this.#yieldAndCheckAbort();
         const before = state;
         const run = () => this.#executeInstruction(before, trigger, file, globalArgs, layerBuilder);
         state = await this.#report.step(`[ONBUILD] ${trigger.text}`, run);
@@ -389,15 +394,18 @@ export class Build {
         state = await this.#reportAsStep(instruction, run);
         // Only the classic builder prints IDs.
         if (this.#request.client !== null) continue;
-        await this.#betweenSteps();
+        await this.#yieldAndCheckAbort();
         await this.#print(` ---> ${displayId(state, stage.instructions[index + 1])}\n`);
       }
     } catch (error) {
       // Keep the completed steps as cache, and for debugging with `docker run -it ID sh`.
       if (state.file.diffIds.length > 0) {
-        await this.#keepForCache(state).catch((problem: unknown) => {
+        await this.#keepForCache(state).catch((cacheError: unknown) => {
           const { log } = this.#options;
-          log.warn({ error: errorMessage(problem) }, "could not cache the steps of a failed build");
+          log.warn(
+            { error: errorMessage(cacheError) },
+            "could not cache the steps of a failed build",
+          );
         });
       }
       throw error;
@@ -419,25 +427,26 @@ export class Build {
       withLineNumber(stage.line, () => expandWord(word, globalArgs, file.escape));
     const base = expand(stage.base);
     if (base === "") throw parseError(stage.line, `base name (${stage.base}) should not be blank`);
-    const fresh = { hasCommand: false, args: new Map() };
+    const stageDefaults = { hasCommand: false, args: new Map() };
     const namedContext = this.#request.contexts.get(base);
-    if (namedContext !== undefined && !isImage(namedContext)) {
+    if (namedContext !== undefined && !isImageContext(namedContext)) {
       throw failure(
         "not-implemented",
         `FROM ${base}: a build context cannot be the base of a stage; copy its files instead: COPY --from=${base} / /`,
       );
     }
-    const earlier = findStage(file.stages, base, stage.index);
-    const isStage = namedContext === undefined && earlier?.name === base.toLowerCase();
-    const built = isStage ? this.#builtStages.get(earlier.index) : undefined;
-    if (built !== undefined) return { ...built, ...fresh, parentId: built.imageId };
+    const earlierStage = findStage(file.stages, base, stage.index);
+    const isStage = namedContext === undefined && earlierStage?.name === base.toLowerCase();
+    const builtStage = isStage ? this.#builtStages.get(earlierStage.index) : undefined;
+    if (builtStage !== undefined)
+      return { ...builtStage, ...stageDefaults, parentId: builtStage.imageId };
     const platform = expand(stage.platform ?? "") || this.#request.platform;
     if (base === "scratch") {
       return scratchState(emptyImageConfig, parsePlatform(platform ?? "", this.#options.platform));
     }
-    const known = this.#options.images.find(base)?.id;
+    const localImageId = this.#options.images.find(base)?.id;
     const image = await this.#resolveImage(base, platform);
-    if (image.id === known || namedContext !== undefined) this.#report.markCached();
+    if (image.id === localImageId || namedContext !== undefined) this.#report.markCached();
     const {
       id,
       tags: _tags,
@@ -453,7 +462,7 @@ export class Build {
     const reusesBaseImage = config === imageFile.config || this.#request.client === null;
     const imageId = reusesBaseImage ? id : null;
     const key = image.diffIds.join(" ");
-    return { file: { ...imageFile, config }, imageId, parentId: id, key, ...fresh };
+    return { file: { ...imageFile, config }, imageId, parentId: id, key, ...stageDefaults };
   }
 
   async #executeInstruction(
@@ -463,48 +472,48 @@ export class Build {
     globalArgs: Variables,
     layerBuilder: LayerBuilder,
   ): Promise<StageState> {
-    this.#executed.push(instruction);
+    this.#executedInstructions.push(instruction);
     const { config } = state.file;
     const { kind, text, line } = instruction;
     if (kind === "run") return await runInstruction(layerBuilder, state, instruction);
     if (kind === "copy" || kind === "add") return await copyFiles(layerBuilder, state, instruction);
     const variables = stageVariables(state);
     if (kind === "arg") {
-      const found = evaluateArg(
+      const argValues = evaluateArg(
         instruction,
         this.#request.args,
         globalArgs,
         variables,
         file.escape,
       );
-      const args = withArguments(state.args, found);
-      const after = await this.#applyConfigStep(state, text, config, [...found]);
+      const args = withArguments(state.args, argValues);
+      const after = await this.#applyConfigStep(state, text, config, [...argValues]);
       return { ...after, args };
     }
     const { hasCommand } = state;
-    const next = applyConfigInstruction(config, instruction, {
+    const newConfig = applyConfigInstruction(config, instruction, {
       variables,
       escape: file.escape,
       hasCommand,
     });
-    if (kind === "stopsignal") withLineNumber(line, () => signalName(next.stopSignal ?? ""));
+    if (kind === "stopsignal") withLineNumber(line, () => signalName(newConfig.stopSignal ?? ""));
     if (kind === "workdir") {
-      const updated = { ...state, file: { ...state.file, config: next } };
-      const directory = next.workingDir;
+      const updated = { ...state, file: { ...state.file, config: newConfig } };
+      const directory = newConfig.workingDir;
       return await createDirectories(
         layerBuilder,
         updated,
         `WORKDIR ${directory}`,
         [directory],
-        next.user,
+        newConfig.user,
       );
     }
     if (kind === "volume") {
       // Create the directories, because later commands may write to them.
-      const updated = { ...state, file: { ...state.file, config: next } };
-      return await createDirectories(layerBuilder, updated, text, next.volumes, "");
+      const updated = { ...state, file: { ...state.file, config: newConfig } };
+      return await createDirectories(layerBuilder, updated, text, newConfig.volumes, "");
     }
-    const after = await this.#applyConfigStep(state, text, next);
+    const after = await this.#applyConfigStep(state, text, newConfig);
     if (kind === "maintainer") {
       return { ...after, file: { ...after.file, author: instruction.value } };
     }
@@ -526,15 +535,15 @@ export class Build {
     const step = { key, diffId: null, createdAt: epoch ?? this.#options.clock.now() };
     const after = afterStep(state, text, config, step);
     const { key: id, isChained } = configStepKey(state, after, [text, ...inputs]);
-    const chain = isChained && { configKey: id };
-    const known = this.#usesCache ? this.#cache.use(id) : null;
-    if (known === null) {
+    const chainedKey = isChained && { configKey: id };
+    const cachedStep = this.#usesCache ? this.#cache.lookup(id) : null;
+    if (cachedStep === null) {
       this.#cache.add(id, { diffId: null, bytes: 0, createdAt: step.createdAt, description: text });
-      return { ...after, ...chain };
+      return { ...after, ...chainedKey };
     }
     await this.#report.reportCacheHit();
-    const createdAt = epoch ?? known.createdAt;
-    return { ...afterStep(state, text, config, { ...step, createdAt }), ...chain };
+    const createdAt = epoch ?? cachedStep.createdAt;
+    return { ...afterStep(state, text, config, { ...step, createdAt }), ...chainedKey };
   }
 
   /**
@@ -545,33 +554,33 @@ export class Build {
     if (this.#request.client === null) return { ...state, imageId: await this.#storeImage(state) };
     const { file, imageId } = state;
     if (imageId === null && file.diffIds.length > 0) {
-      const hidden = { ...file, comment: buildCacheComment };
-      await this.#work.keep(hidden, { parentId: null, isTemporary: false });
+      const hiddenImage = { ...file, comment: buildCacheComment };
+      await this.#workspace.createImage(hiddenImage, { parentId: null, isTemporary: false });
     }
     return state;
   }
 
   /** Stores the state as an image if necessary, and returns the image ID. */
   async #storeImage({ file, imageId, parentId }: StageState): Promise<string> {
-    return imageId ?? (await this.#work.keep(file, { parentId, isTemporary: false }));
+    return imageId ?? (await this.#workspace.createImage(file, { parentId, isTemporary: false }));
   }
 
   /** Returns the directory of a named context, loading it on first use. */
   async #namedContextDirectory(name: string, value: string): Promise<string> {
-    const known = this.#contexts.get(name);
-    if (known !== undefined) return known;
+    const loadedDirectory = this.#contextDirectories.get(name);
+    if (loadedDirectory !== undefined) return loadedDirectory;
     const { directory } = await loadNamedContext(
       this.#request,
       name,
       value,
       this.#sourceDependencies,
     );
-    this.#contexts.set(name, directory);
+    this.#contextDirectories.set(name, directory);
     return directory;
   }
 
   async #resolveImage(name: string, platform: string | null = this.#request.platform) {
-    const resolvedName = this.#request.contexts.get(name)?.replace(imageContext, "") ?? name;
+    const resolvedName = this.#request.contexts.get(name)?.replace(imageContextPattern, "") ?? name;
     return await resolveBaseImage(
       this.#options,
       resolvedName,
@@ -585,13 +594,13 @@ export class Build {
    * Yields to the event loop when the time slice is over, and stops the build if the client has
    * disconnected.
    */
-  async #betweenSteps(): Promise<void> {
-    if (this.#slices.isOver()) await this.#slices.next();
+  async #yieldAndCheckAbort(): Promise<void> {
+    if (this.#timeSlices.isOver()) await this.#timeSlices.next();
     this.#request.signal.throwIfAborted();
   }
 
   async #printStep(text: string): Promise<void> {
-    await this.#betweenSteps();
+    await this.#yieldAndCheckAbort();
     await this.#print(`Step ${++this.#stepNumber}/${this.#stepCount} : ${text}\n`);
   }
 
@@ -601,13 +610,16 @@ export class Build {
 }
 
 /** Matches named contexts that are images, either a reference or the result of another build. */
-const imageContext = /^(docker-image:\/\/|image:)/;
+const imageContextPattern = /^(docker-image:\/\/|image:)/;
 
-function isImage(context: string): boolean {
-  return imageContext.test(context);
+function isImageContext(context: string): boolean {
+  return imageContextPattern.test(context);
 }
 
-/** BuildKit labels the result with the requested platform, whatever the last stage is based on. */
+/**
+ * Sets the image's platform to the requested one. BuildKit does this regardless of the base image
+ * of the last stage.
+ */
 function withPlatform(state: StageState, target: Platform): StageState {
   const { file } = state;
   const isSame = file.os === target.os && file.architecture === target.architecture;

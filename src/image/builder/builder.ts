@@ -5,7 +5,7 @@ import type { BuildBackend, BuildLine, BuildRequest } from "../../backend/builds
 import { inFaultScope, outsideFaultScopes, reportFault } from "../../io/faults/fault-scope.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import { Refusal } from "../dockerfile/parse-error.ts";
+import { InstructionError } from "../dockerfile/parse-error.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";
@@ -13,7 +13,7 @@ import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
 import { CacheMounts } from "./steps/run-mounts.ts";
-import { buildLabel, mayRemainLabelValue } from "./steps/run-step.ts";
+import { buildLabel, keepableLabelValue } from "./steps/run-step.ts";
 
 /** Opens the builder and loads the cache of earlier builds. */
 export async function openBuilder(options: BuilderOptions): Promise<BuildBackend> {
@@ -26,30 +26,30 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
     emit: (line: BuildLine) => Promise<void>,
     read: (dependencies: SourceDependencies) => Promise<T>,
   ): Promise<T> => {
-    const work = await options.images.work();
+    const workspace = await options.images.createWorkspace();
     try {
       return await read({
         native: options.native,
         downloader: options.downloader,
-        place: () => join(work.directory, "files"),
+        place: () => join(workspace.directory, "files"),
         report: new BuildReport(emit, () => options.clock.now()),
       });
     } finally {
-      await work.release();
+      await workspace.release();
     }
   };
-  const parts = { ...options, control: outsideFaultScopes(options.control) };
+  const buildOptions = { ...options, control: outsideFaultScopes(options.control) };
   const build: BuildBackend["build"] = async (request, emit) => {
-    const work = await options.images.work();
+    const workspace = await options.images.createWorkspace();
     try {
-      return await new Build(parts, request, emit, work, cache, cacheMounts).run();
+      return await new Build(buildOptions, request, emit, workspace, cache, cacheMounts).run();
     } catch (error) {
       if (!(error instanceof CommandFailure)) throw error;
       const { exitCode, message, reason } = error;
       return { exitCode, message, reason };
     } finally {
       await cache.save();
-      await work.release();
+      await workspace.release();
     }
   };
   const { log, platform } = options;
@@ -80,11 +80,11 @@ function runIsolated<T>(
   log: Log,
   work: (request: BuildRequest) => Promise<T>,
 ): Promise<T> {
-  return inFaultScope("builder", log, async (faulted) => {
+  return inFaultScope("builder", log, async (faultSignal) => {
     try {
-      return await work({ ...request, signal: AbortSignal.any([request.signal, faulted]) });
+      return await work({ ...request, signal: AbortSignal.any([request.signal, faultSignal]) });
     } catch (error) {
-      if (error instanceof Refusal) throw failure("invalid", error.message, error);
+      if (error instanceof InstructionError) throw failure("invalid", error.message, error);
       throw isBug(error) && !request.signal.aborted ? reportFault("builder", log, error) : error;
     }
   });
@@ -107,9 +107,10 @@ async function removeLeftoverContainers({
   log,
 }: BuilderOptions): Promise<void> {
   for (const { id, spec, state } of await containers()) {
-    // A label that a user's container inherits from its image does not count.
+    // Check only the labels in the spec, because a user's container can inherit the build label
+    // from its image.
     if (spec.labels[buildLabel] === undefined) continue;
-    if (spec.labels[buildLabel] === mayRemainLabelValue && state === "exited") continue;
+    if (spec.labels[buildLabel] === keepableLabelValue && state === "exited") continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
       log.warn({ id, error: errorMessage(error) }, "could not remove a leftover build container");
     });

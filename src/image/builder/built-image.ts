@@ -30,7 +30,7 @@ export function createBuiltImage(
   const { native, images, work, place: newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
-    await work.keep(file, { parentId, isTemporary: false });
+    await work.createImage(file, { parentId, isTemporary: false });
   };
   return {
     id,
@@ -41,10 +41,10 @@ export function createBuiltImage(
       await images.tag(id, familiarReference(reference));
       return `${canonicalName(reference)}:${reference.tag}`;
     },
-    async withFiles(use) {
+    async withFiles(consume) {
       const root = await mountLayers(layers(), newDirectory());
       try {
-        await use(walkFiles(root.path, ""));
+        await consume(walkFiles(root.path, ""));
       } finally {
         await root.close();
       }
@@ -107,18 +107,18 @@ async function* walkFiles(root: string, relativeDirectory: string): AsyncGenerat
     const path = relativeDirectory === "" ? name : `${relativeDirectory}/${name}`;
     const absolutePath = join(root, path);
     const { mode, uid, gid, size, mtimeMs, rdev } = await lstat(absolutePath);
-    const kind = mode & 0o170000;
+    const fileType = mode & 0o170000;
     yield {
       path,
       mode,
       uid,
       gid,
-      sizeBytes: kind === 0o100000 ? size : 0,
+      sizeBytes: fileType === 0o100000 ? size : 0,
       modifiedMs: Math.floor(mtimeMs),
-      link: kind === 0o120000 ? await readlink(absolutePath) : "",
+      link: fileType === 0o120000 ? await readlink(absolutePath) : "",
       device: [(rdev >> 8) & 0xfff, (rdev & 0xff) | ((rdev >> 12) & 0xfff00)],
       content: () => createReadStream(absolutePath),
     };
-    if (kind === 0o040000) yield* walkFiles(root, path);
+    if (fileType === 0o040000) yield* walkFiles(root, path);
   }
 }

@@ -58,11 +58,11 @@ export class BuildCache {
   }
 
   /** Returns the cached result of a step and marks it as used. Returns null on a cache miss. */
-  use(key: string): CacheEntry | null {
-    const found = this.#entries.get(key);
-    if (found === undefined) return null;
-    this.#put(key, { ...found, lastUsedAt: this.#clock.now(), uses: found.uses + 1 });
-    return found;
+  lookup(key: string): CacheEntry | null {
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return null;
+    this.#put(key, { ...entry, lastUsedAt: this.#clock.now(), uses: entry.uses + 1 });
+    return entry;
   }
 
   add(key: string, step: Omit<CacheEntry, "lastUsedAt" | "uses">): void {

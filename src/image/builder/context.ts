@@ -43,14 +43,18 @@ export async function unpackFiles(
   const merge = { owner: null, replacesOtherTypes: false, confinesPaths: true };
   const location = { destination: directory, into: "/", merge };
   const fields = { digest: null, diffId: null, devices: "skip", ...location } as const;
-  const { head, all } = await peekStream(archive);
+  const { head, all: fullStream } = await peekStream(archive);
   const digests = detectCompression(head) === "none" ? new Map<string, string>() : null;
   let isComplete = digests !== null;
   const recordDigest = (path: string, digest: string | null) => {
     isComplete &&= digest !== null && digests !== null && digests.size < digestsMax;
     if (isComplete && digest !== null) digests?.set(normalizePath(path), digest);
   };
-  await unpackStream(native, fields, digests === null ? all : indexedArchive(all, recordDigest));
+  await unpackStream(
+    native,
+    fields,
+    digests === null ? fullStream : indexedArchive(fullStream, recordDigest),
+  );
   return { directory, digests: isComplete ? digests : null };
 }
 
@@ -59,13 +63,13 @@ export async function readContextDockerfile(
   directory: string,
   dockerfile: string,
 ): Promise<string> {
-  const wanted = dockerfile || "Dockerfile";
+  const dockerfilePath = dockerfile || "Dockerfile";
   const text =
-    (await readTextFile(directory, wanted)) ??
+    (await readTextFile(directory, dockerfilePath)) ??
     // Like Docker, accept the lowercase name, because some editors and systems change the case.
-    (wanted === "Dockerfile" ? await readTextFile(directory, "dockerfile") : null);
+    (dockerfilePath === "Dockerfile" ? await readTextFile(directory, "dockerfile") : null);
   if (text !== null) return text;
-  throw failure("invalid", `Cannot locate specified Dockerfile: ${wanted}`);
+  throw failure("invalid", `Cannot locate specified Dockerfile: ${dockerfilePath}`);
 }
 
 /** Deletes the files that `.dockerignore` excludes, and returns the remaining context. */
@@ -74,11 +78,11 @@ export async function applyDockerignore(
   dockerfile: string,
   signal: AbortSignal,
 ): Promise<BuildContext> {
-  const ignore =
+  const ignoreText =
     (await readTextFile(directory, `${dockerfile || "Dockerfile"}.dockerignore`)) ??
     (await readTextFile(directory, ".dockerignore"));
-  if (ignore === null) return { directory, digests };
-  const isIgnored = parseIgnore(ignore);
+  if (ignoreText === null) return { directory, digests };
+  const isIgnored = parseIgnore(ignoreText);
   const slices = new TimeSlices(signal);
   const ignored = new Set<string>();
   await removeIgnored({ root: directory, isIgnored, slices, ignored }, "");
@@ -97,19 +101,19 @@ function normalizePath(path: string): string {
 }
 
 async function readTextFile(directory: string, path: string): Promise<string | null> {
-  const found = await resolveWithin(directory, path);
-  if (found === null) return null;
-  const { size } = await lstat(found);
+  const resolvedPath = await resolveWithin(directory, path);
+  if (resolvedPath === null) return null;
+  const { size } = await lstat(resolvedPath);
   if (size > textBytesMax) {
     throw failure(
       "invalid",
       `${path} is ${size} bytes, which exceeds the limit of ${textBytesMax} bytes`,
     );
   }
-  return decodeSourceText(await readFile(found));
+  return decodeSourceText(await readFile(resolvedPath));
 }
 
-interface Removal {
+interface RemovalContext {
   readonly root: string;
   readonly isIgnored: IgnoreMatcher;
   readonly slices: TimeSlices;
@@ -117,7 +121,7 @@ interface Removal {
   readonly ignored: Set<string>;
 }
 
-async function removeIgnored(removal: Removal, relativeDirectory: string): Promise<void> {
+async function removeIgnored(removal: RemovalContext, relativeDirectory: string): Promise<void> {
   const { root, isIgnored, slices, ignored } = removal;
   const directories: string[] = [];
   for await (const entry of await opendir(join(root, relativeDirectory), { bufferSize: 256 })) {

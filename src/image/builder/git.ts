@@ -76,8 +76,8 @@ export async function fetchRepository(
     throw failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`, error);
   }
   if (!keepsHistory) await removeRecursively(join(destination, ".git"));
-  const found = await resolveWithin(destination, directory);
-  if (found !== null && (await lstat(found)).isDirectory()) return found;
+  const subdirectory = await resolveWithin(destination, directory);
+  if (subdirectory !== null && (await lstat(subdirectory)).isDirectory()) return subdirectory;
   throw failure(
     "invalid",
     `${maskCredentials(address)}: the repository has no directory ${directory}`,

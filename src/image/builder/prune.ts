@@ -9,10 +9,10 @@ export async function listCachedSteps(
   images: ImageStore,
   cache: BuildCache,
 ): Promise<readonly CachedStep[]> {
-  const all = await images.list();
-  const tagged = all.filter(({ tags }) => tags.length > 0);
-  const layers = new Set(all.flatMap(({ diffIds }) => diffIds));
-  const used = new Set(tagged.flatMap(({ diffIds }) => diffIds));
+  const allImages = await images.list();
+  const tagged = allImages.filter(({ tags }) => tags.length > 0);
+  const layers = new Set(allImages.flatMap(({ diffIds }) => diffIds));
+  const taggedLayers = new Set(tagged.flatMap(({ diffIds }) => diffIds));
   return [...cache.entries()].flatMap(([id, step]) => {
     const { diffId, bytes, createdAt, lastUsedAt, uses, description } = step;
     if (diffId !== null && !layers.has(diffId)) return [];
@@ -23,7 +23,7 @@ export async function listCachedSteps(
       createdAtMs: createdAt,
       lastUsedAtMs: lastUsedAt,
       uses,
-      inUse: diffId !== null && used.has(diffId),
+      inUse: diffId !== null && taggedLayers.has(diffId),
     };
   });
 }
@@ -35,18 +35,20 @@ export async function listCachedSteps(
 export async function pruneBuilds(
   images: ImageStore,
   cache: BuildCache,
-  { all, fits }: Parameters<BuildBackend["prune"]>[0],
+  { all, fits: matchesFilter }: Parameters<BuildBackend["prune"]>[0],
 ): ReturnType<BuildBackend["prune"]> {
   const steps = await listCachedSteps(images, cache);
   const liveIds = new Set(steps.map(({ id }) => id));
   // Drop entries whose layers were deleted together with their images.
   for (const id of cache.entries().keys()) if (!liveIds.has(id)) cache.delete(id);
-  const removed = steps.filter((step) => (all || !step.inUse) && fits(step)).map(({ id }) => id);
+  const removed = steps
+    .filter((step) => (all || !step.inUse) && matchesFilter(step))
+    .map(({ id }) => id);
   for (const id of removed) cache.delete(id);
-  const kept = new Set([...cache.entries().values()].map(({ diffId }) => diffId));
+  const cachedLayers = new Set([...cache.entries().values()].map(({ diffId }) => diffId));
   const { reclaimedBytes } = await images.prune({
     danglingOnly: true,
-    fits: (image) => isBuildCache(image) && !kept.has(image.diffIds.at(-1) ?? ""),
+    fits: (image) => isBuildCache(image) && !cachedLayers.has(image.diffIds.at(-1) ?? ""),
   });
   await cache.save();
   return { removed, reclaimedBytes };

@@ -26,7 +26,7 @@ export class BuildReport {
   readonly #emit: (line: BuildLine) => Promise<void>;
   readonly #now: () => number;
   #stepCount = 0;
-  readonly #planned = new Map<string, string>();
+  readonly #plannedStepIds = new Map<string, string>();
   #currentStep: string | null = null;
   #isCached = false;
 
@@ -49,27 +49,27 @@ export class BuildReport {
     await this.#reportProgress(part, current, total ?? 0, current === total);
   }
 
-  async output(text: string, stream: "stdout" | "stderr"): Promise<void> {
+  async emitOutput(text: string, stream: "stdout" | "stderr"): Promise<void> {
     await this.#emit({ by: this.#currentStep ?? "", text, stream });
   }
 
   /** Reports the Dockerfile lines that the next error refers to. */
-  async place(location: BuildErrorLocation): Promise<void> {
+  async reportErrorLocation(location: BuildErrorLocation): Promise<void> {
     await this.#emit({ place: location });
   }
 
   /** Announces upcoming steps. */
-  async plan(names: Iterable<string>): Promise<void> {
+  async announceSteps(names: Iterable<string>): Promise<void> {
     for (const name of names) {
       const step = String(this.#stepCount++);
-      this.#planned.set(name, step);
+      this.#plannedStepIds.set(name, step);
       await this.#emit({ step, name, state: "planned", error: "" });
     }
   }
 
   /** Runs `work` as a step, reporting its start and its outcome. */
   async step<T>(name: string, work: () => Promise<T>): Promise<T> {
-    const step = this.#planned.get(name) ?? String(this.#stepCount++);
+    const step = this.#plannedStepIds.get(name) ?? String(this.#stepCount++);
     const emit = (state: BuildStep["state"], error = "") =>
       this.#emit({ step, name, state, error });
     const parentStep = this.#currentStep;
@@ -100,7 +100,7 @@ export class BuildReport {
   }
 
   /** Passes a byte stream through and reports the number of bytes transferred. */
-  async *transfer(part: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *trackTransfer(part: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     let lastReportAt = this.#now();
     let totalBytes = 0;
     for await (const chunk of bytes) {
@@ -127,7 +127,7 @@ export class BuildReport {
     total: number,
     isDone: boolean,
   ): Promise<void> {
-    const of = this.#currentStep;
-    if (of !== null) await this.#emit({ of, part, current, total, isDone });
+    const currentStep = this.#currentStep;
+    if (currentStep !== null) await this.#emit({ of: currentStep, part, current, total, isDone });
   }
 }

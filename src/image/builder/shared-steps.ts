@@ -16,10 +16,10 @@ export class StepRecorder {
     this.#cache = cache;
   }
 
-  use(key: string): CacheEntry | null {
-    const found = this.#cache.use(key);
-    if (found !== null) this.#record(key, found);
-    return found;
+  lookup(key: string): CacheEntry | null {
+    const entry = this.#cache.lookup(key);
+    if (entry !== null) this.#record(key, entry);
+    return entry;
   }
 
   add(key: string, step: Parameters<BuildCache["add"]>[1]): void {

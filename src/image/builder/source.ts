@@ -48,17 +48,18 @@ export async function openSource(
   dependencies: SourceDependencies,
 ): Promise<BuildSource> {
   const { client, remote, dockerfile, sendsDockerfile } = request;
-  const sent =
+  const clientDockerfile =
     client !== null && sendsDockerfile
       ? await loadClientDockerfile(client, dockerfile, dependencies)
       : null;
   if (client !== null && remote === "") {
-    if (sent === null) throw failure("invalid", "the client did not send a Dockerfile");
-    return clientSource(client, sent, dependencies);
+    if (clientDockerfile === null) throw failure("invalid", "the client did not send a Dockerfile");
+    return clientSource(client, clientDockerfile, dependencies);
   }
   const { text, context } = await fetchContext(request, dependencies);
   if (text !== null) return { dockerfile: text, files: async () => context };
-  const dockerfileText = sent?.text ?? (await readContextDockerfile(context.directory, dockerfile));
+  const dockerfileText =
+    clientDockerfile?.text ?? (await readContextDockerfile(context.directory, dockerfile));
   // The Docker CLI has already excluded the ignored files, except for the Dockerfile and
   // `.dockerignore`.
   const filtered = await applyDockerignore(context, dockerfile, request.signal);
@@ -80,7 +81,7 @@ async function fetchContext(
   if (remote === "") return await unpack(context);
   if (client !== null && remote.startsWith("http://buildkit-session/")) {
     return await report.step("[internal] load remote build context", () =>
-      unpack(report.transfer("transferring context:", client.upload(remote))),
+      unpack(report.trackTransfer("transferring context:", client.upload(remote))),
     );
   }
   if (isGitAddress(remote)) {
@@ -93,14 +94,15 @@ async function fetchContext(
   }
   return await report.step(`[internal] load remote build context`, async () => {
     const { body } = await downloader.open(remote, signal);
-    // Servers send Dockerfiles and archives under any content type, so the content decides.
-    const { head, all } = await peekStream(
-      report.transfer("transferring context:", body),
+    // Servers send Dockerfiles and archives with any content type, so detect the format from the
+    // first bytes.
+    const { head, all: fullStream } = await peekStream(
+      report.trackTransfer("transferring context:", body),
       tarHeadBytes,
     );
-    if (isArchive(head)) return await unpack(all);
+    if (isArchive(head)) return await unpack(fullStream);
     await mkdir(directory, { mode: 0o755 });
-    const text = decodeSourceText(await readAll(all));
+    const text = decodeSourceText(await readAll(fullStream));
     return { text, context: { directory, digests: null } };
   });
 }
@@ -127,21 +129,21 @@ async function loadClientDockerfile(
     const paths = [name, `${name}.dockerignore`];
     // Like Docker, accept the lowercase name, because some editors and systems change the case.
     if (name === "Dockerfile") paths.push("dockerfile");
-    const found = await loadClientTextFiles(
+    const textFiles = await loadClientTextFiles(
       client,
       "dockerfile",
       paths,
       report,
       "transferring dockerfile:",
     );
-    const text = found.get(name) ?? found.get("dockerfile");
+    const text = textFiles.get(name) ?? textFiles.get("dockerfile");
     if (text === undefined) {
       throw failure(
         "invalid",
         `failed to read dockerfile: open ${name}: no such file or directory`,
       );
     }
-    return { text, ignore: found.get(`${name}.dockerignore`) ?? null };
+    return { text, ignore: textFiles.get(`${name}.dockerignore`) ?? null };
   });
 }
 
@@ -152,40 +154,40 @@ async function loadClientTextFiles(
   report: BuildReport,
   progressLabel: string,
 ): Promise<ReadonlyMap<string, string>> {
-  const found = new Map<string, string>();
+  const textFiles = new Map<string, string>();
   for await (const file of client.files(directory, { paths, ignored: [] })) {
     if (!paths.includes(file.path)) continue;
     if (file.sizeBytes > textBytesMax) {
       throw failure("invalid", `${file.path} exceeds the limit of ${textBytesMax} bytes`);
     }
-    found.set(
+    textFiles.set(
       file.path,
-      decodeSourceText(await readAll(report.transfer(progressLabel, file.content()))),
+      decodeSourceText(await readAll(report.trackTransfer(progressLabel, file.content()))),
     );
   }
-  return found;
+  return textFiles;
 }
 
 function clientSource(
   client: BuildClient,
-  sent: ClientDockerfile,
+  clientDockerfile: ClientDockerfile,
   dependencies: SourceDependencies,
 ): BuildSource {
   const { native, place: newDirectory, report } = dependencies;
   let ignored: readonly string[] | null = null;
   const loadIgnorePatterns = async () => {
     const text =
-      sent.ignore ??
+      clientDockerfile.ignore ??
       (await report.step("[internal] load .dockerignore", async () => {
         const name = ".dockerignore";
-        const found = await loadClientTextFiles(
+        const textFiles = await loadClientTextFiles(
           client,
           "context",
           [name],
           report,
           "transferring context:",
         );
-        return found.get(name) ?? "";
+        return textFiles.get(name) ?? "";
       }));
     const lines = text.split("\n").filter((line) => !line.startsWith("#"));
     return lines.map((line) => line.trim()).filter((line) => line !== "");
@@ -193,16 +195,16 @@ function clientSource(
   let loaded: { readonly paths: readonly string[] | null; readonly context: BuildContext } | null =
     null;
   return {
-    dockerfile: sent.text,
+    dockerfile: clientDockerfile.text,
     async files(paths) {
       // A build requests either one fixed list of paths or the whole context.
       const isLoaded = loaded?.paths === null || loaded?.paths === paths;
       if (loaded !== null && isLoaded) return loaded.context;
       ignored ??= await loadIgnorePatterns();
-      const wanted = { paths: paths ?? [], ignored };
+      const fileSelection = { paths: paths ?? [], ignored };
       const context = await report.step("[internal] load build context", async () => {
-        const archive = fileArchive(client.files("context", wanted));
-        const bytes = report.transfer("transferring context:", archive);
+        const archive = fileArchive(client.files("context", fileSelection));
+        const bytes = report.trackTransfer("transferring context:", archive);
         return await unpackFiles(native, bytes, newDirectory());
       });
       loaded = { paths, context };
@@ -228,7 +230,7 @@ export async function loadNamedContext(
     const archive = fileArchive(client.files(directory, { paths: [], ignored: [] }));
     return await unpackFiles(
       native,
-      report.transfer(`transferring ${name}:`, archive),
+      report.trackTransfer(`transferring ${name}:`, archive),
       newDirectory(),
     );
   });

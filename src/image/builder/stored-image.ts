@@ -13,19 +13,19 @@ import { readBytes } from "../registry-client/http/read.ts";
 const manifestBytesMax: number = 4 * 1024 * 1024;
 
 /**
- * Loads the image with the manifest `digest` and calls `use`. Unless the image already existed, it
- * is then removed, except for layers that `use` has retained.
+ * Loads the image with the manifest `digest` and passes it to `callback`. An image that did not
+ * exist before is removed afterwards. Layers that `callback` has retained are kept.
  */
 export async function withStoredImage(
   images: ImageStore,
   digest: string,
   directory: BlobDirectory,
   signal: AbortSignal,
-  use: (image: Image) => void,
+  callback: (image: Image) => void,
 ): Promise<void> {
   const manifest = await readBytes(directory.read(digest, 0), manifestBytesMax, digest);
   const existing = images.find(parseOciManifest(manifest, digest).config.digest);
-  if (existing !== null) return use(existing);
+  if (existing !== null) return callback(existing);
   const source: BlobSource = {
     blob: async (blob, offset) => directory.read(blob.digest, offset),
     manifest: async () => ({
@@ -36,7 +36,7 @@ export async function withStoredImage(
   const name = `build-cache@${digest}`;
   for await (const _line of images.pull(name, source, { platform: null, signal }));
   try {
-    use(await images.get(name));
+    callback(await images.get(name));
   } finally {
     await images.remove(name, { force: false, prune: false });
   }

@@ -29,7 +29,7 @@ import { abortable } from "../store/content/abortable.ts";
  * How long a successful image check stays valid. This avoids repeated pulls, because the tasks of a
  * service arrive together.
  */
-const freshMs = 10_000;
+const checkValidityMs = 10_000;
 /** Minimum interval between progress reports for a pull. */
 const progressIntervalMs = 5_000;
 
@@ -75,26 +75,26 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     const name = familiarReference({ ...reference, digest: null, tag: reference.tag });
     const existedLocally = images.find(container.image) !== null;
     if (!existedLocally) report(`pulling ${name}`);
-    const nodesError = existedLocally
+    const peerError = existedLocally
       ? ""
       : await fetchFromNodes(options, reference, null, report, signal);
     const localImage = images.find(container.image);
-    const isLocal = localImage !== null && !isFromRegistry(localImage, reference);
+    const isLocalOnly = localImage !== null && !isFromRegistry(localImage, reference);
     // A manager's copy of a registry tag may be outdated, so in that case the registry is queried
     // as well.
-    if (nodesError === null && (reference.digest !== null || isLocal)) return "current";
-    if (isLocal && (client.isUnreachable(reference.domain) || isOfficialName(reference))) {
+    if (peerError === null && (reference.digest !== null || isLocalOnly)) return "current";
+    if (isLocalOnly && (client.isUnreachable(reference.domain) || isOfficialName(reference))) {
       await fetchFromNodes(options, reference, localImage, report, signal);
       return "current";
     }
     const credentials = readRegistryAuth(container.registryAuth);
     const source = new Repository(client, reference, credentials, images);
     try {
-      const findMs = localImage === null ? null : isLocal ? localLookupMs : lookupMs;
+      const manifestTimeoutMs = localImage === null ? null : isLocalOnly ? localLookupMs : lookupMs;
       await pullFromSource(
         options,
         familiarReference(reference),
-        { source, findMs },
+        { source, manifestTimeoutMs },
         report,
         signal,
       );
@@ -104,18 +104,18 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       if (!(error instanceof ShoalError)) throw error;
       if (error.code === "unavailable") client.markUnreachable(reference.domain);
       if (localImage === null) {
-        const reason = `registry: ${error.message}; nodes: ${nodesError}`;
+        const reason = `registry: ${error.message}; nodes: ${peerError}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);
       }
       // As in dockerd, the task starts with the node's copy, so that a registry outage does not stop services.
       const fields = { image: name, error: error.message };
-      if (isLocal) log.debug(fields, "the registry has no newer image");
+      if (isLocalOnly) log.debug(fields, "the registry has no newer image");
       else {
         log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
         report(`pulling ${name} failed, using the node's copy: ${error.message}`);
       }
       if (existedLocally) await fetchFromNodes(options, reference, localImage, report, signal);
-      return isLocal ? "current" : "stale";
+      return isLocalOnly ? "current" : "stale";
     }
   }
 
@@ -129,11 +129,12 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
       const key = JSON.stringify([image, registryAuth]);
       for (;;) {
-        const fresh = clock.now() < after(checkedAt.get(key) ?? (0 as InstantMs), freshMs);
-        if (fresh && images.find(image) !== null) return;
+        const isRecentlyChecked =
+          clock.now() < after(checkedAt.get(key) ?? (0 as InstantMs), checkValidityMs);
+        if (isRecentlyChecked && images.find(image) !== null) return;
         const otherPull = pullsInFlight.get(key);
         if (otherPull === undefined) break;
-        const failed = await abortable(
+        const pullError = await abortable(
           otherPull.then(
             () => null,
             (error: unknown) => error,
@@ -141,8 +142,8 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
           signal,
         );
         // If the other pull was aborted because its task was stopped, this task takes over.
-        if (failed instanceof ShoalError) throw failed;
-        if (failed === null && images.find(image) !== null) return;
+        if (pullError instanceof ShoalError) throw pullError;
+        if (pullError === null && images.find(image) !== null) return;
       }
       const ownPull = pull(container, report, signal);
       pullsInFlight.set(key, ownPull);
@@ -151,7 +152,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       } finally {
         pullsInFlight.delete(key);
         for (const [oldKey, checkTime] of checkedAt)
-          if (clock.now() > after(checkTime, freshMs)) checkedAt.delete(oldKey);
+          if (clock.now() > after(checkTime, checkValidityMs)) checkedAt.delete(oldKey);
       }
     },
   };
@@ -168,14 +169,15 @@ async function fetchFromNodes(
   report: ReportProgress,
   signal: AbortSignal,
 ): Promise<string | null> {
-  const { peers, named, log } = options;
+  const { peers, named: findByName, log } = options;
   const name = familiarReference(reference);
-  const found = reference.digest === null ? await named(name, signal) : null;
-  const pin = reference.digest ?? found?.id;
-  if (pin === undefined) return "no manager has it";
-  if (localImage !== null && (localImage.createdAt ?? 0) >= (found?.createdAt ?? 0)) return null;
-  let reason = `no node has ${pin}`;
-  for await (const { digest, source } of peers(pin, signal)) {
+  const namedImage = reference.digest === null ? await findByName(name, signal) : null;
+  const pinnedDigest = reference.digest ?? namedImage?.id;
+  if (pinnedDigest === undefined) return "no manager has it";
+  if (localImage !== null && (localImage.createdAt ?? 0) >= (namedImage?.createdAt ?? 0))
+    return null;
+  let reason = `no node has ${pinnedDigest}`;
+  for await (const { digest, source } of peers(pinnedDigest, signal)) {
     try {
       if (reference.digest !== null) {
         await pullFromSource(
@@ -186,14 +188,14 @@ async function fetchFromNodes(
           signal,
         );
       } else {
-        const tagged: BlobSource = {
+        const taggedSource: BlobSource = {
           manifest: (_tag, abortSignal) => source.manifest(digest, abortSignal),
           blob: (descriptor, offset, abortSignal) => source.blob(descriptor, offset, abortSignal),
         };
         await pullFromSource(
           options,
           name,
-          { source: tagged, isOwn: found?.isOwn === true },
+          { source: taggedSource, isOwn: namedImage?.isOwn === true },
           report,
           signal,
         );
@@ -202,7 +204,10 @@ async function fetchFromNodes(
     } catch (error) {
       signal.throwIfAborted();
       reason = errorMessage(error);
-      log.warn({ image: name, pin, error: reason }, "could not fetch the image from another node");
+      log.warn(
+        { image: name, pin: pinnedDigest, error: reason },
+        "could not fetch the image from another node",
+      );
     }
   }
   return reason;
@@ -221,14 +226,14 @@ interface PullOrigin {
   /**
    * The timeout for finding the manifest. If null or absent, only the source's own timeout applies.
    */
-  readonly findMs?: number | null;
+  readonly manifestTimeoutMs?: number | null;
   readonly isOwn?: boolean;
 }
 
 async function pullFromSource(
   { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
   reference: string,
-  { source, findMs = null, isOwn = false }: PullOrigin,
+  { source, manifestTimeoutMs: findMs = null, isOwn: isSwarmLocal = false }: PullOrigin,
   report: ReportProgress,
   signal: AbortSignal,
 ): Promise<void> {
@@ -236,20 +241,22 @@ async function pullFromSource(
   const stop = () => timeout.abort(failure("unavailable", "the registry did not respond in time"));
   const cancelTimeout = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
   const combinedSignal = AbortSignal.any([signal, timeout.signal]);
-  const layers = new Map<string, boolean>();
+  const layerCompletion = new Map<string, boolean>();
   let lastReportAt = clock.now();
   try {
-    const options = { platform: null, signal: combinedSignal, isOwn };
+    const options = { platform: null, signal: combinedSignal, isOwn: isSwarmLocal };
     for await (const { id, status, current } of images.pull(reference, source, options)) {
       // The first line arrives once the manifest has been fetched.
       cancelTimeout();
       if (current === null && id !== "" && !status.startsWith("Pulling from")) {
-        layers.set(id, status === "Pull complete" || status === "Already exists");
+        layerCompletion.set(id, status === "Pull complete" || status === "Already exists");
       }
       if (clock.now() < after(lastReportAt, progressIntervalMs)) continue;
       lastReportAt = clock.now();
-      const done = [...layers.values()].filter(Boolean).length;
-      report(`pulling ${reference.replace(/@.*/, "")}: ${done} of ${layers.size} layers`);
+      const completedCount = [...layerCompletion.values()].filter(Boolean).length;
+      report(
+        `pulling ${reference.replace(/@.*/, "")}: ${completedCount} of ${layerCompletion.size} layers`,
+      );
     }
   } finally {
     cancelTimeout();

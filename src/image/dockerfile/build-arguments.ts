@@ -32,13 +32,13 @@ interface Platform {
 }
 
 /**
- * Returns the predefined arguments of a build that runs on `build` and creates an image for
- * `target`.
+ * Returns the predefined arguments of a build that runs on `buildPlatform` and creates an image for
+ * the platform `target`.
  */
 export function platformArguments(
-  build: Platform,
+  buildPlatform: Platform,
   stage: string,
-  target: Platform = build,
+  target: Platform = buildPlatform,
 ): Variables {
   const platformEntries = (prefix: string, { os, architecture, variant }: Platform) => {
     const platformName = [os, architecture, variant].filter((part) => part !== "").join("/");
@@ -46,7 +46,7 @@ export function platformArguments(
     return Object.entries(parts).map(([name, value]) => [`${prefix}${name}`, value] as const);
   };
   return new Map([
-    ...platformEntries("BUILD", build),
+    ...platformEntries("BUILD", buildPlatform),
     ...platformEntries("TARGET", target),
     ["TARGETSTAGE", stage || "default"],
   ]);
@@ -63,19 +63,19 @@ export function evaluateArg(
   inScope: Lookup,
   escapeToken: Escape,
 ): ReadonlyMap<string, string | null> {
-  const found = new Map<string, string | null>();
-  const visible = derivedLookup(
+  const values = new Map<string, string | null>();
+  const visibleVariables = derivedLookup(
     inScope,
-    (name) => inScope.get(name) ?? found.get(name) ?? undefined,
+    (name) => inScope.get(name) ?? values.get(name) ?? undefined,
   );
   for (const { name, value } of instruction.args) {
     const defaultValue = () =>
       value === null
         ? (inherited.get(name) ?? null)
-        : withLineNumber(instruction.line, () => expandWord(value, visible, escapeToken));
-    found.set(name, buildArgs.get(name) ?? defaultValue());
+        : withLineNumber(instruction.line, () => expandWord(value, visibleVariables, escapeToken));
+    values.set(name, buildArgs.get(name) ?? defaultValue());
   }
-  return found;
+  return values;
 }
 
 /**

@@ -4,7 +4,7 @@ import type { ImageConfig } from "../../model/image.ts";
 import { type Escape, expandWord, expandWords, type Lookup } from "./expand.ts";
 import type { Command, Instruction } from "./instructions.ts";
 import { exposedPortsMax } from "./limits.ts";
-import { Refusal, withLineNumber } from "./parse-error.ts";
+import { InstructionError, withLineNumber } from "./parse-error.ts";
 
 const defaultShell: readonly string[] = ["/bin/sh", "-c"];
 
@@ -122,7 +122,7 @@ function parseExposedPorts(words: readonly string[]): readonly string[] {
     const ports = parsePortRange(word);
     count += ports.length;
     if (count <= exposedPortsMax) return ports;
-    throw new Refusal(`EXPOSE can name at most ${exposedPortsMax} ports`);
+    throw new InstructionError(`EXPOSE can name at most ${exposedPortsMax} ports`);
   });
 }
 
@@ -132,7 +132,7 @@ function parsePortRange(text: string): readonly string[] {
   const first = Number(match?.[1] ?? 0);
   const last = Number(match?.[2] ?? first);
   if (match === null || first < 1 || last < first || last > 65_535) {
-    throw new Refusal(`invalid containerPort: ${text}`);
+    throw new InstructionError(`invalid containerPort: ${text}`);
   }
   const protocol = (match[3] ?? "tcp").toLowerCase();
   return Array.from({ length: last - first + 1 }, (_, offset) => `${first + offset}/${protocol}`);

@@ -8,11 +8,11 @@ import {
   patternCharactersMax,
   wordCharactersMax,
 } from "./limits.ts";
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 import { anyCharacter, anySequence, literal, matchEnds, type PatternToken } from "./pattern.ts";
 
 /** The budget cost per character of splitting a string into characters. */
-const splitSteps = 8;
+const splitCostPerChar = 8;
 
 export type Variables = ReadonlyMap<string, string>;
 export type Escape = "\\" | "`";
@@ -23,9 +23,9 @@ export type Lookup = Pick<Variables, "get">;
 const budgets = new WeakMap<Lookup, WorkBudget>();
 
 function getBudget(variables: Lookup): WorkBudget {
-  const exceeded = () =>
-    new Refusal(`expanding the variables takes more than ${expansionStepsMax} steps`);
-  const budget = budgets.get(variables) ?? new WorkBudget(expansionStepsMax, exceeded);
+  const createLimitError = () =>
+    new InstructionError(`expanding the variables takes more than ${expansionStepsMax} steps`);
+  const budget = budgets.get(variables) ?? new WorkBudget(expansionStepsMax, createLimitError);
   budgets.set(variables, budget);
   return budget;
 }
@@ -38,8 +38,8 @@ export function derivedLookup(base: Lookup, get: Lookup["get"]): Lookup {
 }
 
 /**
- * Expands the variables in a word and removes its quotes. Throws a Refusal if the syntax is invalid
- * or a limit is exceeded.
+ * Expands the variables in a word and removes its quotes. Throws an InstructionError if the syntax
+ * is invalid or a limit is exceeded.
  */
 export function expandWord(word: string, variables: Lookup, escapeToken: Escape): string {
   return new Expansion(word, variables, escapeToken).expand(null);
@@ -78,12 +78,14 @@ class Expansion {
   /** Reads up to `stop`, or to the end if it is null. Escapes are preserved in patterns. */
   #readUntil(stop: string | null, isPattern: boolean, words: WordSplitter | null): string {
     let text = "";
-    const add = (fragment: string, splits: boolean) => {
+    const add = (fragment: string, splitsAtWhitespace: boolean) => {
       text += fragment;
       if (text.length > wordCharactersMax) {
-        throw new Refusal(`a word has more than ${wordCharactersMax} characters once expanded`);
+        throw new InstructionError(
+          `a word has more than ${wordCharactersMax} characters once expanded`,
+        );
       }
-      words?.add(fragment, splits);
+      words?.add(fragment, splitsAtWhitespace);
     };
     for (let char = this.#peek(); char !== undefined; char = this.#peek()) {
       if (char === stop) {
@@ -105,13 +107,15 @@ class Expansion {
       }
     }
     if (stop === null) return text;
-    throw new Refusal(`unexpected end of statement while looking for matching ${stop}`);
+    throw new InstructionError(`unexpected end of statement while looking for matching ${stop}`);
   }
 
   #readSingleQuoted(): string {
     const end = this.#chars.indexOf("'", this.#position + 1);
     if (end < 0) {
-      throw new Refusal("unexpected end of statement while looking for matching single-quote");
+      throw new InstructionError(
+        "unexpected end of statement while looking for matching single-quote",
+      );
     }
     const text = this.#chars.slice(this.#position + 1, end).join("");
     this.#position = end + 1;
@@ -139,7 +143,9 @@ class Expansion {
       }
       text += char;
     }
-    throw new Refusal("unexpected end of statement while looking for matching double-quote");
+    throw new InstructionError(
+      "unexpected end of statement while looking for matching double-quote",
+    );
   }
 
   #readVariable(): string {
@@ -149,7 +155,7 @@ class Expansion {
   }
 
   #split(text: string): string[] {
-    this.#budget.spend(text.length * splitSteps);
+    this.#budget.spend(text.length * splitCostPerChar);
     return [...text];
   }
 
@@ -161,9 +167,9 @@ class Expansion {
     }
     this.#position++;
     const first = this.#peek();
-    if (first === undefined) throw new Refusal("syntax error: missing '}'");
+    if (first === undefined) throw new InstructionError("syntax error: missing '}'");
     if (first === "{" || first === "}" || first === ":") {
-      throw new Refusal("syntax error: bad substitution");
+      throw new InstructionError("syntax error: bad substitution");
     }
     const name = this.#readName();
     const value = this.#variables.get(name);
@@ -175,7 +181,7 @@ class Expansion {
     const kind = emptyIsUnset ? this.#next() : operator;
     if (kind === undefined || !"-+?".includes(kind)) {
       const modifier = `${emptyIsUnset ? ":" : ""}${kind ?? ""}`;
-      throw new Refusal(`unsupported modifier (${modifier}) in substitution`);
+      throw new InstructionError(`unsupported modifier (${modifier}) in substitution`);
     }
     const word = this.#readNested("}");
     const isSet = value !== undefined && !(emptyIsUnset && value === "");
@@ -184,7 +190,7 @@ class Expansion {
     if (kind === "-") return word;
     const reason =
       value === undefined ? "is not allowed to be unset" : "is not allowed to be empty";
-    throw new Refusal(`${name}: ${word || reason}`);
+    throw new InstructionError(`${name}: ${word || reason}`);
   }
 
   /** Removes a prefix or suffix: `${n#p}`, `${n##p}`, `${n%p}` or `${n%%p}`. */
@@ -207,7 +213,8 @@ class Expansion {
     const pattern = parsePattern(this.#readNested("/", true));
     const replacement = this.#readNested("}");
     const chars = this.#split(value);
-    // Matches start where the matches in the reversed text end.
+    // Find the start positions of all matches by matching the reversed pattern against the reversed
+    // text.
     const starts = matchEnds(pattern.toReversed(), chars.toReversed(), 0, this.#budget, true)
       .map((end) => chars.length - end)
       .reverse();
@@ -226,10 +233,12 @@ class Expansion {
   }
 
   #readNested(stop: string, isPattern = false): string {
-    const found = this.#chars.indexOf(stop, this.#position);
-    if (found < 0) throw new Refusal(`syntax error: missing '${stop}'`);
+    const stopIndex = this.#chars.indexOf(stop, this.#position);
+    if (stopIndex < 0) throw new InstructionError(`syntax error: missing '${stop}'`);
     if (++this.#depth > expansionDepthMax) {
-      throw new Refusal(`substitutions are nested more than ${expansionDepthMax} levels deep`);
+      throw new InstructionError(
+        `substitutions are nested more than ${expansionDepthMax} levels deep`,
+      );
     }
     const text = this.#readUntil(stop, isPattern, null);
     this.#depth -= 1;
@@ -238,12 +247,12 @@ class Expansion {
 
   /** Reads a variable name: an identifier, a number, or a special shell parameter such as `@`. */
   #readName(): string {
-    const rest = this.#chars.slice(this.#position, this.#position + 1)[0] ?? "";
-    if (/[@*#?\-$!]/.test(rest)) {
+    const firstChar = this.#chars.slice(this.#position, this.#position + 1)[0] ?? "";
+    if (/[@*#?\-$!]/.test(firstChar)) {
       this.#position++;
-      return rest;
+      return firstChar;
     }
-    const allowed = /\p{Nd}/u.test(rest) ? /\p{Nd}/u : /[\p{L}\p{Nd}_]/u;
+    const allowed = /\p{Nd}/u.test(firstChar) ? /\p{Nd}/u : /[\p{L}\p{Nd}_]/u;
     let name = "";
     for (let char = this.#peek(); char !== undefined && allowed.test(char); char = this.#peek()) {
       name += char;
@@ -266,8 +275,8 @@ class WordSplitter {
   readonly #words: string[] = [];
   #word = "";
 
-  add(text: string, splits: boolean): void {
-    if (!splits) {
+  add(text: string, splitsAtWhitespace: boolean): void {
+    if (!splitsAtWhitespace) {
       this.#word += text;
       return;
     }
@@ -291,7 +300,7 @@ class WordSplitter {
 function parsePattern(text: string): readonly PatternToken[] {
   const chars = [...text];
   if (chars.length > patternCharactersMax) {
-    throw new Refusal(`a pattern has more than ${patternCharactersMax} characters`);
+    throw new InstructionError(`a pattern has more than ${patternCharactersMax} characters`);
   }
   const parts: PatternToken[] = [];
   for (let index = 0; index < chars.length; index++) {

@@ -3,9 +3,9 @@
 export interface Heredoc {
   readonly name: string;
   /** True for `<<-`, which strips leading tabs. */
-  readonly dropsTabs: boolean;
+  readonly stripsTabs: boolean;
   /** True if variables are expanded, which is the case when no part of the delimiter is quoted. */
-  readonly expands: boolean;
+  readonly expandsVariables: boolean;
 }
 /** A heredoc together with its body, which follows the instruction. */
 export interface HeredocText extends Heredoc {
@@ -34,11 +34,11 @@ export function parseHeredoc(word: string): Heredoc | null {
   const [, dash = "", quoted = ""] = match ?? [];
   const name = quoted.replaceAll(/\\(.)|["']/g, "$1");
   if (match === null || name === "") return null;
-  return { name, dropsTabs: dash === "-", expands: name === quoted };
+  return { name, stripsTabs: dash === "-", expandsVariables: name === quoted };
 }
 
 /** Returns the body, with leading tabs stripped for `<<-`. */
-export function heredocContent({ text, dropsTabs }: HeredocText): string {
+export function heredocContent({ text, stripsTabs: dropsTabs }: HeredocText): string {
   return dropsTabs ? text.replaceAll(/^\t+/gm, "") : text;
 }
 

@@ -3,7 +3,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { WorkBudget } from "../../lib/work-budget.ts";
 import { ignoreCharactersMax } from "./limits.ts";
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 import { isPathPattern, parseNamePattern, pathBudget } from "./path-match.ts";
 import { matchesWhole, type PatternToken } from "./pattern.ts";
 
@@ -60,21 +60,27 @@ function parseRule(line: string): readonly Rule[] {
     if (isException) throw failure("invalid", `illegal exclusion pattern: "!"`);
     return [];
   }
-  const parts: string[] = [];
-  for (const part of pattern.split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== "" && part !== ".") parts.push(part);
+  const segments: string[] = [];
+  for (const segment of pattern.split("/")) {
+    if (segment === "..") segments.pop();
+    else if (segment !== "" && segment !== ".") segments.push(segment);
   }
   // `/` and `.` refer to the context root, which cannot be excluded.
-  if (parts.length === 0) return [];
+  if (segments.length === 0) return [];
   // A trailing `**` is equivalent to `*`: it must match at least one segment, and matching a
   // directory covers its contents.
-  if (parts.at(-1) === "**") parts[parts.length - 1] = "*";
-  const compile = (part: string) => (isPathPattern(part) ? parseNamePattern(part) : part);
+  if (segments.at(-1) === "**") segments[segments.length - 1] = "*";
+  const compile = (segment: string) =>
+    isPathPattern(segment) ? parseNamePattern(segment) : segment;
   try {
-    return [{ names: parts.map((part) => (part === "**" ? null : compile(part))), isException }];
+    return [
+      {
+        names: segments.map((segment) => (segment === "**" ? null : compile(segment))),
+        isException,
+      },
+    ];
   } catch (error) {
-    if (!(error instanceof Refusal)) throw error;
+    if (!(error instanceof InstructionError)) throw error;
     throw failure("invalid", `error checking .dockerignore: ${error.message}`);
   }
 }
@@ -95,16 +101,16 @@ function matchesPathOrParent(pattern: Rule["names"], { names, chars, budget }: S
   let retryNameIndex = 0;
   for (let patternIndex = 0, nameIndex = 0; ; ) {
     budget.spend(1);
-    const part = pattern[patternIndex];
-    if (part === undefined) return true;
+    const segment = pattern[patternIndex];
+    if (segment === undefined) return true;
     if (nameIndex === names.length) return false;
-    if (part === null) {
+    if (segment === null) {
       retryPatternIndex = ++patternIndex;
       retryNameIndex = nameIndex;
     } else if (
-      typeof part === "string"
-        ? part === names[nameIndex]
-        : matchesWhole(part, chars[nameIndex] ?? [], budget)
+      typeof segment === "string"
+        ? segment === names[nameIndex]
+        : matchesWhole(segment, chars[nameIndex] ?? [], budget)
     ) {
       patternIndex += 1;
       nameIndex += 1;

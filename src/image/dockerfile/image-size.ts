@@ -13,14 +13,14 @@ const historyEntryBytes = 128;
  * Caches sizes by object identity. Lists and labels are immutable, and a step replaces only one of
  * them.
  */
-const knownSizes = new WeakMap<object, number>();
+const sizeCache = new WeakMap<object, number>();
 
 /** Returns the approximate size in bytes. */
 export function imageSize({ config, history }: Pick<Image, "config" | "history">): number {
   const { env, labels, exposedPorts, volumes, onBuild, command, entrypoint } = config;
   let bytes = config.workingDir.length + config.user.length;
-  for (const part of [env, labels, exposedPorts, volumes, onBuild, command, entrypoint]) {
-    bytes += estimateSize(part);
+  for (const field of [env, labels, exposedPorts, volumes, onBuild, command, entrypoint]) {
+    bytes += estimateSize(field);
   }
   for (const { createdBy } of history) bytes += historyEntryBytes + createdBy.length;
   return bytes;
@@ -35,15 +35,15 @@ export function checkConfigSize(bytes: number): void {
   );
 }
 
-function estimateSize(part: readonly string[] | ImageConfig["labels"]): number {
-  let bytes = knownSizes.get(part);
+function estimateSize(field: readonly string[] | ImageConfig["labels"]): number {
+  let bytes = sizeCache.get(field);
   if (bytes !== undefined) return bytes;
   bytes = 0;
-  if (Array.isArray(part)) for (const text of part) bytes += entryBytes + text.length;
+  if (Array.isArray(field)) for (const text of field) bytes += entryBytes + text.length;
   else {
-    const labels = part as ImageConfig["labels"];
+    const labels = field as ImageConfig["labels"];
     for (const name in labels) bytes += entryBytes + name.length + (labels[name]?.length ?? 0);
   }
-  knownSizes.set(part, bytes);
+  sizeCache.set(field, bytes);
   return bytes;
 }

@@ -8,7 +8,7 @@ import type { HealthConfig } from "../../model/task.ts";
 import { type HeredocText, heredocContent, parseHeredoc } from "./heredoc.ts";
 import { type Flags, readFlags } from "./instruction-flags.ts";
 import { namesMax } from "./limits.ts";
-import { Refusal, withLineNumber } from "./parse-error.ts";
+import { InstructionError, withLineNumber } from "./parse-error.ts";
 import type { Node } from "./parser.ts";
 
 /** A command in exec form (an argument list) or shell form (text for the image's shell). */
@@ -20,7 +20,7 @@ export interface CopyInstruction {
   readonly kind: "copy" | "add";
   readonly sources: readonly string[];
   /** The heredocs that are copied as files. */
-  readonly texts: readonly HeredocText[];
+  readonly heredocs: readonly HeredocText[];
   readonly target: string;
   readonly from: string | null;
   readonly chown: string | null;
@@ -28,7 +28,7 @@ export interface CopyInstruction {
   readonly checksum: string | null;
   readonly keepsParents: boolean;
   /** True for `ADD --keep-git-dir`, which keeps the `.git` directory of a repository. */
-  readonly keepsHistory: boolean;
+  readonly keepsGitDirectory: boolean;
   readonly exclude: readonly string[];
   /**
    * The `--unpack` flag. If null, archives from the context are extracted and downloaded ones are
@@ -124,12 +124,13 @@ function parseInstructionBody(node: Node): InstructionBody {
       return { kind: name, trigger: parseOnBuild(node) };
     case "shell":
       requireArguments(node);
-      if (!node.isJson) throw new Refusal("SHELL requires the arguments to be in JSON form");
+      if (!node.isJson)
+        throw new InstructionError("SHELL requires the arguments to be in JSON form");
       return { kind: name, shell: args };
     case "volume":
       requireArguments(node);
       if (args.some((path) => path.trim() === "")) {
-        throw new Refusal("VOLUME specified can not be an empty string");
+        throw new InstructionError("VOLUME specified can not be an empty string");
       }
       return { kind: name, paths: args };
     case "workdir":
@@ -138,22 +139,23 @@ function parseInstructionBody(node: Node): InstructionBody {
     case "maintainer": {
       const [value] = args;
       if (value === undefined) {
-        throw new Refusal(`${name.toUpperCase()} requires exactly one argument`);
+        throw new InstructionError(`${name.toUpperCase()} requires exactly one argument`);
       }
       return { kind: name, value };
     }
     default:
-      throw new Refusal(`unknown instruction: ${node.text.split(/\s/, 1)[0]}`);
+      throw new InstructionError(`unknown instruction: ${node.text.split(/\s/, 1)[0]}`);
   }
 }
 
 function requireArguments({ name, args }: Node): void {
-  if (args.length === 0) throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
+  if (args.length === 0)
+    throw new InstructionError(`${name.toUpperCase()} requires at least one argument`);
 }
 
 function checkNameCount(instruction: string, count: number): void {
   if (count <= namesMax) return;
-  throw new Refusal(`${instruction.toUpperCase()} can set at most ${namesMax} names`);
+  throw new InstructionError(`${instruction.toUpperCase()} can set at most ${namesMax} names`);
 }
 
 function parseCommand({ args, isJson }: Node): Command {
@@ -162,24 +164,24 @@ function parseCommand({ args, isJson }: Node): Command {
 
 function parsePairs(name: string, args: readonly string[]): readonly (readonly [string, string])[] {
   if (args.length === 0) {
-    throw new Refusal(`${name.toUpperCase()} requires at least one argument`);
+    throw new InstructionError(`${name.toUpperCase()} requires at least one argument`);
   }
   checkNameCount(name, args.length / 2);
   const pairs: (readonly [string, string])[] = [];
   for (let index = 0; index < args.length; index += 2) {
     const key = args[index] ?? "";
-    if (key === "") throw new Refusal(`${name.toUpperCase()} names can not be blank`);
+    if (key === "") throw new InstructionError(`${name.toUpperCase()} names can not be blank`);
     pairs.push([key, args[index + 1] ?? ""]);
   }
   return pairs;
 }
 
-function parseArgDeclaration(name: string) {
-  const equals = name.indexOf("=");
-  if (equals === 0) throw new Refusal("ARG names can not be blank");
+function parseArgDeclaration(declaration: string) {
+  const equals = declaration.indexOf("=");
+  if (equals === 0) throw new InstructionError("ARG names can not be blank");
   return equals < 0
-    ? { name: name, value: null }
-    : { name: name.slice(0, equals), value: name.slice(equals + 1) };
+    ? { name: declaration, value: null }
+    : { name: declaration.slice(0, equals), value: declaration.slice(equals + 1) };
 }
 
 function parseRun(node: Node): RunInstruction {
@@ -187,22 +189,24 @@ function parseRun(node: Node): RunInstruction {
   requireArguments(node);
   const network = flags.text("network") ?? "default";
   if (network !== "default" && network !== "none" && network !== "host") {
-    throw new Refusal(`unsupported network mode "${network}"`);
+    throw new InstructionError(`unsupported network mode "${network}"`);
   }
   const security = flags.text("security") ?? "sandbox";
-  if (security !== "sandbox") throw new Refusal(`security "${security}" is not allowed here`);
+  if (security !== "sandbox")
+    throw new InstructionError(`security "${security}" is not allowed here`);
   const base = { kind: "run", mounts: flags.list("mount"), network } as const;
   const command = parseCommand(node);
-  const [first] = node.heredocs;
-  if (first === undefined || command.kind === "exec") return { ...base, command, script: null };
+  const [firstHeredoc] = node.heredocs;
+  if (firstHeredoc === undefined || command.kind === "exec")
+    return { ...base, command, script: null };
   if (parseHeredoc(command.text) === null) {
     // The shell handles these heredocs, so append them to the command.
     const texts = node.heredocs.map(({ text, name }) => `\n${text}${name}`);
     const text = command.text + texts.join("");
     return { ...base, command: { kind: "shell", text }, script: null };
   }
-  const text = heredocContent(first);
-  const script = text.startsWith("#!") ? { name: first.name, text } : null;
+  const text = heredocContent(firstHeredoc);
+  const script = text.startsWith("#!") ? { name: firstHeredoc.name, text } : null;
   return { ...base, command: { kind: "shell", text }, script };
 }
 
@@ -210,38 +214,38 @@ function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstructio
   const command = name.toUpperCase();
   const target = args.at(-1);
   if (target === undefined || args.length < 2) {
-    throw new Refusal(
+    throw new InstructionError(
       `${command} requires at least two arguments, but only one was provided. Destination could not be determined`,
     );
   }
   if (heredocs.length > 0 && parseHeredoc(target) !== null) {
-    throw new Refusal(`${command} cannot accept a heredoc as a destination`);
+    throw new InstructionError(`${command} cannot accept a heredoc as a destination`);
   }
   const isHeredoc = (name: string) => heredocs.length > 0 && parseHeredoc(name) !== null;
   return {
     kind: name === "add" ? "add" : "copy",
     sources: args.slice(0, -1).filter((name) => !isHeredoc(name)),
-    texts: heredocs,
+    heredocs: heredocs,
     target,
     from: flags.text("from"),
     chown: flags.text("chown"),
     chmod: flags.text("chmod"),
     checksum: flags.text("checksum"),
     keepsParents: flags.flag("parents"),
-    keepsHistory: flags.flag("keep-git-dir"),
+    keepsGitDirectory: flags.flag("keep-git-dir"),
     exclude: flags.list("exclude"),
     unpack: flags.text("unpack") === null ? null : flags.flag("unpack"),
   };
 }
 
 function parseOnBuild({ trigger, text }: Node): string {
-  if (trigger === null) throw new Refusal("ONBUILD requires at least one argument");
+  if (trigger === null) throw new InstructionError("ONBUILD requires at least one argument");
   const name = trigger.name.toUpperCase();
   if (name === "ONBUILD") {
-    throw new Refusal("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed");
+    throw new InstructionError("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed");
   }
   if (name === "FROM" || name === "MAINTAINER") {
-    throw new Refusal(`${name} isn't allowed as an ONBUILD trigger`);
+    throw new InstructionError(`${name} isn't allowed as an ONBUILD trigger`);
   }
   const heredocs = trigger.heredocs.map((heredoc) => `\n${heredoc.text}${heredoc.name}`);
   return text.replace(/^\s*onbuild\s*/i, "") + heredocs.join("");
@@ -256,15 +260,15 @@ function parseHealthCheck(node: Node): HealthConfig {
   const [interval, timeout, startPeriod, startInterval] = durationFlags.map((name) => {
     const duration = flags.text(name);
     const ns = duration === null ? 0 : goDurationNs(duration);
-    if (ns === null) throw new Refusal(`invalid duration "${duration}" of --${name}`);
+    if (ns === null) throw new InstructionError(`invalid duration "${duration}" of --${name}`);
     if (ns < 0 || (ns > 0 && ns < 1_000_000)) {
-      throw new Refusal(`Interval "${name}" cannot be less than 1ms`);
+      throw new InstructionError(`Interval "${name}" cannot be less than 1ms`);
     }
     return ns;
   });
   const retries = flags.text("retries") ?? "0";
   if (!/^\d{1,9}$/.test(retries)) {
-    throw new Refusal(`--retries cannot be negative or non-numeric (${retries})`);
+    throw new InstructionError(`--retries cannot be negative or non-numeric (${retries})`);
   }
   return {
     test: parseHealthTest(node),
@@ -281,12 +285,12 @@ function parseHealthTest(node: Node): readonly string[] {
   const [kind = "", ...command] = node.args;
   const type = kind.toUpperCase();
   if (type === "NONE") {
-    if (command.length > 0) throw new Refusal("HEALTHCHECK NONE takes no arguments");
+    if (command.length > 0) throw new InstructionError("HEALTHCHECK NONE takes no arguments");
     return ["NONE"];
   }
   if (type !== "CMD") {
-    throw new Refusal(`Unknown type ${JSON.stringify(type)} in HEALTHCHECK (try CMD)`);
+    throw new InstructionError(`Unknown type ${JSON.stringify(type)} in HEALTHCHECK (try CMD)`);
   }
-  if (command.length === 0) throw new Refusal("Missing command after HEALTHCHECK CMD");
+  if (command.length === 0) throw new InstructionError("Missing command after HEALTHCHECK CMD");
   return node.isJson ? ["CMD", ...command] : ["CMD-SHELL", command.join(" ")];
 }

@@ -38,9 +38,9 @@ const descriptions = {
 } as const;
 type Rule = keyof typeof descriptions;
 
-const secretName =
+const secretNamePattern =
   /(?:_|^)(?:apikey|auth|credentials?|key|password|pword|passwd|secret|token)(?:_|$)/i;
-const harmlessName = /(?:_|^)(?:public|file|version)(?:_|$)/i;
+const nonSecretNamePattern = /(?:_|^)(?:public|file|version)(?:_|$)/i;
 const oncePerStage: ReadonlySet<string> = new Set(["cmd", "entrypoint", "healthcheck"]);
 const platformNames = ["PLATFORM", "OS", "ARCH", "VARIANT"].flatMap((name) => [
   `BUILD${name}`,
@@ -98,16 +98,16 @@ class StageLinter {
 
   lint(node: Node): void {
     const { name, args, isJson } = node;
-    const word = getKeyword(node);
+    const keyword = getKeyword(node);
     const previous = this.#lastOccurrence.get(name);
     if (oncePerStage.has(name)) {
-      const detail = `Multiple ${word} instructions should not be used in the same stage because only the last one will be used`;
+      const detail = `Multiple ${keyword} instructions should not be used in the same stage because only the last one will be used`;
       if (previous !== undefined) this.#warn("MultipleInstructionsDisallowed", previous, detail);
       this.#lastOccurrence.set(name, node);
     }
     if (name === "shell") this.#hasShell = true;
     if ((name === "cmd" || name === "entrypoint") && !isJson && !this.#hasShell) {
-      const detail = `JSON arguments recommended for ${word} to prevent unintended behavior related to OS signals`;
+      const detail = `JSON arguments recommended for ${keyword} to prevent unintended behavior related to OS signals`;
       this.#warn("JSONArgsRecommended", node, detail);
     }
     if (name === "maintainer") {
@@ -130,9 +130,9 @@ class StageLinter {
   }
 
   #lintPairs(node: Node): void {
-    const [word = "", first = ""] = node.text.trim().split(/\s+/);
-    if (!first.includes("=")) {
-      const detail = `"${word} key=value" should be used instead of legacy "${word} key value" format`;
+    const [keyword = "", firstArgument = ""] = node.text.trim().split(/\s+/);
+    if (!firstArgument.includes("=")) {
+      const detail = `"${keyword} key=value" should be used instead of legacy "${keyword} key value" format`;
       this.#warn("LegacyKeyValueFormat", node, detail);
     }
     if (node.name !== "env") return;
@@ -140,9 +140,9 @@ class StageLinter {
       this.#lintSecretName("ENV", node.args[index], node);
   }
 
-  #lintSecretName(word: string, name = "", node: Node): void {
-    if (!secretName.test(name) || harmlessName.test(name)) return;
-    const detail = `Do not use ARG or ENV instructions for sensitive data (${word} ${JSON.stringify(name)})`;
+  #lintSecretName(keyword: string, name = "", node: Node): void {
+    if (!secretNamePattern.test(name) || nonSecretNamePattern.test(name)) return;
+    const detail = `Do not use ARG or ENV instructions for sensitive data (${keyword} ${JSON.stringify(name)})`;
     this.#warn("SecretsUsedInArgOrEnv", node, detail);
   }
 }
@@ -150,35 +150,40 @@ class StageLinter {
 function lintFrom(node: Node, names: Set<string>, warn: Warn): void {
   const [, asKeyword = "", name = ""] = node.args;
   if (name === "") return;
-  const word = getKeyword(node);
-  const lower = name.toLowerCase();
-  if (name !== lower) warn("StageNameCasing", node, `Stage name '${name}' should be lowercase`);
-  if ((word === "from") !== (asKeyword === "as") && /^(from|FROM)$/.test(word)) {
-    warn("FromAsCasing", node, `'${asKeyword}' and '${word}' keywords' casing do not match`);
+  const keyword = getKeyword(node);
+  const lowercaseName = name.toLowerCase();
+  if (name !== lowercaseName)
+    warn("StageNameCasing", node, `Stage name '${name}' should be lowercase`);
+  if ((keyword === "from") !== (asKeyword === "as") && /^(from|FROM)$/.test(keyword)) {
+    warn("FromAsCasing", node, `'${asKeyword}' and '${keyword}' keywords' casing do not match`);
   }
-  if (lower === "scratch" || lower === "context") {
-    const detail = `Stage name should not use the same name as reserved stage ${JSON.stringify(lower)}`;
+  if (lowercaseName === "scratch" || lowercaseName === "context") {
+    const detail = `Stage name should not use the same name as reserved stage ${JSON.stringify(lowercaseName)}`;
     warn("ReservedStageName", node, detail);
   }
-  if (names.has(lower)) {
-    const detail = `Duplicate stage name ${JSON.stringify(lower)}, stage names should be unique`;
+  if (names.has(lowercaseName)) {
+    const detail = `Duplicate stage name ${JSON.stringify(lowercaseName)}, stage names should be unique`;
     warn("DuplicateStageName", node, detail);
   }
-  names.add(lower);
+  names.add(lowercaseName);
 }
 
 function lintCasing(nodes: readonly Node[], warn: Warn): void {
-  const first = nodes.findIndex(({ name }) => name === "from");
-  const words = nodes.slice(first).map((node) => ({ node, word: getKeyword(node) }));
-  const lower = words.filter(({ word }) => word === word.toLowerCase()).length;
-  const upper = words.filter(({ word }) => word === word.toUpperCase()).length;
+  const firstFromIndex = nodes.findIndex(({ name }) => name === "from");
+  const words = nodes.slice(firstFromIndex).map((node) => ({ node, word: getKeyword(node) }));
+  const lowercaseCount = words.filter(
+    ({ word: keyword }) => keyword === keyword.toLowerCase(),
+  ).length;
+  const uppercaseCount = words.filter(
+    ({ word: keyword }) => keyword === keyword.toUpperCase(),
+  ).length;
   const [casing, toMajorityCase] =
-    lower > upper
-      ? (["lowercase", (word: string) => word.toLowerCase()] as const)
-      : (["uppercase", (word: string) => word.toUpperCase()] as const);
-  for (const { node, word } of words) {
-    if (word === toMajorityCase(word)) continue;
-    const detail = `Command '${word}' should match the case of the command majority (${casing})`;
+    lowercaseCount > uppercaseCount
+      ? (["lowercase", (keyword: string) => keyword.toLowerCase()] as const)
+      : (["uppercase", (keyword: string) => keyword.toUpperCase()] as const);
+  for (const { node, word: keyword } of words) {
+    if (keyword === toMajorityCase(keyword)) continue;
+    const detail = `Command '${keyword}' should match the case of the command majority (${casing})`;
     warn("ConsistentInstructionCasing", node, detail);
   }
 }
@@ -189,8 +194,8 @@ function getKeyword({ text }: Node): string {
 }
 
 /**
- * Returns the lowercase names of the rules skipped by a directive such as `#
- * check=skip=JSONArgsRecommended,StageNameCasing;error=true`.
+ * Returns the lowercase names of the rules that a `check` directive skips, for example:
+ * `# check=skip=JSONArgsRecommended,StageNameCasing;error=true`
  */
 function skippedRules(text: string): ReadonlySet<string> {
   const head = /^(?:#.*\n)*/.exec(text)?.[0] ?? "";

@@ -73,7 +73,7 @@ export function buildOutline(
     secret: new Map<string, SecretRequirement>(),
     ssh: new Map<string, SecretRequirement>(),
   };
-  const declare = (instruction: Instruction, inherited: Variables, inScope: Variables) => {
+  const recordArguments = (instruction: Instruction, inherited: Variables, inScope: Variables) => {
     if (instruction.kind !== "arg") return;
     const { line: first, lastLine: last } = instruction;
     const comments = commentsBefore(lines, first);
@@ -88,37 +88,37 @@ export function buildOutline(
       args.set(name, args.get(name) ?? { name, value, description, first, last });
     }
   };
-  const used = argsUsedByFrom(file, stages, globalArgs);
+  const usedArgNames = argsUsedByFrom(file, stages, globalArgs);
   for (const arg of file.args) {
     const names = arg.kind === "arg" ? arg.args.map(({ name }) => name) : [];
-    if (names.some((name) => used.has(name))) declare(arg, predefined, globalArgs);
+    if (names.some((name) => usedArgNames.has(name))) recordArguments(arg, predefined, globalArgs);
   }
   for (const { instructions } of stages) {
     for (const instruction of instructions) {
-      declare(instruction, globalArgs, noVariables);
+      recordArguments(instruction, globalArgs, noVariables);
       for (const [kind, requirement] of findSecretMounts(instruction)) {
-        const before = requirements[kind].get(requirement.name);
-        const isRequired = requirement.isRequired || before?.isRequired === true;
-        requirements[kind].set(requirement.name, { ...(before ?? requirement), isRequired });
+        const existing = requirements[kind].get(requirement.name);
+        const isRequired = requirement.isRequired || existing?.isRequired === true;
+        requirements[kind].set(requirement.name, { ...(existing ?? requirement), isRequired });
       }
     }
   }
   const targetStage = stages.at(-1);
   const name = targetStage?.name ?? "";
-  const inOrder = <T extends LineRange>(found: ReadonlyMap<string, T>) =>
-    [...found.values()].sort((a, b) => a.first - b.first);
+  const sortByLine = <T extends LineRange>(items: ReadonlyMap<string, T>) =>
+    [...items.values()].sort((a, b) => a.first - b.first);
   return {
     name,
     description: commentsBefore(lines, targetStage?.line ?? 0).get(name) ?? "",
-    args: inOrder(args),
-    secrets: inOrder(requirements.secret),
-    agents: inOrder(requirements.ssh),
+    args: sortByLine(args),
+    secrets: sortByLine(requirements.secret),
+    agents: sortByLine(requirements.ssh),
   };
 }
 
 /**
- * Returns the arguments that the FROM lines of these stages reference, directly or through the
- * defaults of other arguments.
+ * Returns the arguments that the FROM lines of `stages` reference, directly or through the defaults
+ * of other arguments.
  */
 function argsUsedByFrom(
   { args, escape: escapeToken }: Dockerfile,
@@ -162,7 +162,10 @@ function findSecretMounts(
   });
 }
 
-/** Returns the comments directly above a line by their first word: `# NAME describes the name`. The topmost one counts. */
+/**
+ * Returns the descriptions in the comments directly above a line, keyed by name. A comment has the
+ * form `# NAME DESCRIPTION`. If a name occurs more than once, the topmost comment is used.
+ */
 function commentsBefore(lines: readonly string[], line: number): ReadonlyMap<string, string> {
   const comments = new Map<string, string>();
   for (let index = line - 2; index >= 0; index--) {

@@ -14,15 +14,15 @@ export function parseError(line: number, message: string): ShoalError {
   return new ParseFailure(line, message);
 }
 
-/** Runs `work`, and converts any Refusal that it throws to a parse error on `line`. */
+/** Runs `work`, and converts any InstructionError that it throws to a parse error on `line`. */
 export function withLineNumber<T>(line: number, work: () => T): T {
   try {
     return work();
   } catch (error) {
-    if (error instanceof Refusal) throw parseError(line, error.message);
+    if (error instanceof InstructionError) throw parseError(line, error.message);
     throw error;
   }
 }
 
 /** A Dockerfile error that has no line number yet. `withLineNumber` adds it. */
-export class Refusal extends Error {}
+export class InstructionError extends Error {}

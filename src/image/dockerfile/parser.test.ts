@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Escape, expandWord, expandWords } from "./expand.ts";
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 import { type Node, parseFile } from "./parser.ts";
 import { decodeSourceText } from "./source-text.ts";
 
@@ -81,7 +81,7 @@ function outcomeOf(work: () => string): string {
   try {
     return work();
   } catch (error) {
-    if (error instanceof Refusal) return "error";
+    if (error instanceof InstructionError) return "error";
     throw error;
   }
 }
@@ -114,7 +114,7 @@ test("parses heredoc names, tabs, quotes, several heredocs on one line, and here
     [["E", "b\n"]],
     [],
   ]);
-  expect(nodes[1]?.heredocs.map(({ expands }) => expands)).toEqual([true, false]);
+  expect(nodes[1]?.heredocs.map(({ expandsVariables: expands }) => expands)).toEqual([true, false]);
   expect(nodes[2]?.trigger?.heredocs).toHaveLength(1);
 });
 

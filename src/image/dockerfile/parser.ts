@@ -9,7 +9,7 @@ import {
   lineCharactersMax,
   linesMax,
 } from "./limits.ts";
-import { parseError, Refusal, withLineNumber } from "./parse-error.ts";
+import { InstructionError, parseError, withLineNumber } from "./parse-error.ts";
 import { parseNameValues, splitFlags, splitQuotedWords } from "./raw-words.ts";
 
 export interface Node {
@@ -93,8 +93,8 @@ class Reader {
         ...withLineNumber(start, () => parseNode(line, this.escape, start)),
         lastLine,
       };
-      const subject = node.trigger ?? node;
-      const allowsHeredocs = ["add", "copy", "run"].includes(subject.name);
+      const instructionNode = node.trigger ?? node;
+      const allowsHeredocs = ["add", "copy", "run"].includes(instructionNode.name);
       return allowsHeredocs && line.includes("<<") ? this.#withHeredocs(node, start) : node;
     }
     return null;
@@ -110,26 +110,26 @@ class Reader {
     if (first.startsWith("#")) return "";
     let [line, continues] = this.#stripContinuation(first);
     if (continues && line === "") return "";
-    let hasEmpty = false;
+    let hasEmptyLine = false;
     while (continues && this.#lineIndex < this.#lines.length) {
       const next = this.#readLine();
       const trimmed = next.trim();
-      hasEmpty ||= trimmed === "";
+      hasEmptyLine ||= trimmed === "";
       if (trimmed === "" || trimmed.startsWith("#")) continue;
       const [fragment, nextContinues] = this.#stripContinuation(next);
       line += fragment;
       continues = nextContinues;
     }
-    if (hasEmpty) this.warnings.push(`Empty continuation line found in: ${line}`);
+    if (hasEmptyLine) this.warnings.push(`Empty continuation line found in: ${line}`);
     return line;
   }
 
   /** Strips a trailing continuation escape. Returns the line and whether it continues. */
   #stripContinuation(line: string): [string, boolean] {
     const trimmed = line.replace(/(?<![ \t])[ \t]+$/, "");
-    const before = trimmed.slice(0, -1);
-    const continues = trimmed.endsWith(this.escape) && !before.endsWith(this.escape);
-    return continues ? [before, true] : [line, false];
+    const withoutEscape = trimmed.slice(0, -1);
+    const continues = trimmed.endsWith(this.escape) && !withoutEscape.endsWith(this.escape);
+    return continues ? [withoutEscape, true] : [line, false];
   }
 
   /**
@@ -167,10 +167,10 @@ class Reader {
         if (this.#lineIndex >= this.#lines.length)
           throw parseError(start, `unterminated heredoc${hint}`);
         const line = this.#readLine();
-        const end = heredoc.dropsTabs ? line.replace(/^\t+/, "") : line;
-        if (end === heredoc.name) return { ...heredoc, text };
+        const possibleDelimiter = heredoc.stripsTabs ? line.replace(/^\t+/, "") : line;
+        if (possibleDelimiter === heredoc.name) return { ...heredoc, text };
         // As in BuildKit and in shells, the delimiter must be alone on its line.
-        if (end.trim() === heredoc.name) {
+        if (possibleDelimiter.trim() === heredoc.name) {
           hint ||= `; line ${this.#lineIndex} has whitespace around ${heredoc.name}`;
         }
         text += `${line}\n`;
@@ -196,8 +196,8 @@ class Reader {
 function parseNode(text: string, escapeToken: Escape, line: number, isTrigger = false): Node {
   const [, word = "", rest = ""] = /^\s*(\S+)\s*([\s\S]*)$/.exec(text) ?? [];
   const name = word.toLowerCase();
-  const { flags, after } = splitFlags(rest);
-  const args = after.trim();
+  const { flags, after: remainder } = splitFlags(rest);
+  const args = remainder.trim();
   const lines = { line, lastLine: line };
   const base = {
     name,
@@ -259,7 +259,9 @@ function parseJsonArray(text: string): readonly string[] | null {
     throw error;
   }
   if (Array.isArray(list) && list.every((item) => typeof item === "string")) return list;
-  throw new Refusal("when using JSON array syntax, arrays must be comprised of strings only");
+  throw new InstructionError(
+    "when using JSON array syntax, arrays must be comprised of strings only",
+  );
 }
 
 function splitAtWhitespace(text: string): readonly string[] {

@@ -3,7 +3,7 @@ import { abbreviate } from "../../lib/abbreviate.ts";
 import { failure } from "../../lib/errors.ts";
 import { WorkBudget } from "../../lib/work-budget.ts";
 import { pathStepsMax } from "./limits.ts";
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 import { anyCharacter, anySequence, literal, type PatternToken } from "./pattern.ts";
 
 /** Returns true if `text` contains a wildcard or an escape character. */
@@ -11,27 +11,27 @@ export function isPathPattern(text: string): boolean {
   return /[*?[\\]/.test(text);
 }
 
-/** Parses the pattern for one path segment. Throws a Refusal if it is malformed. */
+/** Parses the pattern for one path segment. Throws an InstructionError if it is malformed. */
 export function parseNamePattern(text: string): readonly PatternToken[] {
   const chars = [...text];
-  const parts: PatternToken[] = [];
+  const tokens: PatternToken[] = [];
   for (let index = 0; index < chars.length; index++) {
     const char = chars[index] ?? "";
     if (char === "*") {
       // Consecutive stars are equivalent to one.
-      if (parts.at(-1) !== anySequence) parts.push(anySequence);
-    } else if (char === "?") parts.push(anyCharacter);
+      if (tokens.at(-1) !== anySequence) tokens.push(anySequence);
+    } else if (char === "?") tokens.push(anyCharacter);
     else if (char === "\\") {
       const next = chars[++index];
-      if (next === undefined) throw new Refusal(`syntax error in pattern: ${text}`);
-      parts.push(literal(next));
+      if (next === undefined) throw new InstructionError(`syntax error in pattern: ${text}`);
+      tokens.push(literal(next));
     } else if (char === "[") {
       const charClass = readClass(chars, index + 1, text);
-      parts.push({ kind: "one", fits: charClass.fits, steps: charClass.steps });
+      tokens.push({ kind: "one", fits: charClass.fits, steps: charClass.steps });
       index = charClass.end;
-    } else parts.push(literal(char));
+    } else tokens.push(literal(char));
   }
-  return parts;
+  return tokens;
 }
 
 /** Creates the budget for matching one path against patterns. */
@@ -55,7 +55,7 @@ function readClass(chars: readonly string[], start: number, text: string) {
   const readChar = () => {
     if (chars[index] === "\\") index++;
     const char = chars[index++];
-    if (char === undefined) throw new Refusal(`syntax error in pattern: ${text}`);
+    if (char === undefined) throw new InstructionError(`syntax error in pattern: ${text}`);
     return char;
   };
   while (chars[index] !== "]" || ranges.length === 0) {
@@ -67,7 +67,7 @@ function readClass(chars: readonly string[], start: number, text: string) {
     }
     ranges.push([low, high]);
   }
-  const fits = (char: string) =>
+  const matches = (char: string) =>
     ranges.some(([low, high]) => low <= char && char <= high) !== negated;
-  return { fits, steps: ranges.length, end: index };
+  return { fits: matches, steps: ranges.length, end: index };
 }

@@ -21,15 +21,15 @@ export function literal(char: string): PatternToken {
 }
 
 /**
- * Returns the end positions of all matches that begin at `start`, in ascending order. With
- * `floating`, matches may also begin later.
+ * Returns the end positions of all matches that begin at `start`, in ascending order. If
+ * `isUnanchored` is true, matches may also begin after `start`.
  */
 export function matchEnds(
   pattern: readonly PatternToken[],
   text: readonly string[],
   start: number,
   budget: WorkBudget,
-  floating = false,
+  isUnanchored = false,
 ): readonly number[] {
   const ends: number[] = [];
   // One flag per pattern position, set if the text read so far can reach that position.
@@ -52,7 +52,7 @@ export function matchEnds(
       reached[patternIndex] = false;
       if (token.fits(char)) reached[patternIndex + 1] = true;
     }
-    if (floating) reached[0] = true;
+    if (isUnanchored) reached[0] = true;
   }
 }
 

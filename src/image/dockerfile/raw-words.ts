@@ -3,7 +3,7 @@
  * preserved.
  */
 import type { Escape } from "./expand.ts";
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 
 /**
  * Splits off the flags that precede an instruction's arguments, and returns them with the remaining
@@ -64,13 +64,13 @@ export function parseNameValues(
   if (first === undefined) return [];
   if (!first.includes("=")) {
     const [, name = "", value] = /^(\S+)\s+([\s\S]+)$/.exec(line) ?? [];
-    if (value === undefined) throw new Refusal(`${instruction} must have two arguments`);
+    if (value === undefined) throw new InstructionError(`${instruction} must have two arguments`);
     return [name, value];
   }
   return words.flatMap((word) => {
     const equals = word.indexOf("=");
     if (equals < 0) {
-      throw new Refusal(
+      throw new InstructionError(
         `Syntax error - can't find = in ${JSON.stringify(word)}. Must be of the form: name=value`,
       );
     }

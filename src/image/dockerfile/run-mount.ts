@@ -2,7 +2,7 @@
  * Parses `RUN --mount`. These mounts are visible to the command but do not become part of the
  * image.
  */
-import { Refusal } from "./parse-error.ts";
+import { InstructionError } from "./parse-error.ts";
 
 export interface RunMount {
   readonly type: "bind" | "cache" | "tmpfs" | "secret" | "ssh";
@@ -43,8 +43,8 @@ const keys = new Set(
 const booleanKeys = new Set(["readonly", "readwrite", "required"]);
 
 /**
- * Parses `type=cache,target=/x,…`, using `expand` to substitute variables. Throws a Refusal with
- * BuildKit's wording.
+ * Parses `type=cache,target=/x,…`, using `expand` to substitute variables. Throws an
+ * InstructionError with BuildKit's wording.
  */
 export function readRunMount(text: string, expand: (word: string) => string): RunMount {
   const fields = new Map<string, string>();
@@ -52,21 +52,22 @@ export function readRunMount(text: string, expand: (word: string) => string): Ru
     const equals = field.indexOf("=");
     const key = (equals < 0 ? field : field.slice(0, equals)).toLowerCase();
     const name = aliases[key] ?? key;
-    if (!keys.has(name)) throw new Refusal(`unexpected key '${key}' in '${field}'`);
+    if (!keys.has(name)) throw new InstructionError(`unexpected key '${key}' in '${field}'`);
     if (equals < 0 && !booleanKeys.has(name)) {
-      throw new Refusal(`invalid field '${field}' must be a key=value pair`);
+      throw new InstructionError(`invalid field '${field}' must be a key=value pair`);
     }
     fields.set(name, equals < 0 ? "true" : expand(field.slice(equals + 1)));
   }
   const type = types.find((candidate) => candidate === (fields.get("type") ?? "bind"));
-  if (type === undefined) throw new Refusal(`unsupported mount type "${fields.get("type")}"`);
+  if (type === undefined)
+    throw new InstructionError(`unsupported mount type "${fields.get("type")}"`);
   const target = fields.get("target") ?? "";
   if (target === "" && (type === "bind" || type === "cache" || type === "tmpfs")) {
-    throw new Refusal(`invalid mount target: ${type} mounts require a target`);
+    throw new InstructionError(`invalid mount target: ${type} mounts require a target`);
   }
   const sharing = fields.get("sharing") ?? "shared";
   if (sharing !== "shared" && sharing !== "private" && sharing !== "locked") {
-    throw new Refusal(`unsupported sharing value "${sharing}"`);
+    throw new InstructionError(`unsupported sharing value "${sharing}"`);
   }
   const getBoolean = (name: string) => parseBoolean(name, fields.get(name));
   const writable =
@@ -98,13 +99,13 @@ function parseBoolean(name: string, value: string | undefined): boolean | null {
   if (value === undefined) return null;
   if (/^(true|1|t)$/i.test(value)) return true;
   if (/^(false|0|f)$/i.test(value)) return false;
-  throw new Refusal(`invalid value for ${name}: ${value}`);
+  throw new InstructionError(`invalid value for ${name}: ${value}`);
 }
 
 function parseNumber(name: string, value: string | undefined, base: 8 | 10): number | null {
   if (value === undefined) return null;
   if (!(base === 8 ? /^[0-7]{1,5}$/ : /^\d{1,10}$/).test(value)) {
-    throw new Refusal(`invalid value ${value} for ${name}`);
+    throw new InstructionError(`invalid value ${value} for ${name}`);
   }
   return Number.parseInt(value, base);
 }
@@ -112,6 +113,6 @@ function parseNumber(name: string, value: string | undefined, base: 8 | 10): num
 function parseSize(value: string | undefined): number | null {
   if (value === undefined) return null;
   const [, count, unit = ""] = /^(\d{1,15})\s*([kmgt]?)i?b?$/i.exec(value) ?? [];
-  if (count === undefined) throw new Refusal(`invalid value for size: ${value}`);
+  if (count === undefined) throw new InstructionError(`invalid value for size: ${value}`);
   return Number(count) * 1024 ** " kmgt".indexOf(unit.toLowerCase() || " ");
 }

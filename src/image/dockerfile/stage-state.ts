@@ -48,7 +48,7 @@ export function withDefaultPath(config: ImageConfig): ImageConfig {
 
 /** Returns the state after `FROM scratch`. */
 export function scratchState(
-  empty: ImageConfig,
+  emptyConfig: ImageConfig,
   platform: Pick<ImageFile, "os" | "architecture" | "variant">,
 ): StageState {
   const { os, architecture, variant } = platform;
@@ -60,7 +60,7 @@ export function scratchState(
     architecture,
     variant,
     diffIds: [],
-    config: { ...withDefaultPath(empty), workingDir: "/" },
+    config: { ...withDefaultPath(emptyConfig), workingDir: "/" },
     history: [],
   };
   return {
@@ -116,12 +116,12 @@ export function withArguments(
   args: StageState["args"],
   added: StageState["args"],
 ): StageState["args"] {
-  const all = new Map(args);
-  for (const [name, value] of added) all.set(name, value);
+  const merged = new Map(args);
+  for (const [name, value] of added) merged.set(name, value);
   let bytes = 0;
-  for (const value of all.values()) bytes += value?.length ?? 0;
+  for (const value of merged.values()) bytes += value?.length ?? 0;
   checkConfigSize(bytes);
-  return all;
+  return merged;
 }
 
 /**

@@ -5,7 +5,7 @@ import { type Escape, expandWord, type Variables } from "./expand.ts";
 import { readFlags } from "./instruction-flags.ts";
 import { type Instruction, readInstruction } from "./instructions.ts";
 import { stagesMax } from "./limits.ts";
-import { parseError, Refusal, withLineNumber } from "./parse-error.ts";
+import { InstructionError, parseError, withLineNumber } from "./parse-error.ts";
 import { type ParsedFile, parseFile } from "./parser.ts";
 import { readRunMount } from "./run-mount.ts";
 
@@ -54,7 +54,7 @@ export function readDockerfile(text: string): Dockerfile {
     else if (instruction.kind === "arg") args.push(instruction);
     else {
       withLineNumber(node.line, () => {
-        throw new Refusal("no build stage in current context");
+        throw new InstructionError("no build stage in current context");
       });
     }
   }
@@ -68,15 +68,15 @@ function parseFrom(args: readonly string[], flags: readonly string[]) {
   const [base, asKeyword, name, extra] = args;
   const isNamed = asKeyword?.toLowerCase() === "as" && name !== undefined && extra === undefined;
   if (base === undefined || (asKeyword !== undefined && !isNamed)) {
-    throw new Refusal("FROM requires either one or three arguments");
+    throw new InstructionError("FROM requires either one or three arguments");
   }
-  const lower = (name ?? "").toLowerCase();
-  if (isNamed && !/^[a-z][a-z0-9-_.]*$/.test(lower)) {
-    throw new Refusal(
+  const lowercaseName = (name ?? "").toLowerCase();
+  if (isNamed && !/^[a-z][a-z0-9-_.]*$/.test(lowercaseName)) {
+    throw new InstructionError(
       `invalid name for build stage: ${JSON.stringify(name)}, name can't start with a number or contain symbols`,
     );
   }
-  return { base, platform, name: lower };
+  return { base, platform, name: lowercaseName };
 }
 
 /**
@@ -88,9 +88,9 @@ export function findStage(
   reference: string,
   before: number,
 ): Stage | null {
-  const wanted = reference.toLowerCase();
-  for (let index = before - 1; index >= 0 && wanted !== ""; index--) {
-    if (stages[index]?.name === wanted) return stages[index] ?? null;
+  const lowercaseName = reference.toLowerCase();
+  for (let index = before - 1; index >= 0 && lowercaseName !== ""; index--) {
+    if (stages[index]?.name === lowercaseName) return stages[index] ?? null;
   }
   const isNumber = /^\d+$/.test(reference) && Number(reference) < before;
   return isNumber ? (stages[Number(reference)] ?? null) : null;
@@ -105,8 +105,8 @@ export function requiredStages(
   target: string,
   variables: Variables,
 ): readonly Stage[] {
-  const wanted = target === "" ? stages.at(-1) : findStage(stages, target, stages.length);
-  if (wanted === undefined || wanted === null) {
+  const targetStage = target === "" ? stages.at(-1) : findStage(stages, target, stages.length);
+  if (targetStage === undefined || targetStage === null) {
     throw failure("invalid", `target stage ${JSON.stringify(target)} could not be found`);
   }
   const needed = new Set<Stage>();
@@ -116,13 +116,13 @@ export function requiredStages(
     const base = withLineNumber(stage.line, () => expandWord(stage.base, variables, escapeToken));
     const references = new Set([base, ...stage.instructions.flatMap(referencedSources)]);
     for (const reference of references) {
-      const found = findStage(stages, reference, stage.index);
+      const dependency = findStage(stages, reference, stage.index);
       // In FROM, a number is an image name and not a stage index.
-      if (found !== null && !(reference === base && found.name !== base.toLowerCase()))
-        addWithDependencies(found);
+      if (dependency !== null && !(reference === base && dependency.name !== base.toLowerCase()))
+        addWithDependencies(dependency);
     }
   };
-  addWithDependencies(wanted);
+  addWithDependencies(targetStage);
   return stages.filter((stage) => needed.has(stage));
 }
 

@@ -39,6 +39,6 @@ function formatInstruction(instruction: Instruction): string {
   if (instruction.kind !== "run" || !text.includes("<<")) return text;
   const { script, command } = instruction;
   const body = script?.text ?? (command.kind === "shell" ? command.text : "");
-  const [first = "", ...remainingLines] = body.trim().split("\n");
-  return `${text} (${first}${remainingLines.length > 0 ? "..." : ""})`;
+  const [firstLine = "", ...remainingLines] = body.trim().split("\n");
+  return `${text} (${firstLine}${remainingLines.length > 0 ? "..." : ""})`;
 }

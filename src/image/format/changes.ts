@@ -34,10 +34,10 @@ const allowedInstructions: ReadonlySet<string> = new Set([
  * with Docker's wording.
  */
 export function applyChanges(config: ImageConfig, instructions: readonly string[]): ImageConfig {
-  const shared = new Map<string, string>();
+  const budgetOwner = new Map<string, string>();
   let entries = 0;
   return instructions.reduce((before, text) => {
-    const after = applyChange(before, text, shared);
+    const after = applyChange(before, text, budgetOwner);
     checkConfigSize(imageSize({ config: after, history: [] }));
     const { env, exposedPorts, volumes, labels } = after;
     entries += env.length + exposedPorts.length + volumes.length + Object.keys(labels).length;
@@ -47,15 +47,15 @@ export function applyChanges(config: ImageConfig, instructions: readonly string[
   }, config);
 }
 
-/** Applies one change. All changes of a request share the expansion budget of `shared`. */
-function applyChange(config: ImageConfig, text: string, shared: Lookup): ImageConfig {
+/** Applies one change. All changes of a request share the expansion budget of `budgetOwner`. */
+function applyChange(config: ImageConfig, text: string, budgetOwner: Lookup): ImageConfig {
   if (text.trim() === "") throw failure("invalid", "an empty change was given");
   const node = parseLine(text, "\\", 1);
   if (!allowedInstructions.has(node.name)) {
     throw failure("invalid", `${node.name} is not a valid change command`);
   }
   const { get } = stageVariables({ file: { config }, args: new Map() });
-  const variables = derivedLookup(shared, get);
+  const variables = derivedLookup(budgetOwner, get);
   // The caller decides whether a new entrypoint clears the command.
   return applyConfigInstruction(config, readInstruction(node), {
     variables,

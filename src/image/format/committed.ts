@@ -11,7 +11,7 @@ import { applyChanges } from "./changes.ts";
 
 /** Returns a container's settings as an image configuration. ONBUILD triggers are not inherited. */
 export function containerToImageConfig(container: Container, image: ImageConfig): ImageConfig {
-  const { spec, host } = container;
+  const { spec, host: hostConfig } = container;
   return {
     ...image,
     // A name without a value is kept, because it unsets a variable of the base image.
@@ -22,7 +22,7 @@ export function containerToImageConfig(container: Container, image: ImageConfig)
     user: container.user,
     labels: container.labels,
     stopSignal: spec.stopSignal ?? image.stopSignal,
-    exposedPorts: union(image.exposedPorts, host?.exposedPorts ?? []),
+    exposedPorts: union(image.exposedPorts, hostConfig?.exposedPorts ?? []),
     volumes: union(image.volumes, declaredVolumes(container)),
     health: container.healthcheck,
     onBuild: [],

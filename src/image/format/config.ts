@@ -165,8 +165,8 @@ export function platformProblem(
   const platform =
     typeof wanted === "string" ? { os: "linux", architecture: wanted, variant: "" } : wanted;
   const variant = typeof wanted === "string" ? "" : image.variant;
-  const offered = image.architecture === "" ? null : { ...image, variant };
-  if (platformRank(platform, offered) !== null) return null;
+  const imagePlatform = image.architecture === "" ? null : { ...image, variant };
+  if (platformRank(platform, imagePlatform) !== null) return null;
   return `image with reference ${reference} was found but its platform (${platformName(image)}) does not match the specified platform (${platformName(platform)})`;
 }
 
@@ -195,7 +195,7 @@ function parseRuntimeSettings(
   settings: Readonly<Record<string, unknown>>,
   label: string,
 ): ImageConfig {
-  const keys = (value: unknown, field: string) =>
+  const readKeys = (value: unknown, field: string) =>
     Object.keys(optionalObject(value, `${label}: config.${field}`) ?? {});
   const labels = optionalObject(settings["Labels"], `${label}: config.Labels`) ?? {};
   return {
@@ -206,8 +206,8 @@ function parseRuntimeSettings(
     user: stringOr(settings["User"], ""),
     labels: Object.fromEntries(Object.entries(labels).map(([key, value]) => [key, String(value)])),
     stopSignal: stringOr(settings["StopSignal"], "") || null,
-    exposedPorts: keys(settings["ExposedPorts"], "ExposedPorts"),
-    volumes: keys(settings["Volumes"], "Volumes"),
+    exposedPorts: readKeys(settings["ExposedPorts"], "ExposedPorts"),
+    volumes: readKeys(settings["Volumes"], "Volumes"),
     health: parseHealth(settings["Healthcheck"], `${label}: config.Healthcheck`),
     shell: requireStringList(settings["Shell"] ?? [], `${label}: config.Shell`),
     onBuild: requireStringList(settings["OnBuild"] ?? [], `${label}: config.OnBuild`),
@@ -218,18 +218,18 @@ function parseRuntimeSettings(
 function parseHealth(value: unknown, label: string): HealthConfig | null {
   const health = optionalObject(value, label);
   if (health === null) return null;
-  const count = (field: string) => {
+  const readWholeNumber = (field: string) => {
     const number = health[field] ?? 0;
     if (typeof number === "number" && number >= 0 && Number.isInteger(number)) return number;
     throw failure("invalid", `${label}.${field}: ${JSON.stringify(number)} is not a whole number`);
   };
   return {
     test: requireStringList(health["Test"] ?? [], `${label}.Test`),
-    intervalNs: count("Interval"),
-    timeoutNs: count("Timeout"),
-    startPeriodNs: count("StartPeriod"),
-    startIntervalNs: count("StartInterval"),
-    retries: count("Retries"),
+    intervalNs: readWholeNumber("Interval"),
+    timeoutNs: readWholeNumber("Timeout"),
+    startPeriodNs: readWholeNumber("StartPeriod"),
+    startIntervalNs: readWholeNumber("StartInterval"),
+    retries: readWholeNumber("Retries"),
   };
 }
 

@@ -32,8 +32,11 @@ export interface ContentStore {
   path(digest: Digest): string;
   /** Deletes a blob. A missing blob is not an error. */
   remove(digest: Digest): Promise<void>;
-  /** Deletes the blobs that are not `used` and were stored before the Unix time `beforeMs`. */
-  clean(used: (digest: Digest) => boolean, beforeMs: number): Promise<void>;
+  /**
+   * Deletes the blobs for which `isUsed` returns false and that were stored before the Unix time
+   * `beforeMs`.
+   */
+  removeUnused(isUsed: (digest: Digest) => boolean, beforeMs: number): Promise<void>;
 }
 
 /** Returns true for a valid sha256 digest. No other algorithm is supported. */

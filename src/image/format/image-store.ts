@@ -61,8 +61,8 @@ export interface PullOptions {
   readonly platform: string | null;
   readonly signal: AbortSignal;
   /**
-   * True if the source is another node and the image is not known to be in any registry. Pulling a
-   * tag then records no digest, and pulling a digest records it as local.
+   * True if the source is another node and the image is not known to be in any registry. A pull by
+   * tag then records no digest for the image. A pull by digest records the digest as local.
    */
   readonly isOwn?: boolean;
   /**
@@ -108,7 +108,7 @@ export interface ImageWorkspace {
    * Creates an image from local layers and returns its ID. A temporary image is removed by
    * `release` unless it is in use by then.
    */
-  keep(
+  createImage(
     config: ConfigFile,
     options: { readonly parentId: Digest | null; readonly isTemporary: boolean },
   ): Promise<Digest>;
@@ -136,8 +136,8 @@ export interface SharedBlobs
   extends Pick<ContentStore, "has" | "put" | "adopt" | "get" | "open" | "path"> {
   /** Downloads a blob from a registry in the same way as a pull. */
   fetch(descriptor: Descriptor, source: BlobSource, signal: AbortSignal): Promise<void>;
-  /** Deletes those of `digests` that are no longer needed. */
-  drop(digests: readonly Digest[]): Promise<void>;
+  /** Deletes the blobs in `digests` that are no longer needed. */
+  deleteUnused(digests: readonly Digest[]): Promise<void>;
 }
 
 /**
@@ -179,7 +179,7 @@ export interface ImageStore {
     target: ImageTarget,
     signal: AbortSignal,
   ): AsyncIterable<PullProgress | PushedTag>;
-  work(): Promise<ImageWorkspace>;
+  createWorkspace(): Promise<ImageWorkspace>;
   /** Imports a root filesystem archive and returns the image ID. */
   importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string>;
   /**
@@ -222,11 +222,11 @@ export interface ImageStore {
    */
   readFile(image: Image, path: string): Promise<Uint8Array | null>;
   /** Returns the total unpacked size of all layers, counting each layer once. */
-  layersBytes(): number;
+  totalLayerBytes(): number;
   /**
    * Sets the function that lists the containers using an image ID. It is called before an image is
    * removed.
    */
-  setUses(uses: (imageId: string) => readonly ImageUse[]): void;
+  setUsageLookup(uses: (imageId: string) => readonly ImageUse[]): void;
   setListener(listener: (event: ImageEvent) => void): void;
 }

@@ -39,7 +39,7 @@ const imagesMax = 1_000;
  * The accepted media types for image configurations and layers. Some old registries return generic
  * types.
  */
-const imageType =
+const imageMediaTypePattern =
   /^(?:application\/vnd\.(?:oci\.image|docker)\..*|application\/octet-stream|application\/json|text\/html|)$/;
 
 /** Parses docker-archive's manifest.json. Throws ShoalError("invalid"). */
@@ -66,7 +66,7 @@ export function parseIndex(bytes: Uint8Array, label: string): readonly IndexEntr
   const record = requireObject(parseJson(bytes, label), label);
   const manifests = record["manifests"];
   if (!Array.isArray(manifests) || manifests.length === 0 || manifests.length > imagesMax) {
-    throw failure("invalid", `${label}: manifests must be a list of 1 to ${imagesMax}`);
+    throw failure("invalid", `${label}: manifests must be a list of 1 to ${imagesMax} entries`);
   }
   return manifests.map((item: unknown, index) =>
     parseDescriptor(item, `${label}: manifest ${index}`),
@@ -112,7 +112,7 @@ export function checkImageTypes({ config, layers }: OciManifest): void {
     throw failure("invalid", "it is a plugin, not an image");
   }
   for (const { mediaType } of [config, ...layers]) {
-    if (!imageType.test(mediaType)) {
+    if (!imageMediaTypePattern.test(mediaType)) {
       throw failure("invalid", `unsupported media type ${mediaType}`);
     }
   }
@@ -147,11 +147,11 @@ export function isAttachment(item: IndexEntry): boolean {
  * takes precedence over the image-spec annotation.
  */
 export function findReferenceAnnotation(item: IndexEntry): string | null {
-  const full = item.annotations["io.containerd.image.name"];
-  const short = item.annotations["org.opencontainers.image.ref.name"];
+  const fullName = item.annotations["io.containerd.image.name"];
+  const refName = item.annotations["org.opencontainers.image.ref.name"];
   // `ref.name` is often just a tag, such as "latest", which does not identify a repository.
-  if (full !== undefined) return normalizeTag(full);
-  return short?.includes(":") ? normalizeTag(short) : null;
+  if (fullName !== undefined) return normalizeTag(fullName);
+  return refName?.includes(":") ? normalizeTag(refName) : null;
 }
 
 /** Normalizes a path inside an archive. Throws if it points outside the archive. */

@@ -35,8 +35,9 @@ export function parsePlatform(text: string, nodePlatform: Platform): Platform {
   const [first = "", ...rest] = text.split("/");
   const name = /^([\w-]+)(?:\([\w.-]*\))?$/.exec(first)?.[1]?.toLowerCase();
   if (name === undefined) throw invalid(`"${first}" is an invalid OS component of "${text}"`);
-  const bad = rest.find((part) => !/^[\w.-]+$/.test(part));
-  if (bad !== undefined) throw invalid(`"${bad}" is an invalid component of "${text}"`);
+  const invalidComponent = rest.find((part) => !/^[\w.-]+$/.test(part));
+  if (invalidComponent !== undefined)
+    throw invalid(`"${invalidComponent}" is an invalid component of "${text}"`);
   if (rest.length > 2) throw invalid(`"${text}": cannot parse platform specifier`);
   const os = name === "macos" ? "darwin" : name;
   const [architecture, variant = ""] = rest;
@@ -65,10 +66,10 @@ export function platformName({ os, architecture, variant }: Platform): string {
 
 /** Converts a platform to the names used by Go and by image indexes. */
 export function normalizePlatform({ os, architecture, variant }: Platform): Platform {
-  const alias = architectures[architecture.toLowerCase()] ?? [architecture.toLowerCase(), ""];
-  const [name, implied] = alias;
-  const numbered = /^\d/.test(variant) ? `v${variant}` : variant.toLowerCase();
-  const effectiveVariant = numbered === "" ? implied : numbered;
+  const alias = architectureAliases[architecture.toLowerCase()] ?? [architecture.toLowerCase(), ""];
+  const [name, impliedVariant] = alias;
+  const prefixedVariant = /^\d/.test(variant) ? `v${variant}` : variant.toLowerCase();
+  const effectiveVariant = prefixedVariant === "" ? impliedVariant : prefixedVariant;
   const defaultVariant = defaultVariants[name];
   return {
     os: os === "" ? "linux" : os.toLowerCase(),
@@ -87,10 +88,12 @@ export function normalizePlatform({ os, architecture, variant }: Platform): Plat
  */
 export function platformRank(wanted: Platform, offered: Platform | null): number | null {
   if (offered === null) return unspecifiedRank;
-  const have = normalizePlatform(offered);
-  const want = normalizePlatform(wanted);
-  if (have.os !== want.os) return null;
-  const rank = compatibleArchitectures(want).indexOf(`${have.architecture}/${have.variant}`);
+  const normalizedOffered = normalizePlatform(offered);
+  const normalizedWanted = normalizePlatform(wanted);
+  if (normalizedOffered.os !== normalizedWanted.os) return null;
+  const rank = compatibleArchitectures(normalizedWanted).indexOf(
+    `${normalizedOffered.architecture}/${normalizedOffered.variant}`,
+  );
   return rank < 0 ? null : rank;
 }
 
@@ -110,7 +113,7 @@ export function bestPlatformMatch<T extends { readonly platform: Platform | null
   return best?.item ?? null;
 }
 
-const architectures: Readonly<Record<string, readonly [string, string]>> = {
+const architectureAliases: Readonly<Record<string, readonly [string, string]>> = {
   x86_64: ["amd64", ""],
   "x86-64": ["amd64", ""],
   x64: ["amd64", ""],

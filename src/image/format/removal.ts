@@ -41,8 +41,8 @@ export function planRemoval(
     // Removal by ID also removes the names, if they are all in one repository and include at most
     // one tag.
     const mayUntag = force || isSingleReference(names);
-    const problem = findConflict(images, id, { force, named: !mayUntag });
-    if (problem !== null) throw problem;
+    const conflict = findConflict(images, id, { force, hasOtherNames: !mayUntag });
+    if (conflict !== null) throw conflict;
   } else {
     const [firstUse] = images.uses(id);
     if (!force && firstUse !== undefined && isSingleReference(names)) {
@@ -55,7 +55,7 @@ export function planRemoval(
     const untagged = removedNames.map((entry) => ({ untag: entry, id }));
     if (removedNames.length < names.length) return untagged;
     // If the image is still needed, remove only the reference and leave the image untagged.
-    if (findConflict(images, id, { force, named: false }) !== null) return untagged;
+    if (findConflict(images, id, { force, hasOtherNames: false }) !== null) return untagged;
   }
   const steps: RemovalStep[] = names.map((entry) => ({ untag: entry, id }));
   // A stopped container may be started again, so its image is kept even if removal is forced.
@@ -104,8 +104,10 @@ function tagsReferencedBy(reference: string): readonly string[] {
  * digest references in that repository.
  */
 function namesToRemove(name: string, names: readonly string[]): readonly string[] {
-  const rest = names.filter((entry) => entry !== name);
-  const sameRepository = rest.filter((entry) => repositoryName(entry) === repositoryName(name));
+  const otherNames = names.filter((entry) => entry !== name);
+  const sameRepository = otherNames.filter(
+    (entry) => repositoryName(entry) === repositoryName(name),
+  );
   return isDigestName(name) || !sameRepository.every(isDigestName)
     ? [name]
     : [name, ...sameRepository];
@@ -120,24 +122,25 @@ function isSingleReference(names: readonly string[]): boolean {
 function findConflict(
   images: ImageRelations,
   id: string,
-  { force, named }: { readonly force: boolean; readonly named: boolean },
+  { force, hasOtherNames }: { readonly force: boolean; readonly hasOtherNames: boolean },
 ): Error | null {
-  const problem = (reason: string, forcible: boolean) =>
+  const conflict = (reason: string, forcible: boolean) =>
     failure(
       "conflict",
       `conflict: unable to delete ${shortId(id)} (${forcible ? "must" : "cannot"} be forced) - ${reason}`,
     );
-  if (images.children(id).length > 0) return problem("image has dependent child images", false);
+  if (images.children(id).length > 0) return conflict("image has dependent child images", false);
   const uses = images.uses(id);
   const running = uses.find((use) => use.running);
   const firstUse = running ?? uses[0];
   const container = firstUse?.containerId.slice(0, 12);
   if (running !== undefined) {
-    return problem(`image is being used by running container ${container}`, false);
+    return conflict(`image is being used by running container ${container}`, false);
   }
-  if (named && !force) return problem("image is referenced in multiple repositories", true);
+  if (hasOtherNames && !force)
+    return conflict("image is referenced in multiple repositories", true);
   if (firstUse !== undefined && !force) {
-    return problem(`image is being used by stopped container ${container}`, true);
+    return conflict(`image is being used by stopped container ${container}`, true);
   }
   return null;
 }

@@ -28,12 +28,13 @@ export interface StoredManifest {
   readonly artifactType: string;
   readonly annotations: Readonly<Record<string, string>>;
   /**
-   * When the manifest was stored. For a Docker Hub copy, approximately when it was last requested.
+   * When the manifest was stored. For a cached copy of a Docker Hub manifest, approximately when it
+   * was last requested.
    */
   readonly usedMs: number;
   /**
-   * The ID of the swarm whose managers have recorded the manifest, or null if only this node knows
-   * it.
+   * The ID of the swarm whose managers have recorded the manifest, or null if only this node has a
+   * record of it.
    */
   readonly swarm: string | null;
 }
@@ -79,10 +80,10 @@ export function withManifest(
   manifest: StoredManifest,
   tags: readonly string[],
 ): HostedRepository {
-  const all = new Map(repository.tags);
-  for (const tag of tags) all.set(tag, manifest.digest);
+  const updatedTags = new Map(repository.tags);
+  for (const tag of tags) updatedTags.set(tag, manifest.digest);
   const manifests = new Map(repository.manifests).set(manifest.digest, manifest);
-  return { ...repository, manifests, tags: all };
+  return { ...repository, manifests, tags: updatedTags };
 }
 
 /** Removes a tag but keeps its manifest. */
@@ -103,9 +104,9 @@ export function withoutManifest(
 ): HostedRepository {
   const manifests = new Map(repository.manifests);
   const blobs = new Map(repository.blobs);
-  for (const needed of manifests.get(digest)?.blobs ?? []) {
-    const blob = blobs.get(needed);
-    if (blob !== undefined) blobs.set(needed, { ...blob, usedMs: nowMs });
+  for (const referenced of manifests.get(digest)?.blobs ?? []) {
+    const blob = blobs.get(referenced);
+    if (blob !== undefined) blobs.set(referenced, { ...blob, usedMs: nowMs });
   }
   manifests.delete(digest);
   const tags = new Map([...repository.tags].filter(([, target]) => target !== digest));
@@ -129,9 +130,9 @@ export function unneededBlobs(
   { manifests, blobs }: HostedRepository,
   beforeMs: number,
 ): readonly Digest[] {
-  const needed = new Set([...manifests.values()].flatMap((manifest) => manifest.blobs));
+  const referenced = new Set([...manifests.values()].flatMap((manifest) => manifest.blobs));
   return [...blobs.values()]
-    .filter(({ digest, usedMs }) => usedMs < beforeMs && !needed.has(digest))
+    .filter(({ digest, usedMs }) => usedMs < beforeMs && !referenced.has(digest))
     .map(({ digest }) => digest);
 }
 
@@ -161,8 +162,11 @@ export function paginate(
   last: string,
   count: number,
 ): { readonly names: readonly string[]; readonly more: boolean } {
-  const after = [...names].filter((name) => name > last).sort(compareNames);
-  return { names: after.slice(0, count), more: count > 0 && after.length > count };
+  const followingNames = [...names].filter((name) => name > last).sort(compareNames);
+  return {
+    names: followingNames.slice(0, count),
+    more: count > 0 && followingNames.length > count,
+  };
 }
 
 function compareNames(a: string, b: string): number {
@@ -195,7 +199,7 @@ export function readManifest(bytes: Uint8Array, type: string): ManifestInfo {
     ...parseDescriptorList(record, "layers"),
     ...parseDescriptorList(record, "blobs"),
   ];
-  const needed = [
+  const referenced = [
     ...(config === null ? [] : [config]),
     ...layers.filter((descriptor) => !descriptor.isExternal),
   ];
@@ -203,8 +207,8 @@ export function readManifest(bytes: Uint8Array, type: string): ManifestInfo {
     record["subject"] === undefined ? null : parseDescriptor(record["subject"], "subject");
   return {
     mediaType: declaredType || type || (isIndex ? ociIndex : ociManifest),
-    blobs: [...new Set(needed.map(({ digest }) => digest))],
-    sizes: new Map(needed.map(({ digest, size }) => [digest, size])),
+    blobs: [...new Set(referenced.map(({ digest }) => digest))],
+    sizes: new Map(referenced.map(({ digest, size }) => [digest, size])),
     manifests: parseDescriptorList(record, "manifests").map(({ digest }) => digest),
     subject: subject?.digest ?? null,
     artifactType: stringOr(record["artifactType"], "") || (config?.mediaType ?? ""),

@@ -1,14 +1,15 @@
-/** The contract that provides the images of a node's tasks. */
+/** The interface that fetches the images of a node's tasks. */
 import type { ContainerSpec } from "../../model/task.ts";
 
 export interface TaskImages {
   /**
-   * Resolves when the image is here. Rejects with docker's "No such image" and the reason.
-   * `tell` is called with how far it is, seldom enough for the swarm to hear of it.
+   * Resolves when the image is available on this node. Rejects with Docker's "No such image" error
+   * and the reason. `reportProgress` is called infrequently, so that each message can be forwarded
+   * to the managers.
    */
   fetch(
     container: Pick<ContainerSpec, "image" | "registryAuth">,
-    tell: (message: string) => void,
+    reportProgress: (message: string) => void,
     signal: AbortSignal,
   ): Promise<void>;
 }

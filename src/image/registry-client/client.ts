@@ -89,13 +89,13 @@ export class RegistryClient {
   }
 
   /**
-   * Returns true if the registry recently failed to respond. Callers that can do without it can
-   * then avoid another timeout.
+   * Returns true if the registry recently failed to respond. A caller that does not depend on the
+   * registry can then skip it and avoid another timeout.
    */
   isUnreachable(domain: string): boolean {
-    const until = this.#unreachableUntil.get(domain);
-    if (until === undefined) return false;
-    if (this.#options.clock.now() < until) return true;
+    const unreachableUntil = this.#unreachableUntil.get(domain);
+    if (unreachableUntil === undefined) return false;
+    if (this.#options.clock.now() < unreachableUntil) return true;
     this.#unreachableUntil.delete(domain);
     return false;
   }
@@ -105,8 +105,8 @@ export class RegistryClient {
   }
 
   /**
-   * Tries the endpoints in order until one responds. An error response from a mirror falls through
-   * to the next endpoint, while one from the registry itself is returned.
+   * Tries the endpoints in order until one responds. If a mirror responds with an error, the next
+   * endpoint is tried. An error response from the registry itself is returned.
    */
   async send(
     endpoints: readonly Endpoint[],
@@ -198,10 +198,10 @@ export class RegistryClient {
    * redirected to.
    */
   async #sendAuthorized(request: RegistryRequest, access: Access): Promise<HttpResponse> {
-    const { path, headers = {}, ...others } = request;
+    const { path, headers = {}, ...otherFields } = request;
     const { base, tls } = access.endpoint;
     const authorization = (origin: string) => this.#authorizations.cachedHeader(access, origin);
-    const transportRequest = { ...others, url: `${base}${path}`, headers, authorization };
+    const transportRequest = { ...otherFields, url: `${base}${path}`, headers, authorization };
     const challengedOrigins = new Set<string>();
     for (;;) {
       const response = await this.#transport.send(transportRequest, tls);
@@ -229,7 +229,8 @@ export class RegistryClient {
     if (status === 401) {
       const challenges = readChallenges(response);
       if (challenges.length === 0) return null;
-      // A gateway redirects /v2/ to the real registry. A host that only stores blobs is not trusted with the password.
+      // Trust another origin only if /v2/ redirects to it, as it does when the endpoint is a
+      // gateway to the real registry. A host that only stores blobs must not receive the password.
       const isTrusted =
         isEndpoint || (mayLogIn && (await this.#ping(endpoint, signal))?.origin === origin);
       return { origin, challenges, isTrusted };

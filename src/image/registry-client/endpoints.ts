@@ -58,9 +58,9 @@ export async function resolveEndpoints(
 ): Promise<readonly Endpoint[]> {
   const host = domain === hubDomain ? hubHost : domain;
   const { tls, insecure } = await loadSecuritySettings(host, settings);
-  const direct = [{ base: `https://${host}`, isMirror: false, tls }];
-  if (insecure) direct.push({ base: `http://${host}`, isMirror: false, tls });
-  if (domain !== hubDomain) return direct;
+  const directEndpoints = [{ base: `https://${host}`, isMirror: false, tls }];
+  if (insecure) directEndpoints.push({ base: `http://${host}`, isMirror: false, tls });
+  if (domain !== hubDomain) return directEndpoints;
   const mirrors = settings.registryMirrors.map(async (text) => {
     const url = new URL(text);
     const base = `${url.origin}${url.pathname.replace(/\/+$/, "")}`;
@@ -74,7 +74,7 @@ export async function resolveEndpoints(
     };
     return credentials === null ? mirror : { ...mirror, credentials };
   });
-  return [...(await Promise.all(mirrors)), ...direct];
+  return [...(await Promise.all(mirrors)), ...directEndpoints];
 }
 
 /** Reads a file that contains `USER:PASSWORD`. Returns null if it does not exist. */
@@ -108,12 +108,12 @@ async function loadSecuritySettings(
  * Returns true if `host` may be used without TLS or with an untrusted certificate. It is matched by
  * name and by resolved address.
  */
-async function isInsecure(host: string, listed: readonly string[]): Promise<boolean> {
-  if (listed.includes(host)) return true;
+async function isInsecure(host: string, insecureRegistries: readonly string[]): Promise<boolean> {
+  if (insecureRegistries.includes(host)) return true;
   const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
-  if (listed.includes(name)) return true;
-  const blocks = [...alwaysInsecure, ...listed.filter((item) => item.includes("/"))];
-  // Docker Hub is never in such a block, so skip the DNS lookup for this common case.
+  if (insecureRegistries.includes(name)) return true;
+  const blocks = [...alwaysInsecure, ...insecureRegistries.filter((item) => item.includes("/"))];
+  // Docker Hub is never in an insecure CIDR block, so skip the DNS lookup for this common case.
   if (host === hubHost) return false;
   const addresses = isIP(name) === 0 ? await resolveAddresses(name) : [name];
   return addresses.some((address) => blocks.some((block) => isInCidr(address, block)));

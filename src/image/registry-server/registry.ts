@@ -158,7 +158,7 @@ export class HostedRegistry {
     }
     await swarm.remove(name, reference);
     await repositories.change(name, (current) => withoutManifest(current, reference, clock.now()));
-    await blobs.drop([manifest.sha256]);
+    await blobs.deleteUnused([manifest.sha256]);
   }
 
   async deleteBlob(name: string, digest: Digest): Promise<void> {
@@ -174,7 +174,7 @@ export class HostedRegistry {
         `manifest ${referencing.digest} needs this blob; delete it first`,
       );
     });
-    await blobs.drop([blob.sha256]);
+    await blobs.deleteUnused([blob.sha256]);
   }
 
   /** Returns the manifests that refer to `subject`. */

@@ -138,7 +138,7 @@ export class Repositories {
       const kept = new Set(storedDigests(next));
       dropped.push(...[...storedDigests(before)].filter((digest) => !kept.has(digest)));
     }
-    if (dropped.length > 0) await blobs.drop(dropped);
+    if (dropped.length > 0) await blobs.deleteUnused(dropped);
   }
 
   #path(name: string): string {

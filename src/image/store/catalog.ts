@@ -125,7 +125,7 @@ export class ImageCatalog {
   async #removeExpired(): Promise<void> {
     const beforeMs = this.#clock.now() - partialRetentionMs;
     await this.fetcher.clean(beforeMs);
-    await this.content.clean(this.#usedBlobs(), beforeMs);
+    await this.content.removeUnused(this.#usedBlobs(), beforeMs);
     await this.dropUnused([]);
   }
 

@@ -52,9 +52,9 @@ export class CatalogWorkspace implements ImageWorkspace {
     await this.#catalog.runExclusive(() => this.#catalog.layers.adopt(unpacked, diffId, size));
   }
 
-  async keep(
+  async createImage(
     config: ConfigFile,
-    { parentId, isTemporary }: Parameters<ImageWorkspace["keep"]>[1],
+    { parentId, isTemporary }: Parameters<ImageWorkspace["createImage"]>[1],
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;

@@ -462,8 +462,10 @@ test("prune removes unused images and reports the space freed", async () => {
     ids.push(made.id);
   }
   // The last image has the name, and a container uses the first.
-  store.setUses((id) => (id === ids[0] ? [{ containerId: "c".repeat(64), running: false }] : []));
-  const before = store.layersBytes();
+  store.setUsageLookup((id) =>
+    id === ids[0] ? [{ containerId: "c".repeat(64), running: false }] : [],
+  );
+  const before = store.totalLayerBytes();
   const { removed, reclaimedBytes } = await store.prune({ danglingOnly: true, fits: () => true });
   expect(removed[0]).toEqual({ deleted: ids[1] });
   expect(reclaimedBytes).toBe(before / 3);
@@ -550,7 +552,7 @@ describe("import, tag, remove", () => {
     const made = await dockerArchive(["a:1"], await layerOf("1"));
     await load(made.archive);
     const containerId = "c".repeat(64);
-    store.setUses(() => [{ containerId, running: true }]);
+    store.setUsageLookup(() => [{ containerId, running: true }]);
     const id = made.id.slice(7, 19);
     await expect(store.remove("a:1", quietly)).rejects.toThrow(
       `conflict: unable to remove repository reference "a:1" (must force) - container cccccccccccc is using its referenced image ${id}`,
@@ -558,7 +560,7 @@ describe("import, tag, remove", () => {
     await expect(store.remove(made.id, { ...quietly, force: true })).rejects.toThrow(
       `conflict: unable to delete ${id} (cannot be forced) - image is being used by running container cccccccccccc`,
     );
-    store.setUses(() => [{ containerId, running: false }]);
+    store.setUsageLookup(() => [{ containerId, running: false }]);
     await expect(store.remove(made.id, quietly)).rejects.toThrow("stopped container cccccccccccc");
     expect(await store.remove("a:1", { ...quietly, force: true })).toEqual([{ untagged: "a:1" }]);
     expect((await store.get(made.id)).tags).toEqual([]);

@@ -158,7 +158,7 @@ class DiskImageStore implements ImageStore {
     }
   }
 
-  layersBytes(): number {
+  totalLayerBytes(): number {
     return this.#catalog.layersBytes();
   }
 
@@ -207,7 +207,7 @@ class DiskImageStore implements ImageStore {
     return await this.#catalog.content.open(digest, offset);
   }
 
-  setUses(uses: (imageId: string) => readonly ImageUse[]): void {
+  setUsageLookup(uses: (imageId: string) => readonly ImageUse[]): void {
     this.#catalog.setUses(uses);
   }
 
@@ -387,7 +387,7 @@ class DiskImageStore implements ImageStore {
     }
   }
 
-  async work(): Promise<ImageWorkspace> {
+  async createWorkspace(): Promise<ImageWorkspace> {
     return new CatalogWorkspace(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
       this.#listener({ action: "create", imageId, name: imageId }),
     );
@@ -490,7 +490,7 @@ class DiskImageStore implements ImageStore {
     if (this.#pruning) throw failure("conflict", "a prune operation is already running");
     this.#pruning = true;
     try {
-      const before = this.layersBytes();
+      const before = this.totalLayerBytes();
       const removed: RemovedImage[] = [];
       for (const image of this.#catalog.list()) {
         const { id, tags } = image;
@@ -505,7 +505,7 @@ class DiskImageStore implements ImageStore {
           }
         }
       }
-      return { removed, reclaimedBytes: before - this.layersBytes() };
+      return { removed, reclaimedBytes: before - this.totalLayerBytes() };
     } finally {
       this.#pruning = false;
     }

@@ -8,7 +8,7 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import { expandWord } from "../../dockerfile/expand.ts";
 import { parseMode } from "../../dockerfile/file-mode.ts";
 import type { CopyInstruction, Instruction } from "../../dockerfile/instructions.ts";
-import { Refusal } from "../../dockerfile/parse-error.ts";
+import { InstructionError } from "../../dockerfile/parse-error.ts";
 import { afterStep, type StageState, stageVariables } from "../../dockerfile/stage-state.ts";
 import { readLayeredFile } from "../../store/layers/layered-files.ts";
 import { fetchRepository } from "../git.ts";
@@ -40,7 +40,7 @@ export async function copyFiles(
   try {
     return await executeCopy(layerBuilder, state, copy);
   } catch (error) {
-    if (!(error instanceof ShoalError || error instanceof Refusal)) throw error;
+    if (!(error instanceof ShoalError || error instanceof InstructionError)) throw error;
     const code = error instanceof ShoalError ? error.code : "invalid";
     throw failure(code, `${name} failed: ${error.message}`, error);
   } finally {
@@ -53,10 +53,10 @@ async function executeCopy(
   state: StageState,
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
-  const { native, work, run, escape: escapeToken } = layerBuilder.context;
+  const { native, work: workspace, run, escape: escapeToken } = layerBuilder.context;
   const variables = stageVariables(state);
   const expand = (word: string) => expandWord(word, variables, escapeToken);
-  const directories = work.layerDirectories(state.file.diffIds);
+  const directories = workspace.layerDirectories(state.file.diffIds);
   const mode = copy.chmod === null ? null : expand(copy.chmod);
   const step: CopyStep = {
     sources: await resolveSources(layerBuilder, copy, expand),
@@ -102,20 +102,20 @@ async function resolveSources(
 ): Promise<readonly CopySource[]> {
   const { native, downloader, run } = layerBuilder.context;
   const tree = await layerBuilder.sourceTree(copy.from);
-  const found: CopySource[] = [];
+  const resolvedSources: CopySource[] = [];
   for (const source of copy.sources.map(expand)) {
     run.signal.throwIfAborted();
     if (copy.kind === "add" && isGitAddress(source)) {
-      const directory = layerBuilder.place("repository");
+      const directory = layerBuilder.newPath("repository");
       const root = await fetchRepository(
         downloader,
         source,
         directory,
-        copy.keepsHistory,
+        copy.keepsGitDirectory,
         run.signal,
       );
       const rootEntry = { path: "/", name: "", parent: "/", isDirectory: true, keepsOwner: false };
-      found.push({ root, ...rootEntry, digests: null });
+      resolvedSources.push({ root, ...rootEntry, digests: null });
       continue;
     }
     const isRemote = copy.kind === "add" && isHttpUrl(source);
@@ -125,21 +125,21 @@ async function resolveSources(
             downloader,
             source,
             copy.checksum,
-            layerBuilder.place("fetched"),
+            layerBuilder.newPath("fetched"),
             run.signal,
           ),
         ]
       : await findSources(tree, source);
     const unpacks = copy.kind === "add" && (copy.unpack ?? !isRemote);
     for (const match of sources) {
-      found.push(
-        unpacks ? await extractIfArchive(native, match, layerBuilder.place("archive")) : match,
+      resolvedSources.push(
+        unpacks ? await extractIfArchive(native, match, layerBuilder.newPath("archive")) : match,
       );
     }
   }
   return [
-    ...found,
-    ...(await writeHeredocSources(copy.texts, expand, layerBuilder.place("texts"))),
+    ...resolvedSources,
+    ...(await writeHeredocSources(copy.heredocs, expand, layerBuilder.newPath("texts"))),
   ];
 }
 
@@ -151,12 +151,12 @@ export async function createDirectories(
   paths: readonly string[],
   user: string,
 ): Promise<StageState> {
-  const { work } = layerBuilder.context;
+  const { work: workspace } = layerBuilder.context;
   const layer = await layerBuilder.getOrBuild(
     computeStepKey(state, ["directories", paths, user]),
     text,
     async () => {
-      const directories = work.layerDirectories(state.file.diffIds);
+      const directories = workspace.layerDirectories(state.file.diffIds);
       const root = await layerBuilder.mount(directories);
       try {
         const owner =
@@ -187,12 +187,15 @@ function createFileReader(layers: readonly string[]): (path: string) => Promise<
  */
 async function resolveOwner(
   text: string,
-  read: (path: string) => Promise<string | null>,
+  readImageFile: (path: string) => Promise<string | null>,
 ): Promise<Owner> {
   const [user = "", group, extra] = text.split(":");
   if (extra !== undefined) throw failure("invalid", `invalid chown string format: ${text}`);
   const userAndGroup = group === undefined && /^\d+$/.test(user) ? `${user}:${user}` : text;
-  const files = { passwd: await read("/etc/passwd"), group: await read("/etc/group") };
+  const files = {
+    passwd: await readImageFile("/etc/passwd"),
+    group: await readImageFile("/etc/group"),
+  };
   const { uid, gid } = findUser(userAndGroup, [], files);
   return { uid, gid };
 }

@@ -52,63 +52,63 @@ export async function findSources(
   if (/^(\.\/)*\.\.(\/|$)/.test(source)) {
     throw failure("invalid", `forbidden path outside the build context: ${source} ()`);
   }
-  const wanted = resolvePath("/", source);
-  const paths = isPathPattern(wanted) ? await expandPattern(root, wanted) : [wanted];
-  const found: CopySource[] = [];
+  const sourcePath = resolvePath("/", source);
+  const paths = isPathPattern(sourcePath) ? await expandPattern(root, sourcePath) : [sourcePath];
+  const sources: CopySource[] = [];
   for (const path of paths) {
-    const real = await resolveWithin(root, path);
-    if (real === null) {
+    const realPath = await resolveWithin(root, path);
+    if (realPath === null) {
       throw failure(
         "invalid",
         `file not found in build context or excluded by .dockerignore: stat ${source}: file does not exist`,
       );
     }
-    const isDirectory = (await lstat(real)).isDirectory();
-    const location = { path: real.slice(root.length) || "/", parent: join(path, "..") };
-    found.push({ ...tree, ...location, name: basename(path), isDirectory });
+    const isDirectory = (await lstat(realPath)).isDirectory();
+    const location = { path: realPath.slice(root.length) || "/", parent: join(path, "..") };
+    sources.push({ ...tree, ...location, name: basename(path), isDirectory });
   }
-  return found;
+  return sources;
 }
 
 async function expandPattern(root: string, pattern: string): Promise<readonly string[]> {
   const slices = new TimeSlices();
   let paths: readonly string[] = ["/"];
-  for (const part of pattern.split("/").slice(1)) {
+  for (const segment of pattern.split("/").slice(1)) {
     if (paths.length === 0) break;
-    const parts = parseNamePattern(part);
-    const next: string[] = [];
+    const tokens = parseNamePattern(segment);
+    const matchedPaths: string[] = [];
     for (const path of paths) {
       const directory = await resolveWithin(root, path);
       const names = directory === null ? [] : await readdir(directory).catch(() => []);
       const matches: string[] = [];
       for (const name of names) {
         if (slices.isOver()) await slices.next();
-        if (matchesWhole(parts, [...name], pathBudget(name))) matches.push(name);
+        if (matchesWhole(tokens, [...name], pathBudget(name))) matches.push(name);
       }
       for (const name of await sortedInSlices(matches, slices)) {
-        next.push(path === "/" ? `/${name}` : `${path}/${name}`);
+        matchedPaths.push(path === "/" ? `/${name}` : `${path}/${name}`);
       }
     }
-    paths = next;
+    paths = matchedPaths;
   }
   return paths;
 }
 
 /** Writes the heredocs of an instruction to files and returns them as sources. */
 export async function writeHeredocSources(
-  texts: readonly HeredocText[],
+  heredocs: readonly HeredocText[],
   expand: (text: string) => string,
   root: string,
 ): Promise<readonly CopySource[]> {
-  if (texts.length > 0) await mkdir(root);
-  for (const text of texts) {
+  if (heredocs.length > 0) await mkdir(root);
+  for (const text of heredocs) {
     const content = heredocContent(text);
     if (text.name.includes("/")) throw failure("invalid", `${text.name} is not a valid file name`);
-    await writeFile(join(root, text.name), text.expands ? expand(content) : content, {
+    await writeFile(join(root, text.name), text.expandsVariables ? expand(content) : content, {
       mode: 0o644,
     });
   }
-  return texts.map(({ name }) => fileSource(root, name));
+  return heredocs.map(({ name }) => fileSource(root, name));
 }
 
 /** Downloads a URL for ADD and returns it as a source. */

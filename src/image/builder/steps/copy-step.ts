@@ -51,10 +51,10 @@ export async function computeSourceKeys(
   const slices = new TimeSlices(signal);
   for (const source of step.sources) {
     if (slices.isOver()) await slices.next();
-    const isWanted = (path: string) => !isIgnored(path);
+    const isIncluded = (path: string) => !isIgnored(path);
     const key =
-      (await keyFromDigests(source, isWanted, slices)) ??
-      (await archiveKey(await archiveSource(native, source), source.keepsOwner, isWanted));
+      (await keyFromDigests(source, isIncluded, slices)) ??
+      (await archiveKey(await archiveSource(native, source), source.keepsOwner, isIncluded));
     keys.push(`${source.isDirectory ? "" : source.name} ${key}`);
   }
   return keys;
@@ -66,7 +66,7 @@ export async function computeSourceKeys(
  */
 async function keyFromDigests(
   { digests, path, isDirectory }: CopySource,
-  isWanted: (path: string) => boolean,
+  isIncluded: (path: string) => boolean,
   slices: TimeSlices,
 ): Promise<string | null> {
   if (digests === null) return null;
@@ -78,7 +78,7 @@ async function keyFromDigests(
     if (!name.startsWith(prefix)) continue;
     if (slices.isOver()) await slices.next();
     const subpath = name.slice(prefix.length);
-    if (isWanted(subpath)) lines.push(`${subpath} ${digest}\n`);
+    if (isIncluded(subpath)) lines.push(`${subpath} ${digest}\n`);
   }
   const hash = createHash("sha256");
   for (const line of await sortedInSlices(lines, slices)) {
@@ -107,14 +107,14 @@ export async function copyInto(
       : await resolveFileDestination(root, base, isDirectory, source.name);
     const directory = await ensureDirectory(root, destination.directory, owner);
     const archive = await archiveSource(native, { ...source, name: destination.name });
-    const changed = rewriteArchive(archive, ({ path, kind, mode, uid, gid }) => {
+    const rewrittenArchive = rewriteArchive(archive, ({ path, kind: tarType, mode, uid, gid }) => {
       signal.throwIfAborted();
       if (isIgnored(path)) return null;
       if (source.isUnpacked) return { uid, gid, mode };
       const fileOwner = step.owner ?? (source.keepsOwner ? { uid, gid } : owner);
       return {
         ...fileOwner,
-        mode: kind === "2" ? mode : (step.mode?.(mode, kind === "5") ?? mode),
+        mode: tarType === "2" ? mode : (step.mode?.(mode, tarType === "5") ?? mode),
       };
     });
     const into = directory.slice(root.length) || "/";
@@ -122,7 +122,7 @@ export async function copyInto(
     await unpackStream(
       native,
       { digest: null, diffId: null, devices: "make", ...location },
-      changed,
+      rewrittenArchive,
     );
   }
 }
@@ -151,7 +151,7 @@ async function resolveFileDestination(
  * symlinks resolved.
  */
 export async function ensureDirectory(root: string, path: string, owner: Owner): Promise<string> {
-  let found = root;
+  let hostPath = root;
   let currentPath = "";
   for (const part of path.split("/").filter((segment) => segment !== "" && segment !== ".")) {
     currentPath += `/${part}`;
@@ -160,15 +160,15 @@ export async function ensureDirectory(root: string, path: string, owner: Owner):
       if (!(await lstat(resolved)).isDirectory()) {
         throw failure("invalid", `cannot copy to non-directory: ${currentPath}`);
       }
-      found = resolved;
+      hostPath = resolved;
       continue;
     }
-    found = join(found, part);
-    await mkdir(found);
-    await chmod(found, 0o755);
-    await chown(found, owner.uid, owner.gid);
+    hostPath = join(hostPath, part);
+    await mkdir(hostPath);
+    await chmod(hostPath, 0o755);
+    await chown(hostPath, owner.uid, owner.gid);
   }
-  return found;
+  return hostPath;
 }
 
 async function archiveSource(

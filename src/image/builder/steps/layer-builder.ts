@@ -68,36 +68,39 @@ export class LayerBuilder {
   }
 
   /**
-   * Returns the cached layer for `key`, or builds it. `build` either returns an overlay upper
-   * directory or passes it to `commit`.
+   * Returns the cached layer for `key`, or builds it. The `build` callback provides the changed
+   * files as an overlay upper directory. It either returns that directory or passes it to `commit`.
    */
   async getOrBuild(
     key: string,
     description: string,
     build: (commit: (upper: string) => Promise<void>) => Promise<string | null>,
   ): Promise<StepResult> {
-    const { cache, usesCache, work, clock, run, epoch } = this.context;
-    const cached = usesCache() ? cache.use(key) : null;
-    if (cached !== null && (cached.diffId === null || work.layerBytes(cached.diffId) !== null)) {
+    const { cache, usesCache, work: workspace, clock, run, epoch } = this.context;
+    const cached = usesCache() ? cache.lookup(key) : null;
+    if (
+      cached !== null &&
+      (cached.diffId === null || workspace.layerBytes(cached.diffId) !== null)
+    ) {
       await run.report.reportCacheHit();
       return { key, diffId: cached.diffId, createdAt: epoch ?? cached.createdAt };
     }
     run.signal.throwIfAborted();
-    let created = { diffId: null as string | null, bytes: 0 };
+    let createdLayer = { diffId: null as string | null, bytes: 0 };
     const commit = async (upper: string) => {
-      created = await this.#commitLayer(upper);
+      createdLayer = await this.#commitLayer(upper);
     };
     const upper = await build(commit);
     if (upper !== null) await commit(upper);
     const createdAt = epoch ?? clock.now();
-    cache.add(key, { ...created, createdAt, description });
-    return { key, diffId: created.diffId, createdAt };
+    cache.add(key, { ...createdLayer, createdAt, description });
+    return { key, diffId: createdLayer.diffId, createdAt };
   }
 
   /** Turns an upper directory into a layer. An empty directory produces no layer. */
   async #commitLayer(upper: string) {
     if ((await readdir(upper)).length === 0) return { diffId: null, bytes: 0 };
-    const { native, work } = this.context;
+    const { native, work: workspace } = this.context;
     const { archive, result } = await packArchive(native, "diff", {
       upper,
       compression: "none",
@@ -108,7 +111,7 @@ export class LayerBuilder {
     for await (const _chunk of archive);
     const layer = result();
     if (layer === null) throw failure("internal", `${upper}: shoal-core returned no digest`);
-    await work.adopt(upper, layer.diffId, layer);
+    await workspace.adopt(upper, layer.diffId, layer);
     return { diffId: layer.diffId, bytes: layer.fileBytes ?? layer.bytes };
   }
 
@@ -136,7 +139,7 @@ export class LayerBuilder {
    * Mounts the layers as one root filesystem, which stays mounted until `close` or `closeRoots`.
    */
   async mount(layers: readonly string[]): Promise<LayeredRoot> {
-    const root = await mountLayers(layers, this.place("root"));
+    const root = await mountLayers(layers, this.newPath("root"));
     this.#mountedRoots.push(root);
     return root;
   }
@@ -153,7 +156,7 @@ export class LayerBuilder {
   }
 
   /** Returns an unused path in the build's working directory. */
-  place(name: string): string {
+  newPath(name: string): string {
     return join(this.context.work.directory, `${name}-${this.#pathCount++}`);
   }
 }

@@ -32,7 +32,13 @@ export async function runInstruction(
   state: StageState,
   run: RunInstruction & Instruction,
 ): Promise<StageState> {
-  const { escape: escapeToken, work, cacheMounts, proxies, images } = layerBuilder.context;
+  const {
+    escape: escapeToken,
+    work: workspace,
+    cacheMounts,
+    proxies,
+    images,
+  } = layerBuilder.context;
   const variables = stageVariables(state);
   const { config } = state.file;
   const mounts = withLineNumber(run.line, () =>
@@ -57,50 +63,63 @@ export async function runInstruction(
   const inputs: unknown[] = [];
   for (const mount of mounts) inputs.push([mount, await mountKey(layerBuilder, mount)]);
   const key = computeStepKey(state, ["run", commandInputs, run.network, inputs]);
-  const releases: (() => void)[] = [];
+  const releaseCallbacks: (() => void)[] = [];
   let secretMounts: SecretMounts | null = null;
   try {
     const layer = await layerBuilder.getOrBuild(key, run.text, async (commit) => {
-      const opened = [
+      const containerMounts = [
         ...(await openRunMounts(
           mounts,
           workingDir,
           cacheMounts,
           (from, isWritable) => layerBuilder.resolveRoot(from, isWritable),
-          releases,
+          releaseCallbacks,
           layerBuilder.context.run.signal,
         )),
       ];
       secretMounts = await openSecretMounts(
         layerBuilder.context.client,
         mounts,
-        layerBuilder.place("lent"),
+        layerBuilder.newPath("lent"),
       );
-      opened.push(...secretMounts.mounts);
+      containerMounts.push(...secretMounts.mounts);
       if (run.script !== null && script !== null) {
-        const source = join(layerBuilder.place("script"), run.script.name);
+        const source = join(layerBuilder.newPath("script"), run.script.name);
         await mkdir(join(source, ".."));
         await writeFile(source, run.script.text);
         await chmod(source, 0o755);
-        opened.push({ ...mountDefaults, kind: "bind", source, target: script, readOnly: true });
+        containerMounts.push({
+          ...mountDefaults,
+          kind: "bind",
+          source,
+          target: script,
+          readOnly: true,
+        });
       }
-      // Drop the volumes, or files that the command writes there would be missing from the layer.
+      // Remove the volumes from the configuration. Otherwise, files that the command writes to them
+      // would be missing from the layer.
       const withoutVolumes = { ...state.file, config: { ...config, volumes: [] } };
       const canReuseImage = state.imageId !== null && config.volumes.length === 0;
       const imageId = canReuseImage
         ? state.imageId
-        : await work.keep(withoutVolumes, temporaryImageOptions);
+        : await workspace.createImage(withoutVolumes, temporaryImageOptions);
       const fullEnv = [
         ...env,
         ...secretMounts.env,
         ...[...proxies].map(([name, value]) => `${name}=${value}`),
       ];
-      const command = { imageId, args, env: fullEnv, mounts: opened, network: run.network };
+      const command = {
+        imageId,
+        args,
+        env: fullEnv,
+        mounts: containerMounts,
+        network: run.network,
+      };
       const exitCode = await runCommand(layerBuilder.context.run, command, async (id) => {
         const containerUpper = `${layerBuilder.context.containerDirectory(id)}/rootfs/upper`;
         // Committing moves the directory into the image, so copy it first if the container is kept.
         const upper =
-          layerBuilder.context.run.kept === "all"
+          layerBuilder.context.run.keptContainers === "all"
             ? await copyLayer(layerBuilder, containerUpper)
             : containerUpper;
         const image = await images.get(imageId);
@@ -114,7 +133,7 @@ export async function runInstruction(
     const historyWords = env.length === 0 ? args : [`|${env.length}`, ...env, ...args];
     return afterStep(state, `RUN ${historyWords.join(" ")} # buildkit`, config, layer);
   } finally {
-    for (const release of releases) release();
+    for (const release of releaseCallbacks) release();
     // The cast is needed because the compiler does not see the assignment in the callback.
     await (secretMounts as SecretMounts | null)?.release();
     await layerBuilder.closeRoots();
@@ -128,7 +147,7 @@ function applyCacheNamespace(mount: RunMount, namespace: string): RunMount {
 
 async function copyLayer(layerBuilder: LayerBuilder, upper: string): Promise<string> {
   const { native } = layerBuilder.context;
-  const destination = layerBuilder.place("layer");
+  const destination = layerBuilder.newPath("layer");
   const { archive } = await packArchive(native, "diff", { upper, compression: "none" });
   await unpackStream(native, { digest: null, diffId: null, devices: "make", destination }, archive);
   return destination;

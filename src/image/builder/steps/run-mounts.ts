@@ -52,27 +52,27 @@ export async function openRunMounts(
   releases: (() => void)[],
   signal: AbortSignal,
 ): Promise<readonly Mount[]> {
-  const opened: Mount[] = [];
+  const containerMounts: Mount[] = [];
   for (const mount of mounts) {
     const target = resolvePath(workingDir || "/", mount.target);
     const { readOnly, sizeBytes, mode } = mount;
     if (mount.type === "tmpfs") {
-      opened.push({ ...mountDefaults, kind: "tmpfs", target, readOnly, sizeBytes, mode });
+      containerMounts.push({ ...mountDefaults, kind: "tmpfs", target, readOnly, sizeBytes, mode });
     } else if (mount.type === "cache") {
       if (mount.from !== null) {
         throw failure("not-implemented", "the from option of a cache mount is not supported");
       }
       const { path, release } = await caches.open(mount, signal);
       releases.push(release);
-      opened.push({ ...mountDefaults, kind: "bind", source: path, target, readOnly });
+      containerMounts.push({ ...mountDefaults, kind: "bind", source: path, target, readOnly });
     } else if (mount.type === "bind") {
       const root = await resolveRoot(mount.from, !readOnly);
       const source = await resolveWithin(root, mount.source || "/");
       if (source === null) throw failure("invalid", `mount source ${mount.source} not found`);
-      opened.push({ ...mountDefaults, kind: "bind", source, target, readOnly });
+      containerMounts.push({ ...mountDefaults, kind: "bind", source, target, readOnly });
     }
   }
-  return opened;
+  return containerMounts;
 }
 
 export const mountDefaults: Omit<Mount, "kind" | "target" | "readOnly"> = {

@@ -17,7 +17,7 @@ export interface RunContext {
   readonly control: ContainerControl;
   /** The container settings that the user specified for all commands of the build. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
-  readonly kept: BuildRequest["keptContainers"];
+  readonly keptContainers: BuildRequest["keptContainers"];
   readonly report: BuildReport;
   readonly signal: AbortSignal;
 }
@@ -25,7 +25,7 @@ export interface RunContext {
 /** The label that marks build containers. */
 export const buildLabel = "shoal.build";
 /** The value of `buildLabel` on a container that may be kept after it exits. */
-export const mayRemainLabelValue = "may-remain";
+export const keepableLabelValue = "may-remain";
 const disabledHealthCheck = {
   test: ["NONE"],
   intervalNs: 0,
@@ -40,11 +40,11 @@ const disabledHealthCheck = {
  * removed.
  */
 export async function runCommand(
-  { control, container, kept, report, signal }: RunContext,
+  { control, container, keptContainers: kept, report, signal }: RunContext,
   { imageId, args, env, mounts, network }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
 ): Promise<number> {
-  const { spec, host } = container;
+  const { spec, host: hostConfig } = container;
   const { id, warnings } = await control.create({
     ...container,
     name: "",
@@ -52,7 +52,7 @@ export async function runCommand(
     logDriver: { name: "none", options: {} },
     spec: {
       ...spec,
-      labels: { [buildLabel]: kept === undefined ? "" : mayRemainLabelValue },
+      labels: { [buildLabel]: kept === undefined ? "" : keepableLabelValue },
       image: imageId,
       ignoresEntrypoint: true,
       args,
@@ -60,7 +60,8 @@ export async function runCommand(
       mounts,
       health: disabledHealthCheck,
     },
-    host: network === "default" ? host : { ...host, networkMode: network, endpoints: [] },
+    host:
+      network === "default" ? hostConfig : { ...hostConfig, networkMode: network, endpoints: [] },
   });
   const shortId = id.slice(0, 12);
   let isKept = false;
@@ -105,12 +106,12 @@ async function forwardOutput(stream: Duplex, report: BuildReport): Promise<void>
     for await (const chunk of stream) {
       buffered = Buffer.concat([buffered, chunk as Buffer]);
       while (buffered.byteLength >= 8 && buffered.byteLength >= 8 + buffered.readUInt32BE(4)) {
-        const end = 8 + buffered.readUInt32BE(4);
-        const kind = buffered[0] ?? 0;
-        const decoder = decoders[kind] ?? new TextDecoder();
-        const text = decoder.decode(buffered.subarray(8, end), { stream: true });
-        buffered = buffered.subarray(end);
-        if (text !== "") await report.output(text, kind === 2 ? "stderr" : "stdout");
+        const frameEnd = 8 + buffered.readUInt32BE(4);
+        const streamType = buffered[0] ?? 0;
+        const decoder = decoders[streamType] ?? new TextDecoder();
+        const text = decoder.decode(buffered.subarray(8, frameEnd), { stream: true });
+        buffered = buffered.subarray(frameEnd);
+        if (text !== "") await report.emitOutput(text, streamType === 2 ? "stderr" : "stdout");
       }
     }
   } catch (error) {

@@ -28,7 +28,7 @@ export async function openSecretMounts(
   mounts: readonly RunMount[],
   directory: string,
 ): Promise<SecretMounts> {
-  const wanted = mounts.filter(({ type }) => type === "secret" || type === "ssh");
+  const requestedMounts = mounts.filter(({ type }) => type === "secret" || type === "ssh");
   const openedMounts: OpenedMount[] = [];
   let isMounted = false;
   const release = async () => {
@@ -36,14 +36,14 @@ export async function openSecretMounts(
     if (isMounted) await unmountFileSystem(directory);
   };
   try {
-    if (client !== null && wanted.length > 0) {
+    if (client !== null && requestedMounts.length > 0) {
       await mkdir(directory, { mode: 0o700 });
       // Use a tmpfs so that secrets are never written to disk.
-      const options = ["mode=0700", `size=${(wanted.length + 1) * secretBytesMax}`];
+      const options = ["mode=0700", `size=${(requestedMounts.length + 1) * secretBytesMax}`];
       await mountFileSystem({ type: "tmpfs", source: "tmpfs", target: directory, options });
       isMounted = true;
     }
-    for (const [index, mount] of wanted.entries()) {
+    for (const [index, mount] of requestedMounts.entries()) {
       const open = mount.type === "secret" ? openSecret : openAgent;
       const opened =
         client === null ? null : await open(client, mount, join(directory, String(index)), index);
@@ -56,11 +56,11 @@ export async function openSecretMounts(
     await release();
     throw error;
   }
-  const all = {
+  const combined = {
     mounts: openedMounts.flatMap((entry) => entry.mounts),
     env: openedMounts.flatMap((entry) => entry.env),
   };
-  return { ...all, release };
+  return { ...combined, release };
 }
 
 function getMountId({ type, id, target, env }: RunMount): string {

@@ -20,12 +20,13 @@ export function computeImageId({ imageId, file }: StageState): string {
 }
 
 /**
- * Returns the short ID that the classic builder prints. It is the real image ID at the end of a
- * stage and before RUN, COPY or ADD, whose failure leaves that image behind.
+ * Returns the short ID that the classic builder prints after a step. At the end of a stage, it is
+ * the real image ID. The same is true before RUN, COPY or ADD, because the image is kept if one of
+ * them fails.
  */
 export function displayId(state: StageState, next: Instruction | undefined): string {
-  const isExact = next === undefined || layerKinds.has(next.kind);
-  return ((isExact ? undefined : state.configKey) ?? computeImageId(state)).slice(7, 19);
+  const needsImageId = next === undefined || layerKinds.has(next.kind);
+  return ((needsImageId ? undefined : state.configKey) ?? computeImageId(state)).slice(7, 19);
 }
 
 /**
@@ -41,7 +42,7 @@ export function configStepKey(
   if (before.configKey === undefined && imageSize(after.file) <= hashedBytesMax) {
     return { key: hashConfig(after), isChained: false };
   }
-  const earlier = before.configKey ?? [hashConfig(before), ...before.args];
-  const hash = createHash("sha256").update(JSON.stringify([earlier, before.key, ...inputs]));
+  const previousKey = before.configKey ?? [hashConfig(before), ...before.args];
+  const hash = createHash("sha256").update(JSON.stringify([previousKey, before.key, ...inputs]));
   return { key: `sha256:${hash.digest("hex")}`, isChained: true };
 }

@@ -80,7 +80,7 @@ export async function openContentStore(root: string): Promise<ContentStore> {
       }
     },
     remove,
-    async clean(used, beforeMs) {
+    async removeUnused(used, beforeMs) {
       for (const digest of [...stored]) {
         if (used(digest)) continue;
         const { mtimeMs } = await stat(path(digest));
