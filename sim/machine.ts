@@ -148,7 +148,7 @@ export class Machine {
       if (this.#savedMembership?.raftId != null) await this.#startManager(process);
       if (process.alive) await this.#startAgent(process);
     });
-    world.note(`start ${this.host}`);
+    world.addToTrace(`start ${this.host}`);
   }
 
   /** Simulates kill -9 of the daemon. Containers keep running. */
@@ -162,7 +162,7 @@ export class Machine {
     this.disk.crash();
     this.#db.crash();
     this.#options.network.crash(process, true);
-    this.#options.world.note(`crash ${this.host}`);
+    this.#options.world.addToTrace(`crash ${this.host}`);
   }
 
   /** Simulates SIGTERM: the daemon announces its stop and then exits. Containers keep running. */
@@ -188,7 +188,7 @@ export class Machine {
     this.#db.powerOff();
     this.executor.powerOff();
     this.#options.backends.lostPower(this.#options.nodeId);
-    this.#options.world.note(`power off ${this.host}`);
+    this.#options.world.addToTrace(`power off ${this.host}`);
   }
 
   /** Pauses the daemon, as SIGSTOP or a long garbage collection would. */

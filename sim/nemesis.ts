@@ -124,7 +124,7 @@ export class Nemesis {
   #inject(fault: Fault): void {
     const { machines, world } = this.#cluster;
     const machine = this.#random.pick(machines);
-    world.note(fault);
+    world.addToTrace(fault);
     switch (fault) {
       case "crash":
         this.#crash(machine);

@@ -109,13 +109,13 @@ async function runSeeds(
   name: string,
   run: (seed: number, trace: ((atMs: number, label: string) => void) | null) => Promise<SeedResult>,
 ): Promise<void> {
-  const begin = performance.now();
-  let lastProgressAt = begin;
-  let done = 0;
-  let current = options.from;
+  const startedAt = performance.now();
+  let lastProgressAt = startedAt;
+  let completedCount = 0;
+  let currentSeed = options.from;
   process.on("unhandledRejection", (error) => {
-    printLine(`seed ${current}: VIOLATION: unhandled promise rejection: ${String(error)}`);
-    printLine(`  reproduce: script/sim --scenario ${name} --from ${current} --seeds 1`);
+    printLine(`seed ${currentSeed}: VIOLATION: unhandled promise rejection: ${String(error)}`);
+    printLine(`  reproduce: script/sim --scenario ${name} --from ${currentSeed} --seeds 1`);
     process.exit(1);
   });
   const trace = options.trace
@@ -123,9 +123,9 @@ async function runSeeds(
     : null;
   for (let seed = options.from; seed < options.from + options.seeds; seed += 1) {
     if (options.untilMs !== null && performance.now() >= options.untilMs) break;
-    current = seed;
+    currentSeed = seed;
     const result = await run(seed, trace);
-    done += 1;
+    completedCount += 1;
     if (result.violation !== null) {
       printLine(
         `seed ${seed}: VIOLATION after ${(result.simulatedMs / 1_000).toFixed(3)} s: ${result.violation}`,
@@ -137,14 +137,14 @@ async function runSeeds(
     }
     if (performance.now() - lastProgressAt >= progressMs) {
       lastProgressAt = performance.now();
-      printLine(`… ${done} seeds, ${Math.round((lastProgressAt - begin) / 1_000)} s`);
+      printLine(`… ${completedCount} seeds, ${Math.round((lastProgressAt - startedAt) / 1_000)} s`);
     }
   }
 }
 
 async function main(options: Options): Promise<number> {
-  const begin = performance.now();
-  const seconds = (): number => (performance.now() - begin) / 1_000;
+  const startedAt = performance.now();
+  const seconds = (): number => (performance.now() - startedAt) / 1_000;
   const { scenario } = options;
   if (scenario === null) {
     const report = new RaftReport();
@@ -176,9 +176,9 @@ function printSummary(results: readonly RunResult[], seconds: number, scenario: 
   const violations = results.filter((result) => result.violation !== null).length;
   const nodeTicks = sum((result) => result.nodeTicks);
   const slowest = results.reduce((max, result) => Math.max(max, result.convergedMs), 0);
-  let traces = 0;
+  let combinedTraceHash = 0;
   for (const { traceHash } of results) {
-    traces = (Math.imul(traces, 31) + Number.parseInt(traceHash, 16)) >>> 0;
+    combinedTraceHash = (Math.imul(combinedTraceHash, 31) + Number.parseInt(traceHash, 16)) >>> 0;
   }
   printLine("");
   for (const [label, value] of [
@@ -206,11 +206,11 @@ function printSummary(results: readonly RunResult[], seconds: number, scenario: 
     ["partitions", formatCount(sum(({ faults }) => faults.partitions))],
     ["failed syncs", formatCount(sum(({ faults }) => faults.syncErrors))],
     ["other faults", formatCount(sum(({ faults }) => faults.others))],
-    ["tasks that made room", formatCount(sum((result) => result.madeRoom))],
-    ["tasks that continued", formatCount(sum((result) => result.continued))],
-    ["returns to data", formatCount(sum((result) => result.returnedToData))],
+    ["preempted tasks", formatCount(sum((result) => result.preemptedTasks))],
+    ["resumed tasks", formatCount(sum((result) => result.resumedTasks))],
+    ["placed on data node", formatCount(sum((result) => result.placementsOnDataNode))],
     ["slowest to converge", `${(slowest / 1_000).toFixed(1)} s`],
-    ["trace of all seeds", traces.toString(16).padStart(8, "0")],
+    ["trace of all seeds", combinedTraceHash.toString(16).padStart(8, "0")],
     ["violations", formatCount(violations)],
   ] as const) {
     printLine(`${label.padEnd(24)}${value}`);

@@ -6,13 +6,14 @@ import { type RunResult, runSeed } from "./simulation.ts";
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
-  silence: ({ continued, returnedToData }) => continued + returnedToData,
+  silence: ({ resumedTasks: continued, placementsOnDataNode: returnedToData }) =>
+    continued + returnedToData,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,
   "worker-power-off": ({ faults }) => faults.powerOffs,
   moves: ({ faults }) => faults.powerOffs,
-  priorities: ({ madeRoom }) => madeRoom,
+  priorities: ({ preemptedTasks: madeRoom }) => madeRoom,
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };
 

@@ -29,11 +29,11 @@ export interface RunResult {
   readonly dropped: number;
   readonly faults: FaultCounts;
   /** The number of tasks that were preempted by higher-priority tasks. */
-  readonly madeRoom: number;
+  readonly preemptedTasks: number;
   /** The number of tasks that resumed after their node had been down. */
-  readonly continued: number;
+  readonly resumedTasks: number;
   /** The number of tasks that were placed on the node that holds their data. */
-  readonly returnedToData: number;
+  readonly placementsOnDataNode: number;
   /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
@@ -57,7 +57,7 @@ export async function runSeed(
   world.trace = trace;
   const nemesis = new Nemesis(cluster);
   const workload = new Workload(cluster);
-  const begin = world.now();
+  const startedAt = world.now();
   let violation: string | null = null;
   let convergedMs = 0;
   const onUncaught = (error: unknown): void => {
@@ -88,7 +88,7 @@ export async function runSeed(
     scenario: scenario.name,
     violation,
     traceHash: world.traceHash(),
-    simulatedMs: world.now() - begin,
+    simulatedMs: world.now() - startedAt,
     nodeTicks: Math.round(cluster.nodeTicks),
     events: world.events,
     entries: safety.highestAppliedIndex,
@@ -99,9 +99,9 @@ export async function runSeed(
     delivered: network.delivered,
     dropped: network.dropped,
     faults: nemesis.counts,
-    madeRoom: cluster.rows.priorities.preemptionCount,
-    continued: cluster.rows.stops.resumedCount,
-    returnedToData: cluster.rows.data.placementsOnDataNode,
+    preemptedTasks: cluster.rows.priorities.preemptionCount,
+    resumedTasks: cluster.rows.stops.resumedCount,
+    placementsOnDataNode: cluster.rows.data.placementsOnDataNode,
     convergedMs,
   };
 }

@@ -44,8 +44,9 @@ export class SimWorkerDb {
 
   /** Simulates a daemon crash. Writes that have not reached the kernel are lost. */
   crash(): void {
-    const reached = this.#random.below(this.#pending.length + 1);
-    for (const pending of this.#pending.slice(0, reached)) this.#unsynced.push(pending.write);
+    const survivingCount = this.#random.below(this.#pending.length + 1);
+    for (const pending of this.#pending.slice(0, survivingCount))
+      this.#unsynced.push(pending.write);
     this.#pending = [];
     this.#busy = false;
   }
@@ -58,7 +59,7 @@ export class SimWorkerDb {
 
   /** Opens the database for one run of the daemon. */
   open(process: Process): WorkerDb {
-    const put = (write: Write, synced: boolean): Promise<void> =>
+    const enqueueWrite = (write: Write, synced: boolean): Promise<void> =>
       new Promise((resolve) => {
         if (!process.alive) return;
         const done = (): void => {
@@ -81,7 +82,7 @@ export class SimWorkerDb {
         };
       },
       saveAssignment: (change) =>
-        put((rows) => {
+        enqueueWrite((rows) => {
           rows.revision = change.revision;
           for (const task of change.putTasks) rows.tasks.set(task.id, task);
           for (const network of change.putNetworks) rows.networks.set(network.id, network);
@@ -92,13 +93,13 @@ export class SimWorkerDb {
           for (const key of change.removeEndpoints) rows.endpoints.delete(key);
         }, true),
       saveDataPathPort: (port) =>
-        put((rows) => {
+        enqueueWrite((rows) => {
           rows.dataPathPort = port;
         }, true),
       saveStatus: (taskId, status) =>
-        put((rows) => rows.statuses.set(taskId, status), isTerminal(status.state)),
+        enqueueWrite((rows) => rows.statuses.set(taskId, status), isTerminal(status.state)),
       forgetTask: (taskId) =>
-        put((rows) => {
+        enqueueWrite((rows) => {
           rows.tasks.delete(taskId);
           rows.statuses.delete(taskId);
         }, false),

@@ -53,10 +53,10 @@ const cpusMax = 3;
 /** Explicitly published ports start after this number. */
 const firstPort = 1_000;
 
-type Decide = (view: View, manager: SimManager) => ActionGroup | null;
+type BuildActions = (view: View, manager: SimManager) => ActionGroup | null;
 interface Request {
   readonly name: string;
-  readonly decide: Decide;
+  readonly decide: BuildActions;
 }
 
 export class Workload {
@@ -65,8 +65,8 @@ export class Workload {
   #active = false;
   #nameCounter = 0;
   requests = 0;
-  refused = 0;
-  unknown = 0;
+  rejectedRequests = 0;
+  timedOutRequests = 0;
   reads = 0;
 
   constructor(cluster: Cluster) {
@@ -131,7 +131,7 @@ export class Workload {
         world.after(requestTimeoutMs),
         `client ${client} gives up`,
         () => {
-          this.unknown += 1;
+          this.timedOutRequests += 1;
           next();
         },
       );
@@ -171,7 +171,7 @@ export class Workload {
       }
     } catch (error) {
       if (!(error instanceof ShoalError)) throw error;
-      this.refused += 1;
+      this.rejectedRequests += 1;
       return false;
     }
   }
@@ -182,29 +182,29 @@ export class Workload {
     const acknowledgedIndex = safety.acknowledgedIndex;
     await manager.raft.linearize();
     this.reads += 1;
-    const seen = manager.store.view().index;
-    if (seen < acknowledgedIndex) {
+    const readIndex = manager.store.view().index;
+    if (readIndex < acknowledgedIndex) {
       world.fail(
-        `a read saw index ${seen}, but ${acknowledgedIndex} was acknowledged before the read started`,
+        `a read saw index ${readIndex}, but ${acknowledgedIndex} was acknowledged before the read started`,
       );
     }
   }
 
   #generateRequest(): Request {
-    const promotes = this.#cluster.mix.faults.includes("promote-demote");
+    const changesRoles = this.#cluster.mix.faults.includes("promote-demote");
     const kinds = [
       ...["create", "create", "create", "scale", "scale", "update", "update", "rollback"],
       ...["remove", "network", "remove-network", "availability", "read"],
       ...["attach", "attach", "detach", "rebalance", "rotate"],
-      ...(promotes ? ["role", "role", "role"] : []),
+      ...(changesRoles ? ["role", "role", "role"] : []),
     ];
     const kind = this.#random.pick(kinds);
     this.#nameCounter += 1;
     const name = `${kind}${this.#nameCounter}`;
-    return { name, decide: this.#createDecider(kind, name) };
+    return { name, decide: this.#createActionBuilder(kind, name) };
   }
 
-  #createDecider(kind: string, name: string): Decide {
+  #createActionBuilder(kind: string, name: string): BuildActions {
     const random = this.#random;
     switch (kind) {
       case "create":
@@ -322,7 +322,7 @@ export class Workload {
     return attachContainer(view, nodeId, request, random, this.#cluster.world.now()).group;
   }
 
-  #serviceChange(change: (service: Service) => ServiceSpec | null): Decide {
+  #serviceChange(change: (service: Service) => ServiceSpec | null): BuildActions {
     return (view) => {
       const service = this.#pickRow(view, "services");
       const spec = service === null ? null : change(service);
@@ -332,7 +332,7 @@ export class Workload {
     };
   }
 
-  #nodeChange(nodeId: string, change: (spec: NodeSpec) => NodeSpec | null): Decide {
+  #nodeChange(nodeId: string, change: (spec: NodeSpec) => NodeSpec | null): BuildActions {
     return (view, manager) => {
       const node = view.table("nodes").get(nodeId);
       const spec = node === undefined ? null : change(node.spec);

@@ -80,7 +80,7 @@ export class World {
   }
 
   /** Adds a string to the trace hash. */
-  note(fact: string): void {
+  addToTrace(fact: string): void {
     let hash = this.#hash;
     for (let at = 0; at < fact.length; at += 1) {
       hash = Math.imul(hash ^ fact.charCodeAt(at), 0x01000193);
@@ -114,7 +114,7 @@ export class World {
       this.#now = event.at as InstantMs;
       this.events += 1;
       this.#hash = Math.imul(this.#hash ^ (event.at | 0), 0x01000193);
-      this.note(event.label);
+      this.addToTrace(event.label);
       this.trace?.(event.at - epoch, event.label);
       event.run();
       await drainMicrotasks();

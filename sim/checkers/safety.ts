@@ -154,7 +154,7 @@ export class SafetyChecker {
     }
     this.highestAppliedIndex = index;
     this.#history.set(index, outcome);
-    this.#world.note(outcome);
+    this.#world.addToTrace(outcome);
     return true;
   }
 

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { Entry, Message, Ready } from "../../src/raft/types.ts";
 import { createCounts } from "./counts.ts";
 import { DurabilityModel } from "./durability-model.ts";
-import { SafetyChecker, Watch } from "./safety-checker.ts";
+import { PeerObserver, SafetyChecker } from "./safety-checker.ts";
 
 const membership = {
   voters: ["a", "b", "c"],
@@ -29,13 +29,13 @@ function setUp() {
     (id) => durability.get(id) ?? null,
     () => {},
   );
-  const watch = (id: string, incarnation = 1): Watch =>
-    new Watch(id, incarnation, durability.get(id) as DurabilityModel, {
+  const watch = (id: string, incarnation = 1): PeerObserver =>
+    new PeerObserver(id, incarnation, durability.get(id) as DurabilityModel, {
       hardState: { term: 0, commit: 0 },
       snapshot: null,
       entries: [],
     });
-  const ready = (of: Watch, part: Partial<Ready>): void =>
+  const ready = (of: PeerObserver, part: Partial<Ready>): void =>
     checker.onReady(of, { ...empty, ...part }, () => membership);
   const save = (id: string, change: Partial<Pick<Ready, "hardState" | "entries">>): void => {
     const fullChange = { hardState: null, entries: [], snapshot: null, ...change };

@@ -83,7 +83,7 @@ export class Clients {
 
   /** Reads at `host` and checks that the result includes every previously acknowledged write. */
   probe(host: Host): void {
-    const acknowledgedIndex = this.#checker.acknowledged;
+    const acknowledgedIndex = this.#checker.acknowledgedIndex;
     host.read((_, applied) => this.#checkRead(host, acknowledgedIndex, applied));
   }
 
@@ -109,7 +109,7 @@ export class Clients {
   /** Reads every register at `host` one last time, and calls `done` when the host responds. */
   finalReads(host: Host, done: () => void): void {
     const call = this.#now();
-    const acknowledgedIndex = this.#checker.acknowledged;
+    const acknowledgedIndex = this.#checker.acknowledgedIndex;
     host.read((registers, applied) => {
       this.#checkRead(host, acknowledgedIndex, applied);
       for (let register = 0; register < REGISTERS; register += 1)
@@ -146,7 +146,7 @@ export class Clients {
       callTime: this.#now(),
       command,
       padding: this.#padding(),
-      acknowledgedIndex: this.#checker.acknowledged,
+      acknowledgedIndex: this.#checker.acknowledgedIndex,
       attempts: 0,
     };
     this.#attempt(pending, this.#random.pick(this.#hosts), { isFinished: false });
@@ -199,7 +199,7 @@ export class Clients {
   #checkRead(host: Host, acknowledgedIndex: number, applied: number): void {
     this.#counts["linearizable reads"] += 1;
     if (applied < acknowledgedIndex)
-      this.#checker.violate(
+      this.#checker.reportViolation(
         `a read at ${host.peer} saw entries through ${applied}; ${acknowledgedIndex} was acknowledged before the read started`,
       );
   }

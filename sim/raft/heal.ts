@@ -55,7 +55,7 @@ export async function heal(options: HealOptions): Promise<number> {
   if (hasViolation()) return 0;
   const quorum = pickQuorum(options);
   if (quorum === null) {
-    counts["clusters beyond healing"] += 1;
+    counts["unrecoverable clusters"] += 1;
     return 0;
   }
   note(`healed: ${quorum.map(({ peer }) => peer).join(" ")}`);
@@ -65,7 +65,7 @@ export async function heal(options: HealOptions): Promise<number> {
   const done = await waitForProgress(options, quorum, until);
   if (hasViolation()) return 0;
   if (!done) {
-    checker.violate(
+    checker.reportViolation(
       `no progress in ${healTicksMax(mix)} ticks after healing ${quorum.map(describeHost).join("; ")}`,
     );
     return 0;
@@ -135,7 +135,7 @@ function transferToUnreachablePeer(
   const { voters } = running.core.status().membership;
   const target = hosts.find((host) => !quorum.includes(host) && voters.includes(host.peer));
   if (target === undefined) return false;
-  counts["leadership transfers asked"] += 1;
+  counts["leadership transfers requested"] += 1;
   note(`${running.observer.peer} transfers leadership to unreachable ${target.peer}`);
   running.core.transferLeadership(target.peer);
   running.driver.wake();

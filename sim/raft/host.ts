@@ -36,7 +36,7 @@ import { SimKeyFile } from "./key-file.ts";
 import type { Endpoint, Network } from "./network.ts";
 import { SimProcess } from "./process.ts";
 import { type Command, decodeCommand, encodeCommand, Registers } from "./registers.ts";
-import { type SafetyChecker, Watch } from "./safety-checker.ts";
+import { PeerObserver, type SafetyChecker } from "./safety-checker.ts";
 import { SyncDriver } from "./sync-driver.ts";
 
 /** The number of bytes that must be free on disk to accept new work. */
@@ -62,7 +62,7 @@ interface Running {
   readonly core: RaftCore;
   readonly driver: RaftDriver;
   readonly storage: Awaited<ReturnType<typeof openLogOn>>;
-  readonly observer: Watch;
+  readonly observer: PeerObserver;
   readonly registers: Registers;
   readonly waiters: Map<number, Waiter>;
   readonly reads: Map<number, (registers: Registers, applied: number) => void>;
@@ -154,7 +154,7 @@ export class Host implements Endpoint {
         // A ShoalError is expected if the previous rotation is unfinished, or if the log has
         // failed, which the driver handles.
         if (!(error instanceof ShoalError))
-          this.#context.checker.violate(`key rotation failed: ${String(error)}`);
+          this.#context.checker.reportViolation(`key rotation failed: ${String(error)}`);
       },
     );
     this.#context.eventQueue.requestMicrotaskFlush();
@@ -210,7 +210,7 @@ export class Host implements Endpoint {
     const { tornWrites, lostDirectoryChanges: lostNames } = this.disk;
     this.disk.powerOff();
     this.#context.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
-    this.#context.counts["lost names"] += this.disk.lostDirectoryChanges - lostNames;
+    this.#context.counts["lost directory changes"] += this.disk.lostDirectoryChanges - lostNames;
   }
 
   /** Replaces this manager with a new one that has an empty disk. */
@@ -310,11 +310,11 @@ export class Host implements Endpoint {
     const { checker, counts, note } = this.#context;
     const message = errorMessage(error);
     note(`${this.peer} stops: ${message}`);
-    if (this.disk.failed || this.disk.isFull) counts["stops for want of a disk"] += 1;
+    if (this.disk.failed || this.disk.isFull) counts["exits after disk errors"] += 1;
     else if (phase === "starting" && this.isCorrupted && / is damaged at byte /.test(message)) {
       this.isPermanentlyDown = true;
       counts["logs refused as damaged"] += 1;
-    } else checker.violate(`${this.peer} stopped while ${phase}: ${message}`);
+    } else checker.reportViolation(`${this.peer} stopped while ${phase}: ${message}`);
     this.#endProcess();
     this.disk.kill();
   }
@@ -328,12 +328,16 @@ export class Host implements Endpoint {
     );
     const saved = await log.load();
     if (this.isCorrupted)
-      checker.violate(`${this.peer}: a log with a corrupt record was opened without an error`);
+      checker.reportViolation(
+        `${this.peer}: a log with a corrupt record was opened without an error`,
+      );
     const mismatch = this.durability.checkLoaded(saved);
     if (mismatch !== null)
-      checker.violate(`${this.peer}: the loaded log differs from the saved one: ${mismatch}`);
+      checker.reportViolation(
+        `${this.peer}: the loaded log differs from the saved one: ${mismatch}`,
+      );
     const { peer, durability } = this;
-    const observer = new Watch(peer, this.#startCount, durability, saved);
+    const observer = new PeerObserver(peer, this.#startCount, durability, saved);
     observer.mayUsePreviousMembership = this.traits.isOldVersion;
     const registers = new Registers();
     registers.load(saved.snapshot?.data ?? new Uint8Array(0));
@@ -416,7 +420,7 @@ export class Host implements Endpoint {
   }
 
   /** Instruments the core so that the checker observes each Ready. */
-  #instrument(core: RaftCore, observer: Watch): RaftCore {
+  #instrument(core: RaftCore, observer: PeerObserver): RaftCore {
     const { checker, ticked } = this.#context;
     const ready = core.ready.bind(core);
     const tick = core.tick.bind(core);
@@ -450,9 +454,9 @@ export class Host implements Endpoint {
         eventQueue.requestMicrotaskFlush();
         return log.save(copy).then(() => {
           if (this.disk.syncFailed)
-            checker.violate(`${this.peer}: a save succeeds after a sync has failed`);
+            checker.reportViolation(`${this.peer}: a save succeeds after a sync has failed`);
           if (!durability.saveCompleted(copy))
-            checker.violate(`${this.peer}: saves completed out of order`);
+            checker.reportViolation(`${this.peer}: saves completed out of order`);
         });
       },
       saveNow: (change) => {
@@ -465,9 +469,9 @@ export class Host implements Endpoint {
         }
         this.#context.counts["saves done in place"] += 1;
         if (this.disk.syncFailed)
-          checker.violate(`${this.peer}: a save succeeds after a sync has failed`);
+          checker.reportViolation(`${this.peer}: a save succeeds after a sync has failed`);
         if (!durability.saveCompleted(change))
-          checker.violate(`${this.peer}: saves completed out of order`);
+          checker.reportViolation(`${this.peer}: saves completed out of order`);
         return true;
       },
       compact: (snapshot, keepFrom) => {

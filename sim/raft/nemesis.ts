@@ -123,7 +123,7 @@ export class Nemesis {
         return;
       case "blackout":
         this.#whenBusy(host, () => {
-          this.#incrementCounter("power failures of all");
+          this.#incrementCounter("cluster-wide power failures");
           for (const each of hosts) each.powerOff();
         });
         return;
@@ -208,7 +208,7 @@ export class Nemesis {
         const leader = this.leader();
         if (leader === null) return;
         const to = random.pick(hosts);
-        this.#incrementCounter("leadership transfers asked");
+        this.#incrementCounter("leadership transfers requested");
         this.#callCore(leader, (core) => core.transferLeadership(to.peer));
         if (random.chance(400)) this.#cutOffLeader(leader, to);
         return;
@@ -417,7 +417,7 @@ export class Nemesis {
             const isUnchanged = JSON.stringify(after?.state) === JSON.stringify(clean.state);
             const lostLastRecord = after?.nextRecord === clean.nextRecord - 1;
             if (!isUnchanged && !lostLastRecord)
-              checker.violate(
+              checker.reportViolation(
                 `${host.peer}: a bit of ${flipped.name} at ${flipped.offset} was flipped, and the log loaded different data without an error`,
               );
             flipped.undo();
@@ -426,12 +426,12 @@ export class Nemesis {
             recoveryError = errorMessage(error);
           }
           if (recoveryError === null) return;
-          counts["turned bits"] += 1;
+          counts["flipped bits"] += 1;
           note(`${host.peer}: flipped a bit in ${flipped.name} at ${flipped.offset}`);
           this.#schedule(10, () => this.#restart(host));
         })
         .catch((error: unknown) =>
-          checker.violate(`failed to corrupt the log: ${errorMessage(error)}`),
+          checker.reportViolation(`failed to corrupt the log: ${errorMessage(error)}`),
         );
     }
   }
@@ -467,7 +467,7 @@ export class Nemesis {
       voters.length > 0 &&
       voters.filter((id) => damagedPeers.includes(id)).length < voters.length / 2;
     if (!hasHealthyMajority(after)) return;
-    this.#incrementCounter("membership changes asked");
+    this.#incrementCounter("membership changes requested");
     note(`proposed to ${leader.peer}: ${JSON.stringify(change)}`);
     const result = leader.running.core.proposeMembership(change);
     leader.running.driver.wake();

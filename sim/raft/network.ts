@@ -124,7 +124,7 @@ export class Network {
     const path = from * this.#hostCount + to;
     this.#transmit(from, to, path, sent);
     if (this.#reliable[path] === 0 && this.#random.chance(this.conditions.duplicatePerMille)) {
-      this.#counts["messages doubled"] += 1;
+      this.#counts["messages duplicated"] += 1;
       this.#transmit(from, to, path, sent);
     }
   }

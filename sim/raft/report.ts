@@ -21,7 +21,7 @@ export class RaftReport {
     this.nodeTicks += run.nodeTicks;
     this.events += run.events;
     this.simulatedMs += run.simulatedMs;
-    this.slowestRecoveryMs = Math.max(this.slowestRecoveryMs, run.healedMs);
+    this.slowestRecoveryMs = Math.max(this.slowestRecoveryMs, run.recoveryMs);
     if (run.violation !== null) this.violations.push(run.seed);
     addCounts(this.counts, run.counts);
     this.#traceHash = (Math.imul(this.#traceHash, 31) + Number.parseInt(run.traceHash, 16)) >>> 0;

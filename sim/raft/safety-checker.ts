@@ -8,7 +8,7 @@ import type { Counts } from "./counts.ts";
 import type { DurabilityModel } from "./durability-model.ts";
 
 /** The checker's view of one run of a manager process. */
-export class Watch {
+export class PeerObserver {
   readonly peer: PeerId;
   readonly durability: DurabilityModel;
   readonly incarnation: number;
@@ -17,8 +17,8 @@ export class Watch {
   role: Ready["role"] = "follower";
   leader: PeerId | null = null;
   applied: number;
-  /** The last index that the core has handed over for applying. */
-  handedIndex: number;
+  /** The last index that the core has released to the state machine. */
+  lastReleasedIndex: number;
   /** `entries` mirrors the core's log from index base+1 onward. */
   base: number;
   baseTerm: number;
@@ -37,19 +37,20 @@ export class Watch {
   /** The memberships that the manager may have used since its last Ready, oldest first. */
   memberships: Membership[] = [];
 
-  constructor(peer: PeerId, incarnation: number, durability: DurabilityModel, saved: Loaded) {
+  constructor(peer: PeerId, incarnation: number, durability: DurabilityModel, saved: LoadedState) {
     this.peer = peer;
     this.incarnation = incarnation;
     this.durability = durability;
     const { hardState, snapshot, entries } = saved;
     this.term = hardState.term;
-    const covered = snapshot?.index ?? 0;
-    this.commit = Math.max(hardState.commit, covered);
-    this.applied = covered;
-    this.handedIndex = covered;
+    const snapshotIndex = snapshot?.index ?? 0;
+    this.commit = Math.max(hardState.commit, snapshotIndex);
+    this.applied = snapshotIndex;
+    this.lastReleasedIndex = snapshotIndex;
     const first = entries[0];
-    this.base = first === undefined ? covered : first.index - 1;
-    this.baseTerm = first === undefined || first.index === covered + 1 ? (snapshot?.term ?? 0) : -1;
+    this.base = first === undefined ? snapshotIndex : first.index - 1;
+    this.baseTerm =
+      first === undefined || first.index === snapshotIndex + 1 ? (snapshot?.term ?? 0) : -1;
     this.entries = [...entries];
   }
 
@@ -64,7 +65,7 @@ export class Watch {
   }
 }
 
-type Loaded = {
+type LoadedState = {
   readonly hardState: { readonly term: number; readonly commit: number };
   readonly snapshot: Snapshot | null;
   readonly entries: readonly Entry[];
@@ -96,13 +97,13 @@ export class SafetyChecker {
   latestMembershipIndex = 0;
   readonly allTimeMembers: Set<PeerId> = new Set();
   /**
-   * The last applied sequence number of each client. `#answers` holds all results, keyed by
+   * The last applied sequence number of each client. `#results` holds all results, keyed by
    * `client:sequence`.
    */
   readonly #sequences: Map<number, number> = new Map();
-  readonly #answers: Map<string, { readonly answer: number; readonly index: number }> = new Map();
+  readonly #results: Map<string, { readonly answer: number; readonly index: number }> = new Map();
   /** The highest index that was acknowledged to a client. Every later read must include it. */
-  acknowledged = 0;
+  acknowledgedIndex = 0;
   readonly #counts: Counts;
   readonly #getDurability: (peer: PeerId) => DurabilityModel | null;
 
@@ -121,7 +122,7 @@ export class SafetyChecker {
     this.#getDurability = getDurability;
   }
 
-  violate(reason: string): void {
+  reportViolation(reason: string): void {
     this.violation ??= reason;
   }
 
@@ -132,10 +133,10 @@ export class SafetyChecker {
     this.#hashes[index] = hash;
   }
 
-  started(watch: Watch): void {
-    let previous = watch.baseTerm < 0 ? null : watch.baseTerm;
-    for (const entry of watch.entries) {
-      this.#noteEntry(watch, entry, previous);
+  started(observer: PeerObserver): void {
+    let previous = observer.baseTerm < 0 ? null : observer.baseTerm;
+    for (const entry of observer.entries) {
+      this.#checkLogMatching(observer, entry, previous);
       previous = entry.term;
     }
   }
@@ -144,39 +145,41 @@ export class SafetyChecker {
    * Checks `ready` before it takes effect. `membership` is called only if new entries are
    * committed.
    */
-  onReady(watch: Watch, ready: Ready, membership: () => Membership): void {
-    if (ready.snapshot !== null) this.#onSnapshot(watch, ready.snapshot);
-    if (ready.entries.length > 0) this.#onEntries(watch, ready.entries);
-    watch.leader = ready.leader;
+  onReady(observer: PeerObserver, ready: Ready, membership: () => Membership): void {
+    if (ready.snapshot !== null) this.#onSnapshot(observer, ready.snapshot);
+    if (ready.entries.length > 0) this.#onEntries(observer, ready.entries);
+    observer.leader = ready.leader;
     const { hardState } = ready;
     if (hardState !== null) {
-      if (hardState.term < watch.term)
-        this.violate(`${watch.peer}: term decreased from ${watch.term} to ${hardState.term}`);
-      if (hardState.commit < watch.commit)
-        this.violate(
-          `${watch.peer}: commit index decreased from ${watch.commit} to ${hardState.commit}`,
+      if (hardState.term < observer.term)
+        this.reportViolation(
+          `${observer.peer}: term decreased from ${observer.term} to ${hardState.term}`,
         );
-      watch.term = hardState.term;
+      if (hardState.commit < observer.commit)
+        this.reportViolation(
+          `${observer.peer}: commit index decreased from ${observer.commit} to ${hardState.commit}`,
+        );
+      observer.term = hardState.term;
     }
-    if (ready.role === "leader") this.#onLeader(watch, watch.term);
-    else if (ready.entries.length > 0) this.#onFormerLeader(watch, ready);
-    watch.role = ready.role;
-    if (hardState !== null && hardState.commit > watch.commit)
-      this.#onCommit(watch, hardState.commit, membership);
-    if (ready.committed.length > 0) this.#onCommitted(watch, ready.committed);
-    watch.memberships.splice(0, watch.memberships.length - 1);
+    if (ready.role === "leader") this.#onLeader(observer, observer.term);
+    else if (ready.entries.length > 0) this.#onFormerLeader(observer, ready);
+    observer.role = ready.role;
+    if (hardState !== null && hardState.commit > observer.commit)
+      this.#onCommit(observer, hardState.commit, membership);
+    if (ready.committed.length > 0) this.#onCommitted(observer, ready.committed);
+    observer.memberships.splice(0, observer.memberships.length - 1);
   }
 
   /** Checks `message` before it is sent. */
-  onSend(watch: Watch, message: Message): void {
-    const { durability, peer } = watch;
-    if (message.from !== peer) this.violate(`${peer} sends as ${message.from}`);
+  onSend(observer: PeerObserver, message: Message): void {
+    const { durability, peer } = observer;
+    if (message.from !== peer) this.reportViolation(`${peer} sends as ${message.from}`);
     switch (message.kind) {
       case "vote":
-        this.#onVote(watch, message.term, peer);
+        this.#onVote(observer, message.term, peer);
         return;
       case "vote-reply":
-        if (message.granted) this.#onVote(watch, message.term, message.to);
+        if (message.granted) this.#onVote(observer, message.term, message.to);
         return;
       case "append-reply":
         if (message.rejected) return;
@@ -184,11 +187,11 @@ export class SafetyChecker {
         // rejected its entries.
         if (durability.term > message.term) return;
         if (!durability.isHardStateDurable(message.term, null))
-          this.violate(
+          this.reportViolation(
             `${peer} acknowledges in term ${message.term}, but has term ${durability.term} on its disk`,
           );
         if (message.index > Math.max(durability.lastIndex, durability.snapshotIndex))
-          this.violate(
+          this.reportViolation(
             `${peer} acknowledges entry ${message.index}, but its disk has entries through ${durability.lastIndex}`,
           );
         return;
@@ -196,8 +199,8 @@ export class SafetyChecker {
       case "heartbeat":
       case "snapshot": {
         const leader = this.#leaders.get(message.term);
-        if (leader !== `${peer}/${watch.incarnation}`)
-          this.violate(`${peer} sends ${message.kind} as leader of term ${message.term}`);
+        if (leader !== `${peer}/${observer.incarnation}`)
+          this.reportViolation(`${peer} sends ${message.kind} as leader of term ${message.term}`);
         return;
       }
       default:
@@ -205,73 +208,85 @@ export class SafetyChecker {
     }
   }
 
-  onApply(watch: Watch, entry: Entry, hash: number): void {
-    if (entry.index !== watch.applied + 1)
-      this.violate(`${watch.peer} applies entry ${entry.index} after ${watch.applied}`);
-    watch.applied = entry.index;
+  onApply(observer: PeerObserver, entry: Entry, hash: number): void {
+    if (entry.index !== observer.applied + 1)
+      this.reportViolation(
+        `${observer.peer} applies entry ${entry.index} after ${observer.applied}`,
+      );
+    observer.applied = entry.index;
     const expected = this.committed[entry.index];
-    if (expected === undefined || !isSame(expected, entry))
-      this.violate(`${watch.peer} applies an entry ${entry.index} that is not the committed one`);
-    if (!watch.durability.hasDurableEntry(entry.index, entry.term))
-      this.violate(`${watch.peer} applies entry ${entry.index}, which its disk does not have`);
+    if (expected === undefined || !isSameEntry(expected, entry))
+      this.reportViolation(
+        `${observer.peer} applies an entry ${entry.index} that is not the committed one`,
+      );
+    if (!observer.durability.hasDurableEntry(entry.index, entry.term))
+      this.reportViolation(
+        `${observer.peer} applies entry ${entry.index}, which its disk does not have`,
+      );
     const recorded = this.#hashes[entry.index];
     if (recorded === undefined) this.#hashes[entry.index] = hash;
     else if (recorded !== hash)
-      this.violate(
-        `${watch.peer} has a different state than the other managers after entry ${entry.index}`,
+      this.reportViolation(
+        `${observer.peer} has a different state than the other managers after entry ${entry.index}`,
       );
     if (entry.kind === "membership") {
-      watch.membershipIndex = entry.index;
-      watch.needsMembershipCheck = true;
+      observer.membershipIndex = entry.index;
+      observer.needsMembershipCheck = true;
     }
   }
 
-  onInstall(watch: Watch, snapshot: Snapshot, hash: number): void {
-    if (snapshot.index <= watch.applied)
-      this.violate(`${watch.peer} goes back from ${watch.applied} to snapshot ${snapshot.index}`);
-    this.onLoad(watch, snapshot, hash);
+  onInstall(observer: PeerObserver, snapshot: Snapshot, hash: number): void {
+    if (snapshot.index <= observer.applied)
+      this.reportViolation(
+        `${observer.peer} goes back from ${observer.applied} to snapshot ${snapshot.index}`,
+      );
+    this.onLoad(observer, snapshot, hash);
   }
 
   /** Checks a snapshot that a manager has loaded, at startup or later. */
-  onLoad(watch: Watch, snapshot: Snapshot, hash: number): void {
-    watch.applied = snapshot.index;
+  onLoad(observer: PeerObserver, snapshot: Snapshot, hash: number): void {
+    observer.applied = snapshot.index;
     const recorded = this.#hashes[snapshot.index];
     if (recorded === undefined)
-      this.violate(
-        `${watch.peer} loads snapshot ${snapshot.index}, but no manager has applied that index`,
+      this.reportViolation(
+        `${observer.peer} loads snapshot ${snapshot.index}, but no manager has applied that index`,
       );
     else if (recorded !== hash)
-      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} with the wrong state`);
-    watch.membershipIndex = this.#membershipIndexes.findLast((at) => at <= snapshot.index) ?? 0;
-    const expected = this.#memberships.get(watch.membershipIndex);
+      this.reportViolation(
+        `${observer.peer} loads a snapshot ${snapshot.index} with the wrong state`,
+      );
+    observer.membershipIndex = this.#membershipIndexes.findLast((at) => at <= snapshot.index) ?? 0;
+    const expected = this.#memberships.get(observer.membershipIndex);
     if (expected !== undefined && expected !== formatMembership(snapshot.membership))
-      this.violate(`${watch.peer} loads a snapshot ${snapshot.index} with the wrong membership`);
-    watch.needsMembershipCheck = true;
+      this.reportViolation(
+        `${observer.peer} loads a snapshot ${snapshot.index} with the wrong membership`,
+      );
+    observer.needsMembershipCheck = true;
   }
 
   /**
    * Checks a manager's membership at the end of an iteration, when the core knows which entries are
    * applied.
    */
-  onMembership(watch: Watch, membership: Membership): void {
-    watch.needsMembershipCheck = false;
-    watch.memberships.push(membership);
+  onMembership(observer: PeerObserver, membership: Membership): void {
+    observer.needsMembershipCheck = false;
+    observer.memberships.push(membership);
     const text = formatMembership(membership);
-    const recorded = this.#memberships.get(watch.membershipIndex);
+    const recorded = this.#memberships.get(observer.membershipIndex);
     if (recorded === undefined) {
-      this.#memberships.set(watch.membershipIndex, text);
-      if (watch.membershipIndex > this.latestMembershipIndex) {
-        this.latestMembershipIndex = watch.membershipIndex;
+      this.#memberships.set(observer.membershipIndex, text);
+      if (observer.membershipIndex > this.latestMembershipIndex) {
+        this.latestMembershipIndex = observer.membershipIndex;
         this.latestMembership = membership;
-        this.#membershipIndexes.push(watch.membershipIndex);
+        this.#membershipIndexes.push(observer.membershipIndex);
         this.#counts["membership changes applied"] += 1;
-        this.#note(`${watch.peer} is the first to use membership ${text}`);
+        this.#note(`${observer.peer} is the first to use membership ${text}`);
         for (const id of [...membership.voters, ...membership.outgoing, ...membership.learners])
           this.allTimeMembers.add(id);
       }
     } else if (recorded !== text) {
-      this.violate(
-        `${watch.peer} has ${text} after membership entry ${watch.membershipIndex}, but other managers have ${recorded}`,
+      this.reportViolation(
+        `${observer.peer} has ${text} after membership entry ${observer.membershipIndex}, but other managers have ${recorded}`,
       );
     }
   }
@@ -283,65 +298,69 @@ export class SafetyChecker {
   onEffect(index: number, client: number, sequence: number, answer: number): void {
     if (this.#hashes[index] !== undefined) return;
     if ((this.#sequences.get(client) ?? 0) >= sequence)
-      this.violate(`command ${sequence} of client ${client} took effect twice`);
+      this.reportViolation(`command ${sequence} of client ${client} took effect twice`);
     this.#sequences.set(client, sequence);
-    this.#answers.set(`${client}:${sequence}`, { answer, index });
+    this.#results.set(`${client}:${sequence}`, { answer, index });
   }
 
   /** Checks the result that was acknowledged to a client. */
   onAcknowledged(client: number, sequence: number, answer: number): void {
-    const expected = this.#answers.get(`${client}:${sequence}`);
+    const expected = this.#results.get(`${client}:${sequence}`);
     if (expected?.answer !== answer)
-      this.violate(
+      this.reportViolation(
         `client ${client} received ${answer} for command ${sequence}, but the actual result was ${expected?.answer ?? "nothing"}`,
       );
-    this.acknowledged = Math.max(this.acknowledged, expected?.index ?? 0);
+    this.acknowledgedIndex = Math.max(this.acknowledgedIndex, expected?.index ?? 0);
   }
 
-  #onVote(watch: Watch, term: number, candidate: PeerId): void {
-    const key = `${watch.peer} ${term}`;
+  #onVote(observer: PeerObserver, term: number, candidate: PeerId): void {
+    const key = `${observer.peer} ${term}`;
     const before = this.#votes.get(key);
     if (before === undefined) this.#votes.set(key, candidate);
     else if (before !== candidate)
-      this.violate(`${watch.peer} votes for ${before} and ${candidate} in term ${term}`);
-    if (!watch.durability.isHardStateDurable(term, candidate))
-      this.violate(`${watch.peer} sends its vote in term ${term} before it is durable`);
+      this.reportViolation(`${observer.peer} votes for ${before} and ${candidate} in term ${term}`);
+    if (!observer.durability.isHardStateDurable(term, candidate))
+      this.reportViolation(`${observer.peer} sends its vote in term ${term} before it is durable`);
   }
 
-  #onSnapshot(watch: Watch, snapshot: Snapshot): void {
+  #onSnapshot(observer: PeerObserver, snapshot: Snapshot): void {
     const { index, term } = snapshot;
     if (index > this.commit || this.committed[index]?.term !== term)
-      this.violate(
-        `${watch.peer} accepts a snapshot ${index} of term ${term} that was not committed`,
+      this.reportViolation(
+        `${observer.peer} accepts a snapshot ${index} of term ${term} that was not committed`,
       );
-    if (index <= watch.handedIndex)
-      this.violate(
-        `${watch.peer} accepts snapshot ${index}, which is older than its applied index`,
+    if (index <= observer.lastReleasedIndex)
+      this.reportViolation(
+        `${observer.peer} accepts snapshot ${index}, which is older than its applied index`,
       );
-    watch.base = index;
-    watch.baseTerm = term;
-    watch.entries = [];
-    watch.handedIndex = index;
-    watch.commit = Math.max(watch.commit, index);
+    observer.base = index;
+    observer.baseTerm = term;
+    observer.entries = [];
+    observer.lastReleasedIndex = index;
+    observer.commit = Math.max(observer.commit, index);
   }
 
-  #onEntries(watch: Watch, entries: readonly Entry[]): void {
+  #onEntries(observer: PeerObserver, entries: readonly Entry[]): void {
     const first = entries[0]?.index ?? 0;
-    if (first > watch.lastIndex + 1 || first <= watch.base) {
-      this.violate(`${watch.peer} appends entry ${first} to a log through ${watch.lastIndex}`);
+    if (first > observer.lastIndex + 1 || first <= observer.base) {
+      this.reportViolation(
+        `${observer.peer} appends entry ${first} to a log through ${observer.lastIndex}`,
+      );
       return;
     }
-    if (first <= watch.commit)
-      this.violate(
-        `${watch.peer} replaces entry ${first}, but its commit index is ${watch.commit}`,
+    if (first <= observer.commit)
+      this.reportViolation(
+        `${observer.peer} replaces entry ${first}, but its commit index is ${observer.commit}`,
       );
-    watch.entries.length = first - 1 - watch.base;
-    let previous = watch.termAt(first - 1);
+    observer.entries.length = first - 1 - observer.base;
+    let previous = observer.termAt(first - 1);
     for (const entry of entries) {
-      if (entry.index !== watch.lastIndex + 1)
-        this.violate(`${watch.peer} appends entry ${entry.index} after ${watch.lastIndex}`);
-      this.#noteEntry(watch, entry, previous);
-      watch.entries.push(entry);
+      if (entry.index !== observer.lastIndex + 1)
+        this.reportViolation(
+          `${observer.peer} appends entry ${entry.index} after ${observer.lastIndex}`,
+        );
+      this.#checkLogMatching(observer, entry, previous);
+      observer.entries.push(entry);
       previous = entry.term;
     }
   }
@@ -349,7 +368,7 @@ export class SafetyChecker {
   /**
    * Checks the log matching property: an index and a term identify one entry and its predecessor.
    */
-  #noteEntry(watch: Watch, entry: Entry, previousTerm: number | null): void {
+  #checkLogMatching(observer: PeerObserver, entry: Entry, previousTerm: number | null): void {
     const list = this.#seenEntries[entry.index];
     if (list === undefined) {
       this.#seenEntries[entry.index] = [{ entry, previousTerm }];
@@ -360,83 +379,87 @@ export class SafetyChecker {
       list.push({ entry, previousTerm });
       return;
     }
-    if (!isSame(recorded.entry, entry))
-      this.violate(`two entries ${entry.index} of term ${entry.term}, one at ${watch.peer}`);
+    if (!isSameEntry(recorded.entry, entry))
+      this.reportViolation(
+        `two entries ${entry.index} of term ${entry.term}, one at ${observer.peer}`,
+      );
     if (
       previousTerm !== null &&
       recorded.previousTerm !== null &&
       previousTerm !== recorded.previousTerm
     )
-      this.violate(`logs that share entry ${entry.index} differ before it, one at ${watch.peer}`);
+      this.reportViolation(
+        `logs that share entry ${entry.index} differ before it, one at ${observer.peer}`,
+      );
   }
 
   /**
    * Handles a peer that won and lost leadership before its first Ready as leader. An earlier
    * version produces no Ready while it compacts.
    */
-  #onFormerLeader(watch: Watch, { entries, messages }: Ready): void {
+  #onFormerLeader(observer: PeerObserver, { entries, messages }: Ready): void {
     const term = entries.at(-1)?.term;
     const wasLeader = messages.some(
       (message) => message.kind === "heartbeat" && message.term === term,
     );
-    if (wasLeader && term !== undefined) this.#onLeader(watch, term);
+    if (wasLeader && term !== undefined) this.#onLeader(observer, term);
   }
 
-  #onLeader(watch: Watch, term: number): void {
-    const name = `${watch.peer}/${watch.incarnation}`;
+  #onLeader(observer: PeerObserver, term: number): void {
+    const name = `${observer.peer}/${observer.incarnation}`;
     const recorded = this.#leaders.get(term);
     if (recorded === name) return;
     if (recorded !== undefined) {
-      this.violate(`term ${term} has two leaders: ${recorded} and ${name}`);
+      this.reportViolation(`term ${term} has two leaders: ${recorded} and ${name}`);
       return;
     }
     this.#leaders.set(term, name);
     this.#counts.leaderships += 1;
-    this.#note(`${watch.peer} leads term ${term}`);
+    this.#note(`${observer.peer} leads term ${term}`);
     // The new leader need not have entries that were committed in a later term (Raft 5.4.3).
-    for (let index = Math.max(1, watch.base + 1); index <= this.commit; index += 1) {
+    for (let index = Math.max(1, observer.base + 1); index <= this.commit; index += 1) {
       if ((this.#commitTerms[index] ?? 0) >= term) continue;
-      if (watch.termAt(index) !== this.committed[index]?.term) {
-        this.violate(`${name} leads term ${term} without committed entry ${index}`);
+      if (observer.termAt(index) !== this.committed[index]?.term) {
+        this.reportViolation(`${name} leads term ${term} without committed entry ${index}`);
         return;
       }
     }
   }
 
-  #onCommit(watch: Watch, commit: number, membership: () => Membership): void {
-    if (commit > watch.lastIndex) {
-      this.violate(`${watch.peer} commits ${commit} of ${watch.lastIndex} entries`);
+  #onCommit(observer: PeerObserver, commit: number, membership: () => Membership): void {
+    if (commit > observer.lastIndex) {
+      this.reportViolation(`${observer.peer} commits ${commit} of ${observer.lastIndex} entries`);
       return;
     }
-    if (commit > this.commit) this.#onNewCommit(watch, commit, membership());
-    if (watch.termAt(commit) !== this.committed[commit]?.term)
-      this.violate(`${watch.peer} commits a different entry at index ${commit}`);
-    watch.commit = commit;
+    if (commit > this.commit) this.#onNewCommit(observer, commit, membership());
+    if (observer.termAt(commit) !== this.committed[commit]?.term)
+      this.reportViolation(`${observer.peer} commits a different entry at index ${commit}`);
+    observer.commit = commit;
   }
 
-  #onNewCommit(watch: Watch, commit: number, membership: Membership): void {
-    const term = watch.termAt(commit) ?? 0;
+  #onNewCommit(observer: PeerObserver, commit: number, membership: Membership): void {
+    const term = observer.termAt(commit) ?? 0;
     // A leader may only commit entries of its own term by counting replicas. If it stepped down in
     // the same iteration, it must have led that term.
-    const wasLeader = this.#leaders.get(term) === `${watch.peer}/${watch.incarnation}`;
-    if (!wasLeader || (watch.role === "leader" && term !== watch.term))
-      this.violate(
-        `${watch.peer}, ${watch.role} of term ${watch.term}, is the first to commit entry ${commit} of term ${term}`,
+    const wasLeader = this.#leaders.get(term) === `${observer.peer}/${observer.incarnation}`;
+    if (!wasLeader || (observer.role === "leader" && term !== observer.term))
+      this.reportViolation(
+        `${observer.peer}, ${observer.role} of term ${observer.term}, is the first to commit entry ${commit} of term ${term}`,
       );
     const shortfall = this.#findQuorumShortfall(membership, commit, term);
-    const before = watch.mayUsePreviousMembership ? watch.memberships : [];
+    const before = observer.mayUsePreviousMembership ? observer.memberships : [];
     if (
       shortfall !== null &&
       !before.some((candidate) => this.#findQuorumShortfall(candidate, commit, term) === null)
     )
-      this.violate(`${watch.peer} commits entry ${commit}, which ${shortfall}`);
+      this.reportViolation(`${observer.peer} commits entry ${commit}, which ${shortfall}`);
     for (let index = this.commit + 1; index <= commit; index += 1) {
-      const entry = watch.entries[index - watch.base - 1];
+      const entry = observer.entries[index - observer.base - 1];
       if (entry !== undefined) this.committed[index] = entry;
       this.#commitTerms[index] = term;
     }
     this.#counts["entries committed"] += commit - this.commit;
-    this.#note(`${watch.peer} commits entry ${commit} of term ${term}`);
+    this.#note(`${observer.peer} commits entry ${commit} of term ${term}`);
     this.commit = commit;
   }
 
@@ -445,33 +468,33 @@ export class SafetyChecker {
    * if a quorum has it.
    */
   #findQuorumShortfall(membership: Membership, index: number, term: number): string | null {
-    const holds = (id: PeerId): boolean =>
+    const hasEntry = (id: PeerId): boolean =>
       this.#getDurability(id)?.hasDurableEntry(index, term) ?? false;
     for (const voterSet of [membership.voters, membership.outgoing]) {
-      const durable = voterSet.filter(holds).length;
+      const durable = voterSet.filter(hasEntry).length;
       if (voterSet.length > 0 && durable <= voterSet.length / 2)
         return `${durable} of ${voterSet.length} voters have on disk`;
     }
     return null;
   }
 
-  #onCommitted(watch: Watch, entries: readonly Entry[]): void {
+  #onCommitted(observer: PeerObserver, entries: readonly Entry[]): void {
     for (const entry of entries) {
-      if (entry.index !== watch.handedIndex + 1)
-        this.violate(
-          `${watch.peer} is about to apply entry ${entry.index} after ${watch.handedIndex}`,
+      if (entry.index !== observer.lastReleasedIndex + 1)
+        this.reportViolation(
+          `${observer.peer} is about to apply entry ${entry.index} after ${observer.lastReleasedIndex}`,
         );
-      watch.handedIndex = entry.index;
+      observer.lastReleasedIndex = entry.index;
       const expected = this.committed[entry.index];
-      if (expected === undefined || !isSame(expected, entry))
-        this.violate(
-          `${watch.peer} is about to apply an entry ${entry.index} that was not committed`,
+      if (expected === undefined || !isSameEntry(expected, entry))
+        this.reportViolation(
+          `${observer.peer} is about to apply an entry ${entry.index} that was not committed`,
         );
     }
   }
 }
 
-function isSame(a: Entry, b: Entry): boolean {
+function isSameEntry(a: Entry, b: Entry): boolean {
   if (a === b) return true;
   if (a.index !== b.index || a.term !== b.term || a.kind !== b.kind) return false;
   if (a.data === b.data) return true;

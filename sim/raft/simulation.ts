@@ -19,7 +19,7 @@ import { SafetyChecker } from "./safety-checker.ts";
 import { probeLeaders } from "./stale-read-probe.ts";
 
 /** The maximum number of model steps for checking one history. */
-const HISTORY_WORK = 200_000;
+const HISTORY_STEPS_MAX = 200_000;
 
 export interface RaftRun {
   readonly seed: number;
@@ -30,22 +30,22 @@ export interface RaftRun {
   readonly events: number;
   readonly simulatedMs: number;
   /** The time that the healed hosts took to make progress, in ms. */
-  readonly healedMs: number;
+  readonly recoveryMs: number;
   readonly counts: Counts;
 }
 export type Trace = (atMs: number, description: string) => void;
 
 /**
- * Runs `seed` and calls `trace` with every event. `change` can modify the fault mix that the seed
- * generates.
+ * Runs `seed` and calls `trace` with every event. `modifyMix` can modify the fault mix that the
+ * seed generates.
  */
 export async function runRaftSeed(
   seed: number,
   trace: Trace | null = null,
-  change: (mix: FaultMix) => FaultMix = (mix) => mix,
+  modifyMix: (mix: FaultMix) => FaultMix = (mix) => mix,
 ): Promise<RaftRun> {
   const random = createRandom(seed, "raft");
-  const mix = change(generateFaultMix(random.fork("mix")));
+  const mix = modifyMix(generateFaultMix(random.fork("mix")));
   return await new Simulation(seed, random, mix, trace).run();
 }
 
@@ -122,7 +122,7 @@ class Simulation {
     const mix = this.#mix;
     note(`mix: ${JSON.stringify({ ...mix, weights: [...mix.weights] })}`);
     await this.#bootstrap();
-    const healedMs = await this.#injectFaultsAndHeal();
+    const recoveryMs = await this.#injectFaultsAndHeal();
     if (!this.#hasViolation()) this.#checkClients();
     const operations = this.#clients.history.length;
     note(`commit ${this.#checker.commit}, ${this.#nodeTicks} ticks, ${operations} operations`);
@@ -133,7 +133,7 @@ class Simulation {
       nodeTicks: this.#nodeTicks,
       events: this.#eventQueue.events,
       simulatedMs: this.#eventQueue.now,
-      healedMs,
+      recoveryMs,
       counts: this.#counts,
     };
   }
@@ -160,7 +160,7 @@ class Simulation {
       () => {
         isBootstrapped = true;
       },
-      (error: unknown) => this.#checker.violate(`bootstrapping: ${String(error)}`),
+      (error: unknown) => this.#checker.reportViolation(`bootstrap failed: ${String(error)}`),
     );
     this.#eventQueue.requestMicrotaskFlush();
     await this.#eventQueue.run(60_000, () => isBootstrapped || this.#hasViolation());
@@ -185,13 +185,15 @@ class Simulation {
   }
 
   #startBackgroundWrites(): void {
-    const { backgroundWritePerMille: noisePerMille } = this.#mix;
-    if (noisePerMille === 0) return;
-    const noise = this.#random.fork("noise");
+    const { backgroundWritePerMille: backgroundWritePerMille } = this.#mix;
+    if (backgroundWritePerMille === 0) return;
+    const writeRandom = this.#random.fork("noise");
     const tick = (): void => {
       if (this.#clients.stopped) return;
-      if (noise.chance(noisePerMille)) {
-        this.#clients.submitBackgroundWrite(this.#nemesis.leader() ?? noise.pick(this.#hosts));
+      if (writeRandom.chance(backgroundWritePerMille)) {
+        this.#clients.submitBackgroundWrite(
+          this.#nemesis.leader() ?? writeRandom.pick(this.#hosts),
+        );
       }
       this.#eventQueue.after(10, tick);
     };
@@ -199,10 +201,14 @@ class Simulation {
   }
 
   #checkClients(): void {
-    const { verdict, stuck } = checkHistory(this.#clients.history, kv, HISTORY_WORK);
-    this.#counts[verdict === "unknown" ? "histories too dear to check" : "histories checked"] += 1;
+    const { verdict, stuck } = checkHistory(this.#clients.history, kv, HISTORY_STEPS_MAX);
+    this.#counts[
+      verdict === "unknown" ? "histories too expensive to check" : "histories checked"
+    ] += 1;
     if (verdict === "not-linearizable") {
-      this.#checker.violate(`the client history is not linearizable: ${JSON.stringify(stuck)}`);
+      this.#checker.reportViolation(
+        `the client history is not linearizable: ${JSON.stringify(stuck)}`,
+      );
     }
   }
 }

@@ -12,7 +12,7 @@ export class SyncDriver implements RaftDriver {
   readonly #options: RaftDriverOptions;
   readonly #subscriptions: (() => void)[] = [];
   #running = false;
-  #woken = false;
+  #isWakeScheduled = false;
   #busy = false;
   #compacting = false;
   #applied: number;
@@ -41,7 +41,7 @@ export class SyncDriver implements RaftDriver {
     const { core, transport, clock } = this.#options;
     this.#running = true;
     const runAndWake = (work: () => void): void => {
-      this.#guarded(work);
+      this.#runOrFail(work);
       this.wake();
     };
     this.#subscriptions.push(
@@ -57,11 +57,11 @@ export class SyncDriver implements RaftDriver {
   }
 
   wake(): void {
-    if (this.#woken || !this.#running) return;
-    this.#woken = true;
+    if (this.#isWakeScheduled || !this.#running) return;
+    this.#isWakeScheduled = true;
     this.#options.endOfTurn(() => {
-      this.#woken = false;
-      this.#guarded(() => this.#pump());
+      this.#isWakeScheduled = false;
+      this.#runOrFail(() => this.#processNextReady());
     });
   }
 
@@ -78,7 +78,7 @@ export class SyncDriver implements RaftDriver {
     this.#compacting = true;
     try {
       await this.#options.storage.compact(snapshot, keepFrom);
-      if (this.#running) this.#guarded(() => this.#options.core.compact(snapshot, keepFrom));
+      if (this.#running) this.#runOrFail(() => this.#options.core.compact(snapshot, keepFrom));
       return true;
     } catch (error) {
       if ((error as { readonly code?: unknown } | null)?.code !== "unavailable") this.fail(error);
@@ -90,7 +90,7 @@ export class SyncDriver implements RaftDriver {
     }
   }
 
-  #guarded(work: () => void): void {
+  #runOrFail(work: () => void): void {
     try {
       work();
     } catch (error) {
@@ -106,7 +106,7 @@ export class SyncDriver implements RaftDriver {
   #tick(due: InstantMs): void {
     if (!this.#running) return;
     const { core, clock, tickMs } = this.#options;
-    this.#guarded(() => {
+    this.#runOrFail(() => {
       core.tick();
       if (this.#isLeaderless) this.#campaignIfSoleVoter();
     });
@@ -124,7 +124,7 @@ export class SyncDriver implements RaftDriver {
     if (role === "follower" && leader === null && isSoleVoter) core.campaign();
   }
 
-  #pump(): void {
+  #processNextReady(): void {
     if (!this.#running || this.#busy) return;
     const { core } = this.#options;
     if (core.hasReady()) this.#processReady(core.ready());
@@ -142,7 +142,7 @@ export class SyncDriver implements RaftDriver {
     }
     storage.save(ready).then(
       () => {
-        if (this.#running) this.#guarded(() => this.#finishReady(ready));
+        if (this.#running) this.#runOrFail(() => this.#finishReady(ready));
       },
       (error: unknown) => this.fail(error),
     );
@@ -168,10 +168,10 @@ export class SyncDriver implements RaftDriver {
 
   #endTurn(): void {
     const { machine } = this.#options;
-    const answered = this.#reads.filter(({ index }) => index <= this.#applied);
-    if (answered.length > 0) {
+    const completedReads = this.#reads.filter(({ index }) => index <= this.#applied);
+    if (completedReads.length > 0) {
       this.#reads = this.#reads.filter(({ index }) => index > this.#applied);
-      machine.reads(answered.map(({ readId }) => readId));
+      machine.reads(completedReads.map(({ readId }) => readId));
     }
     machine.onTurnEnd();
   }

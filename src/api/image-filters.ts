@@ -110,7 +110,7 @@ async function matchingReferences(
   const patterns: string[] = [];
   const slices = new TimeSlices();
   for (const glob of globs) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     patterns.push(await globPattern(glob));
   }
   const names = [...references, ...references.map(toRepository)];

@@ -34,7 +34,7 @@ export async function sendJsonTexts<T>(
   const readChunk = async (): Promise<string> => {
     let text = "";
     while (text.length < chunkLength) {
-      if (slices.isOver()) await slices.next();
+      if (slices.isExpired()) await slices.next();
       const item = iterator.next();
       isDone = item.done === true;
       if (item.done === true) return text + close;

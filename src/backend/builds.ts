@@ -31,7 +31,7 @@ export interface BuildClient {
    */
   files(
     directory: string,
-    wanted: { readonly paths: readonly string[]; readonly ignored: readonly string[] },
+    filter: { readonly paths: readonly string[]; readonly ignored: readonly string[] },
   ): AsyncIterable<BuildFile>;
   /**
    * Streams the archive that the user pipes into the build command. `address` is the URL that the
@@ -68,7 +68,7 @@ export interface BuiltImage {
    */
   withFiles(use: (files: AsyncIterable<BuildFile>) => Promise<void>): Promise<void>;
   /** Returns the merged root filesystem as a tar archive. */
-  root(): AsyncIterable<Uint8Array>;
+  rootFilesystem(): AsyncIterable<Uint8Array>;
   /** Writes the image's blobs to a directory and returns the descriptor of its manifest. */
   storeIn(directory: BlobDirectory): Promise<Descriptor>;
   /** Returns the image in the `docker save` format, with the given tags. */
@@ -120,7 +120,7 @@ export interface BuildRequest {
    */
   readonly embedsCache: boolean;
   /** Whether to pull base images even if they exist locally. */
-  readonly pulls: boolean;
+  readonly alwaysPull: boolean;
   /** The target platform, such as `linux/arm64`. Null for this node's platform. */
   readonly platform: string | null;
   /** Credentials, keyed by the registry address that `docker login` uses. */
@@ -145,7 +145,7 @@ export interface BuildStep {
   /** The error message, or "" if the step has not failed. */
   readonly error: string;
 }
-/** The progress of the subtask `part` within the step whose ID is `of`. */
+/** The progress of a subtask within a build step. */
 export interface BuildStatus {
   readonly of: string;
   readonly part: string;

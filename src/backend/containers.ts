@@ -156,7 +156,9 @@ export interface ContainerFiles {
   /** Returns the entire root filesystem as a tar archive. */
   export(reference: string): Promise<AsyncIterable<Uint8Array>>;
   /** Returns the sizes of the writable layer and of the entire root filesystem, in bytes. */
-  sizes(reference: string): Promise<{ readonly written: number; readonly root: number }>;
+  sizes(
+    reference: string,
+  ): Promise<{ readonly writableLayerBytes: number; readonly rootFilesystemBytes: number }>;
   /** Lists the files that differ from the container's image. */
   changes(reference: string): Promise<readonly FileChange[]>;
 }
@@ -306,6 +308,6 @@ export interface ExecBackend {
     attached: { readonly size: TerminalSize | null } | null,
   ): Promise<ProcessStream | null>;
   /** Reports that the client detached with the detach keys. The process keeps running. */
-  detached(id: string): void;
+  publishDetach(id: string): void;
   resize(id: string, size: TerminalSize): Promise<void>;
 }

@@ -45,7 +45,7 @@ export interface ImageBackend {
       readonly platform?: string | null;
     },
   ): Promise<readonly RemovedImage[]>;
-  /** Removes the images that match `fits` and are not used by a container or another image. */
+  /** Removes the images that match the filter and are not used by a container or another image. */
   prune(options: {
     readonly danglingOnly: boolean;
     readonly fits: (image: Image) => boolean;

@@ -39,7 +39,7 @@ export interface NetworkBackend {
    * use.
    */
   list(): Promise<readonly Network[]>;
-  local(): Promise<readonly LocalNetwork[]>;
+  listLocal(): Promise<readonly LocalNetwork[]>;
   get(reference: string): Promise<Network | LocalNetwork>;
   create(
     spec: NetworkSpec | LocalNetworkSpec,
@@ -51,5 +51,5 @@ export interface NetworkBackend {
    * Checks connectivity between all nodes. Available only on managers. `reference` selects one
    * swarm network, and null selects all.
    */
-  examine(reference: string | null): Promise<readonly NetworkFinding[]>;
+  diagnose(reference: string | null): Promise<readonly NetworkFinding[]>;
 }

@@ -33,7 +33,7 @@ export interface NodeBackend {
   /** Returns the load of each node, keyed by ID. Nodes that have not reported it are omitted. */
   loads(): Promise<ReadonlyMap<string, NodeLoad>>;
   /** Simulates the loss of the given nodes on a copy of the cluster state. */
-  forecast(lost: readonly string[], signal: AbortSignal): Promise<LossForecast>;
+  forecast(lostNodes: readonly string[], signal: AbortSignal): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
 }

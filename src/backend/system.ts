@@ -7,7 +7,7 @@ import type { GenericResource } from "../model/resources.ts";
 
 export interface DashboardBackend {
   /** Returns a single-use sign-in URL. Throws if the dashboard is not enabled. */
-  link(): Promise<string>;
+  createSignInLink(): Promise<string>;
   /** Revokes all sign-ins and unused links on all managers. */
   signOutAll(): Promise<void>;
 }
@@ -45,8 +45,8 @@ export interface SystemInfo {
   readonly architecture: string;
   readonly cpus: number;
   /** The available CPUs in the kernel's list format, such as `0-3,8`. */
-  readonly processors: string;
-  /** The available NUMA memory nodes, in the same format as `processors`. */
+  readonly cpuList: string;
+  /** The available NUMA memory nodes, in the kernel's list format. */
   readonly memoryNodes: string;
   readonly memoryBytes: number;
   /** Docker's name for the data root's filesystem type, such as `extfs`. */

@@ -17,5 +17,5 @@ export interface VolumeBackend {
     names: readonly string[],
   ): Promise<{ readonly removed: readonly string[]; readonly bytes: number }>;
   /** Returns the volume's disk usage in bytes. */
-  bytes(volume: Volume): Promise<number>;
+  diskUsageBytes(volume: Volume): Promise<number>;
 }

@@ -60,7 +60,7 @@ export class NodeDashboard implements DashboardBackend {
     this.#log.info(address, "dashboard listening; run `shoal dashboard` to sign in");
   }
 
-  async link(): Promise<string> {
+  async createSignInLink(): Promise<string> {
     if (this.#dashboard === null) {
       throw failure(
         "unavailable",

@@ -24,23 +24,23 @@ export function crc32c(bytes: Uint8Array, seed = 0): number {
     Uint32Array,
   ];
   // All indexes below are in range, so the cast that removes `undefined` from the type is safe.
-  const at = (table: Uint32Array, index: number): number => (table[index] as number) | 0;
+  const lookup = (table: Uint32Array, index: number): number => (table[index] as number) | 0;
   let crc = ~seed;
   let i = 0;
   for (const end = bytes.length - 7; i < end; i += 8) {
     crc ^= byteAt(bytes, i) | (byteAt(bytes, i + 1) << 8);
     crc ^= (byteAt(bytes, i + 2) << 16) | (byteAt(bytes, i + 3) << 24);
     crc =
-      at(t7, crc & 255) ^
-      at(t6, (crc >>> 8) & 255) ^
-      at(t5, (crc >>> 16) & 255) ^
-      at(t4, crc >>> 24) ^
-      at(t3, byteAt(bytes, i + 4)) ^
-      at(t2, byteAt(bytes, i + 5)) ^
-      at(t1, byteAt(bytes, i + 6)) ^
-      at(t0, byteAt(bytes, i + 7));
+      lookup(t7, crc & 255) ^
+      lookup(t6, (crc >>> 8) & 255) ^
+      lookup(t5, (crc >>> 16) & 255) ^
+      lookup(t4, crc >>> 24) ^
+      lookup(t3, byteAt(bytes, i + 4)) ^
+      lookup(t2, byteAt(bytes, i + 5)) ^
+      lookup(t1, byteAt(bytes, i + 6)) ^
+      lookup(t0, byteAt(bytes, i + 7));
   }
-  for (; i < bytes.length; i += 1) crc = at(t0, (crc ^ byteAt(bytes, i)) & 255) ^ (crc >>> 8);
+  for (; i < bytes.length; i += 1) crc = lookup(t0, (crc ^ byteAt(bytes, i)) & 255) ^ (crc >>> 8);
   return ~crc >>> 0;
 }
 

@@ -52,7 +52,7 @@ const descriptions: Readonly<Record<string, string>> = {
   ETXTBSY: "text file busy",
   EXDEV: "invalid cross-device link",
 };
-const code = `(${Object.keys(descriptions).join("|")})`;
+const errorCodePattern = `(${Object.keys(descriptions).join("|")})`;
 const describe = (name: string) => descriptions[name] ?? name;
 /** Go's names for the operations that Node.js names differently. */
 const operations: Readonly<Record<string, string>> = {
@@ -68,19 +68,22 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
   [
     // ENOENT: no such file or directory, rename '/a' -> '/b'
     new RegExp(
-      `(?:Error: )?\\b${code}: [a-z/ -]{1,60}, ([a-z]+)(?: '([^']{0,4096})')?(?: -> '([^']{0,4096})')?`,
+      `(?:Error: )?\\b${errorCodePattern}: [a-z/ -]{1,60}, ([a-z]+)(?: '([^']{0,4096})')?(?: -> '([^']{0,4096})')?`,
       "g",
     ),
     (name = "", call = "", from = "", to = "") =>
       `${[operations[call] ?? call, from, to].filter(Boolean).join(" ")}: ${describe(name)}`,
   ],
   [
-    new RegExp(`\\bconnect ${code} ([^\\s;,]*[^\\s;,:])(?: - Local \\([^)]{0,100}\\))?`, "g"),
+    new RegExp(
+      `\\bconnect ${errorCodePattern} ([^\\s;,]*[^\\s;,:])(?: - Local \\([^)]{0,100}\\))?`,
+      "g",
+    ),
     (name = "", address = "") =>
       `dial ${address.startsWith("/") ? "unix" : "tcp"} ${address}: connect: ${describe(name)}`,
   ],
   [
-    new RegExp(`\\blisten ${code}: [a-z ]{1,60} ([^\\sa-z][^\\s;,]*)`, "g"),
+    new RegExp(`\\blisten ${errorCodePattern}: [a-z ]{1,60} ([^\\sa-z][^\\s;,]*)`, "g"),
     (name = "", address = "") =>
       `listen ${address.startsWith("/") ? "unix" : "tcp"} ${address}: bind: ${describe(name)}`,
   ],
@@ -91,11 +94,11 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
   ],
   [/\bspawn (\S+) ENOENT\b/g, (file) => `exec: "${file}": executable file not found in $PATH`],
   [
-    new RegExp(`\\bspawn (\\S+) ${code}\\b`, "g"),
+    new RegExp(`\\bspawn (\\S+) ${errorCodePattern}\\b`, "g"),
     (file = "", name = "") => `fork/exec ${file}: ${describe(name)}`,
   ],
   [
-    new RegExp(`\\b(bind|connect|kill|read|shutdown|spawn|write) ${code}\\b`, "g"),
+    new RegExp(`\\b(bind|connect|kill|read|shutdown|spawn|write) ${errorCodePattern}\\b`, "g"),
     (call = "", name = "") => `${call}: ${describe(name)}`,
   ],
   // The native core reports errors as Rust does: "Permission denied (os error 13)".

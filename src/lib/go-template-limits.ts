@@ -20,7 +20,7 @@ export const templateOutputMax: number = 8 * 1024 * 1024;
 /** Maximum sum of the widths in one `printf` format, in characters. */
 export const printfWidthMax = 65_536;
 
-/** An error in a template. `place` is null until the error's location is known. */
+/** An error in a template. `location` is null until the error's location is known. */
 export class TemplateError extends Error {
   place: ActionLocation | null = null;
 }

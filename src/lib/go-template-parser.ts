@@ -19,7 +19,7 @@ interface Action {
 }
 interface Block extends Action {
   readonly body: readonly Node[];
-  readonly otherwise: readonly Node[];
+  readonly elseBody: readonly Node[];
 }
 export type Node =
   | { readonly kind: "text"; readonly text: string }
@@ -55,9 +55,9 @@ export function withLocation<T>(location: ActionLocation, work: () => T): T {
 
 function tokenize(text: string, steps: WorkBudget): Token[] {
   const tokens: Token[] = [];
-  for (let at = 0; ; ) {
-    const open = text.indexOf("{{", at);
-    if (open < 0) return [...tokens, { text: text.slice(at) }];
+  for (let position = 0; ; ) {
+    const open = text.indexOf("{{", position);
+    if (open < 0) return [...tokens, { text: text.slice(position) }];
     const close = text.indexOf("}}", open);
     if (close < 0) {
       throw Object.assign(new TemplateError("unclosed action"), {
@@ -66,15 +66,15 @@ function tokenize(text: string, steps: WorkBudget): Token[] {
     }
     steps.spend(1);
     let action = text.slice(open + 2, close);
-    let before = text.slice(at, open);
+    let before = text.slice(position, open);
     if (/^-\s/.test(action)) {
       before = before.trimEnd();
       action = action.slice(1);
     }
-    at = close + 2;
+    position = close + 2;
     if (/\s-$/.test(action)) {
       action = action.slice(0, -1);
-      while (/\s/.test(text[at] ?? "")) at += 1;
+      while (/\s/.test(text[position] ?? "")) position += 1;
     }
     if (before !== "") tokens.push({ text: before });
     if (action.trimStart().startsWith("/*")) continue;
@@ -97,8 +97,8 @@ class BlockParser {
     this.#context = context;
   }
 
-  /** Reads nodes up to and including an action that starts with one of `stops`. */
-  nodes(stops: readonly string[], depth: number): Node[] {
+  /** Reads nodes up to and including an action that starts with one of `terminators`. */
+  nodes(terminators: readonly string[], depth: number): Node[] {
     const nodes: Node[] = [];
     for (;;) {
       const token = this.#tokens[this.#position++];
@@ -108,10 +108,10 @@ class BlockParser {
         continue;
       }
       const name = /^\S*/.exec(token.action)?.[0] ?? "";
-      if (stops.includes(name)) return nodes;
+      if (terminators.includes(name)) return nodes;
       nodes.push(withLocation(token, () => this.#action(token, name, depth)));
     }
-    if (stops.length > 0) throw new TemplateError("unexpected EOF");
+    if (terminators.length > 0) throw new TemplateError("unexpected EOF");
     return nodes;
   }
 
@@ -135,12 +135,13 @@ class BlockParser {
     depth: number,
   ): Node {
     const body = this.nodes(["end", "else"], depth);
-    const stop = this.#tokens[this.#position - 1];
-    const closingAction = stop !== undefined && "action" in stop ? stop.action : "end";
-    let otherwise: Node[] = [];
+    const terminator = this.#tokens[this.#position - 1];
+    const closingAction =
+      terminator !== undefined && "action" in terminator ? terminator.action : "end";
+    let elseBody: Node[] = [];
     if (closingAction.startsWith("else")) {
       const [, chained, condition] = /^else\s+(if|with)\s+(\S.*)$/s.exec(closingAction) ?? [];
-      otherwise =
+      elseBody =
         condition === undefined
           ? this.nodes(["end"], depth)
           : [
@@ -155,9 +156,9 @@ class BlockParser {
     const rangeVariables =
       kind === "range" ? /^(\$\w+)(?:\s*,\s*(\$\w+))?\s*:=\s*(\S.*)$/s.exec(head) : null;
     const expression = parseExpression(rangeVariables?.[3] ?? head, this.#context, depth);
-    if (kind !== "range") return { kind, place: location, expression, body, otherwise };
+    if (kind !== "range") return { kind, place: location, expression, body, elseBody };
     const names = [rangeVariables?.[1], rangeVariables?.[2]].filter((name) => name !== undefined);
-    return { kind, place: location, names, expression, body, otherwise };
+    return { kind, place: location, names, expression, body, elseBody };
   }
 }
 
@@ -266,11 +267,11 @@ const wordPattern = /\s+|"(?:[^"\\]|\\.)*"|`[^`]*`|[()|]|[^\s()|"`]+/y;
 
 function lex(text: string, steps: WorkBudget): string[] {
   const words: string[] = [];
-  for (let at = 0; at < text.length; at = wordPattern.lastIndex) {
-    wordPattern.lastIndex = at;
+  for (let position = 0; position < text.length; position = wordPattern.lastIndex) {
+    wordPattern.lastIndex = position;
     const name = wordPattern.exec(text)?.[0];
     if (name === undefined)
-      throw new TemplateError(`unexpected ${JSON.stringify(text[at])} in operand`);
+      throw new TemplateError(`unexpected ${JSON.stringify(text[position])} in operand`);
     if (name.trim() === "") continue;
     steps.spend(1);
     words.push(name);

@@ -97,14 +97,12 @@ function runNode(node: Node, scope: Scope): string {
     case "print":
       return formatGoValue(result);
     case "if":
-      return run(isTrue(result) ? node.body : node.otherwise, scope);
+      return run(isTrue(result) ? node.body : node.elseBody, scope);
     case "with":
-      return isTrue(result)
-        ? run(node.body, { ...scope, dot: result })
-        : run(node.otherwise, scope);
+      return isTrue(result) ? run(node.body, { ...scope, dot: result }) : run(node.elseBody, scope);
     case "range": {
       const entries = rangeEntries(result);
-      if (entries.length === 0) return run(node.otherwise, scope);
+      if (entries.length === 0) return run(node.elseBody, scope);
       const [first, second] = node.names;
       let text = "";
       for (const [key, value] of entries) {

@@ -2,16 +2,16 @@
 import { assert } from "./assert.ts";
 
 export class Semaphore {
-  #free: number;
+  #availablePermits: number;
   readonly #waiting: (() => void)[] = [];
 
   constructor(count: number) {
     assert(count > 0, "a semaphore has at least one permit");
-    this.#free = count;
+    this.#availablePermits = count;
   }
 
-  get full(): boolean {
-    return this.#free === 0;
+  get isExhausted(): boolean {
+    return this.#availablePermits === 0;
   }
 
   /** Acquires a permit, runs `work` and releases the permit. */
@@ -30,14 +30,14 @@ export class Semaphore {
    */
   async acquire(signal: AbortSignal | null = null): Promise<() => void> {
     signal?.throwIfAborted();
-    if (this.#free > 0) this.#free--;
+    if (this.#availablePermits > 0) this.#availablePermits--;
     else await this.#waitForPermit(signal);
     let released = false;
     return () => {
       if (released) return;
       released = true;
       const next = this.#waiting.shift();
-      if (next === undefined) this.#free++;
+      if (next === undefined) this.#availablePermits++;
       else next();
     };
   }

@@ -9,7 +9,7 @@ export async function sortedInSlices(
   texts: readonly string[],
   slices: TimeSlices,
 ): Promise<readonly string[]> {
-  if (slices.isOver()) await slices.next();
+  if (slices.isExpired()) await slices.next();
   if (texts.length <= runLength) return texts.toSorted();
   const left = await sortedInSlices(texts.slice(0, texts.length >> 1), slices);
   const right = await sortedInSlices(texts.slice(texts.length >> 1), slices);
@@ -21,6 +21,6 @@ export async function sortedInSlices(
     merged.push(takesLeft ? a : b);
     if (takesLeft) l += 1;
     else r += 1;
-    if (merged.length % runLength === 0 && slices.isOver()) await slices.next();
+    if (merged.length % runLength === 0 && slices.isExpired()) await slices.next();
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Long computations in pure code are generators that yield where they can be paused. The caller
- * either runs them to completion (`finish`) or in time slices (time-slices.ts, the controller
- * loop).
+ * either runs them without a pause (`runToCompletion`) or in time slices (time-slices.ts, the
+ * controller loop).
  */
 export type Steps<T = void> = Generator<undefined, T, undefined>;
 
@@ -9,7 +9,7 @@ export type Steps<T = void> = Generator<undefined, T, undefined>;
 const itemsPerStep = 512;
 
 /** Runs all steps without a pause and returns the result. */
-export function finish<T>(steps: Steps<T>): T {
+export function runToCompletion<T>(steps: Steps<T>): T {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;

@@ -4,7 +4,10 @@ import type { Steps } from "./steps.ts";
 /** How long one slice may block the event loop, in milliseconds. */
 const sliceMs = 10;
 
-/** Tracks the slices of one piece of work. A loop calls `if (slices.isOver()) await slices.next()`. */
+/**
+ * Tracks the slices of one piece of work. A loop calls `if (slices.isExpired()) await
+ * slices.next()`.
+ */
 export class TimeSlices {
   readonly #signal: AbortSignal | undefined;
   #endsAt = performance.now() + sliceMs;
@@ -14,7 +17,7 @@ export class TimeSlices {
     this.#signal = signal;
   }
 
-  isOver(): boolean {
+  isExpired(): boolean {
     return performance.now() >= this.#endsAt;
   }
 
@@ -32,7 +35,7 @@ export async function runInSlices<T>(steps: Steps<T>, signal?: AbortSignal): Pro
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
   }
 }
 

@@ -6,11 +6,11 @@ import { after, type Clock, type InstantMs, monotonic } from "./clock.ts";
 import { normalDelayMs, TimeoutMultiplier } from "./timeout-multiplier.ts";
 
 /** The interval of the timer that detects event loop stalls, in ms. */
-const probeMs = 200;
+const probeIntervalMs = 200;
 
 export class Timeouts {
   /** The minimum factor, set by the daemon's `--slowdown` flag. */
-  readonly floor: number;
+  readonly minimumFactor: number;
   readonly #clock: Clock;
   readonly #multiplier = new TimeoutMultiplier();
   #updatedAt: InstantMs;
@@ -18,13 +18,13 @@ export class Timeouts {
   #probeDueAt: InstantMs | null = null;
   #stalledMs = 0;
 
-  constructor(clock: Clock, floor = 1) {
-    this.floor = floor;
+  constructor(clock: Clock, minimumFactor = 1) {
+    this.minimumFactor = minimumFactor;
     this.#clock = monotonic(clock);
     this.#updatedAt = this.#clock.now();
   }
 
-  /** The adaptive factor, ignoring `floor`. It is 1 on a healthy node. */
+  /** The adaptive factor, ignoring `minimumFactor`. It is 1 on a healthy node. */
   get patience(): number {
     this.#update();
     return this.#multiplier.factor;
@@ -32,7 +32,7 @@ export class Timeouts {
 
   /** The current factor for timeouts. */
   get factor(): number {
-    return Math.max(this.floor, this.patience);
+    return Math.max(this.minimumFactor, this.patience);
   }
 
   /**
@@ -44,9 +44,9 @@ export class Timeouts {
     return this.#stalledMs;
   }
 
-  /** The current length of a timeout that is `usualMs` on a healthy node. */
-  scaled(usualMs: number): number {
-    return Math.round(usualMs * this.factor);
+  /** Returns the current length of a timeout that is `baseMs` on a healthy node. */
+  scaled(baseMs: number): number {
+    return Math.round(baseMs * this.factor);
   }
 
   /** Records a delay of this node's disk or network. */
@@ -61,7 +61,7 @@ export class Timeouts {
     let cancel = (): void => {};
     const probe = (): void => {
       this.#update();
-      this.#probeDueAt = after(this.#clock.now(), probeMs);
+      this.#probeDueAt = after(this.#clock.now(), probeIntervalMs);
       cancel = this.#clock.wakeAt(this.#probeDueAt, probe);
     };
     probe();

@@ -9,7 +9,7 @@ test("a semaphore admits waiters in order and skips one that was aborted", async
   const semaphore = new Semaphore(1);
   const entered: string[] = [];
   const first = await semaphore.acquire();
-  expect(semaphore.full).toBe(true);
+  expect(semaphore.isExhausted).toBe(true);
   const impatient = new AbortController();
   const second = semaphore.acquire(impatient.signal);
   const third = semaphore.run(async () => entered.push("third"));
@@ -21,7 +21,7 @@ test("a semaphore admits waiters in order and skips one that was aborted", async
   first();
   await Promise.all([third, fourth]);
   expect(entered).toEqual(["third", "fourth"]);
-  expect(semaphore.full).toBe(false);
+  expect(semaphore.isExhausted).toBe(false);
 });
 
 test("a serial queue waits for earlier operations, including those that fail", async () => {

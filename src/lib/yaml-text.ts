@@ -6,8 +6,9 @@ import { failure } from "./errors.ts";
  * other encoding, because a guess would silently change passwords.
  */
 export function decodeYaml(bytes: Uint8Array, file: string): string {
-  const mark = ((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0);
-  const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
+  const byteOrderMark = ((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0);
+  const encoding =
+    byteOrderMark === 0xfffe ? "utf-16le" : byteOrderMark === 0xfeff ? "utf-16be" : "utf-8";
   const encodingError = (before: string, problem: string) =>
     failure(
       "invalid",

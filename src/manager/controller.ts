@@ -5,7 +5,7 @@
 
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
-import { finish, type Steps } from "../lib/steps.ts";
+import { runToCompletion, type Steps } from "../lib/steps.ts";
 import type { ActionGroup, Change, View } from "../store/types.ts";
 
 export interface Controller {
@@ -35,5 +35,5 @@ export const noChange: Decision = { groups: [], requeueAt: null };
 export function inSteps(
   reconcileInSteps: NonNullable<Controller["reconcileInSteps"]>,
 ): Pick<Controller, "reconcile" | "reconcileInSteps"> {
-  return { reconcileInSteps, reconcile: (...args) => finish(reconcileInSteps(...args)) };
+  return { reconcileInSteps, reconcile: (...args) => runToCompletion(reconcileInSteps(...args)) };
 }

@@ -130,7 +130,7 @@ class StoreRaftNode implements RaftNode {
       storage,
       transport,
       clock,
-      tickMs: tickMs * timeouts.floor,
+      tickMs: tickMs * timeouts.minimumFactor,
       timing: this.#timing,
       machine: {
         apply: (entries) => {

@@ -47,7 +47,7 @@ export class RaftTiming {
    */
   noteMessage({ kind, term }: Message): void {
     if (!regularKinds.has(kind)) return;
-    const { stalledMs, floor } = this.#timeouts;
+    const { stalledMs, minimumFactor: floor } = this.#timeouts;
     const gapMs = this.silentMs - (stalledMs - this.#stalledMsAtLastMessage);
     if (term === this.#term) this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * floor);
     this.#term = term;
@@ -64,7 +64,7 @@ export class RaftTiming {
 
   /** Called once for each tick. Returns false if the tick must not count towards the election timeout. */
   countTick(): boolean {
-    this.#credit += this.#timeouts.floor / this.#timeouts.factor;
+    this.#credit += this.#timeouts.minimumFactor / this.#timeouts.factor;
     if (this.#credit < 1) return false;
     this.#credit -= 1;
     return true;

@@ -257,7 +257,7 @@ class SimulatedClock implements Clock {
     for (const timer of [...this.#timers]) {
       if (timer.at > first || !this.#timers.delete(timer)) continue;
       timer.callback();
-      if (slice.isOver()) break;
+      if (slice.isExpired()) break;
     }
     return true;
   }

@@ -14,8 +14,13 @@ export function namedAppArmorProfile(securityOptions: readonly string[]): string
   return option?.slice("apparmor=".length) ?? "";
 }
 
-export function requestedAppArmorProfile({ host, spec }: Pick<Container, "host" | "spec">): string {
-  const named = namedAppArmorProfile(host?.securityOptions ?? []);
+export function requestedAppArmorProfile({
+  host: hostConfig,
+  spec,
+}: Pick<Container, "host" | "spec">): string {
+  const named = namedAppArmorProfile(hostConfig?.securityOptions ?? []);
   if (named !== "") return named;
-  return host?.privileged || spec.appArmorDisabled ? unconfinedProfile : defaultAppArmorProfile;
+  return hostConfig?.privileged || spec.appArmorDisabled
+    ? unconfinedProfile
+    : defaultAppArmorProfile;
 }

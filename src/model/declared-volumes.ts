@@ -6,8 +6,16 @@ import type { Mount } from "./task.ts";
  * Returns true for an anonymous volume from `-v PATH`. An anonymous volume from `--mount` is listed
  * in `Mounts` instead.
  */
-export function isVolumesEntry({ host }: Container, { kind, source, written }: Mount): boolean {
-  return host !== undefined && kind === "volume" && source === null && written?.field !== "Mounts";
+export function isVolumesEntry(
+  { host: hostConfig }: Container,
+  { kind, source, written: originalSyntax }: Mount,
+): boolean {
+  return (
+    hostConfig !== undefined &&
+    kind === "volume" &&
+    source === null &&
+    originalSyntax?.field !== "Mounts"
+  );
 }
 
 /** Returns the paths that the image or the request declares as volumes, even if another mount covers them. */
@@ -20,7 +28,7 @@ export function declaredVolumes(container: Container): readonly string[] {
   return [
     ...new Set([
       ...imageVolumes,
-      ...requested.map(({ target, written }) => written?.target ?? target),
+      ...requested.map(({ target, written: originalSyntax }) => originalSyntax?.target ?? target),
     ]),
   ];
 }

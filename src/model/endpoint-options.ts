@@ -63,15 +63,15 @@ export function planInterfaces(
   containerSysctls: Options,
   existing: readonly string[] = [],
 ): readonly InterfaceSettings[] {
-  const taken = new Set(["lo", ...existing]);
+  const usedNames = new Set(["lo", ...existing]);
   for (const name of endpoints.flatMap((options) => options[ifnameOption] || [])) {
-    if (taken.has(name)) {
+    if (usedNames.has(name)) {
       throw failure(
         "internal",
         `error renaming interface to "${name}": file exists; the container already has an interface with this name, so choose another ${ifnameOption}`,
       );
     }
-    taken.add(name);
+    usedNames.add(name);
   }
   return interfaceSettings(endpoints, containerSysctls, existing);
 }
@@ -85,10 +85,10 @@ export function interfaceSettings(
   containerSysctls: Options,
   existing: readonly string[] = [],
 ): readonly InterfaceSettings[] {
-  const taken = new Set([...existing, ...endpoints.map((options) => options[ifnameOption])]);
+  const usedNames = new Set([...existing, ...endpoints.map((options) => options[ifnameOption])]);
   let number = 0;
   return endpoints.map((options) => {
-    while (taken.has(`eth${number}`)) number++;
+    while (usedNames.has(`eth${number}`)) number++;
     const interfaceName = options[ifnameOption] || `eth${number++}`;
     const sysctls = interfaceSysctls(interfaceName, options, containerSysctls);
     return {
@@ -99,7 +99,10 @@ export function interfaceSettings(
   });
 }
 
-/** Returns the sysctls that can be set before the container has these interfaces. The others are set on the interfaces. */
+/**
+ * Returns the sysctls that do not belong to one of `interfaces`. They can be set before the
+ * container has any interface.
+ */
 export function withoutInterfaceSysctls(sysctls: Options, interfaces: readonly string[]): Options {
   return Object.fromEntries(
     Object.entries(sysctls).filter(([key]) => {

@@ -69,9 +69,14 @@ export function needsEndpointAllocation({
     !spec.ports.every((requested, index) => isPortAllocated(requested, ports[index] ?? requested))
   )
     return true;
-  const wanted = virtualNetworks(spec);
-  const onTaskNetworks = virtualAddresses.filter(({ networkId }) => wanted.includes(networkId));
+  const requiredNetworks = virtualNetworks(spec);
+  const onTaskNetworks = virtualAddresses.filter(({ networkId }) =>
+    requiredNetworks.includes(networkId),
+  );
   // A virtual IP on any other network is the one on the ingress network.
   const otherCount = virtualAddresses.length - onTaskNetworks.length;
-  return onTaskNetworks.length !== wanted.length || otherCount !== (publishesIngress(spec) ? 1 : 0);
+  return (
+    onTaskNetworks.length !== requiredNetworks.length ||
+    otherCount !== (publishesIngress(spec) ? 1 : 0)
+  );
 }

@@ -18,7 +18,7 @@ const resourcesMax = 1_000;
  * ShoalError("invalid").
  */
 export function parseGenericResources(texts: readonly string[]): readonly GenericResource[] {
-  const found: GenericResource[] = [];
+  const resources: GenericResource[] = [];
   for (const text of texts.flatMap((item) => item.split(","))) {
     const [kind = "", value = "", extra] = text.split("=").map((word) => word.trim());
     if (extra !== undefined || kind === "" || value === "") {
@@ -33,20 +33,20 @@ export function parseGenericResources(texts: readonly string[]): readonly Generi
     if (count === 0) throw invalid(`cannot ask for 0 resource ${kind}`);
     if (count !== null && !Number.isSafeInteger(count))
       throw invalid(`${text}: the count is too large`);
-    const sameKind = found.filter((resource) => resource.kind === kind);
+    const sameKind = resources.filter((resource) => resource.kind === kind);
     if (sameKind.some((other) => (other.name === null) !== (count !== null))) {
       throw invalid(`mixed discrete and named resources in expression '${texts.join(",")}'`);
     }
     if (sameKind.some((other) => other.name === (count === null ? value : null))) {
       throw invalid(`${kind} is given twice in '${texts.join(",")}'`);
     }
-    found.push(
+    resources.push(
       count === null ? { kind, value: null, name: value } : { kind, value: count, name: null },
     );
   }
-  if (found.length > resourcesMax)
+  if (resources.length > resourcesMax)
     throw invalid(`a node can have at most ${resourcesMax} generic resources`);
-  return found;
+  return resources;
 }
 
 /** Returns the number of resources of the given kind. */
@@ -57,17 +57,17 @@ export function countResources(resources: readonly GenericResource[], kind: stri
 }
 
 /**
- * Selects resources from `free` that satisfy `wanted`, taking named resources in order. Returns
- * null if there are not enough.
+ * Selects resources from `free` that satisfy `reservations`, taking named resources in order.
+ * Returns null if there are not enough.
  */
 export function claimResources(
   free: readonly GenericResource[],
-  wanted: readonly GenericReservation[],
+  reservations: readonly GenericReservation[],
 ): readonly GenericResource[] | null {
-  const assigned = namedReservations(wanted);
+  const assigned = namedReservations(reservations);
   if (!includesResources(free, assigned)) return null;
   const rest = subtractResources(free, assigned);
-  for (const { kind, value, name } of wanted) {
+  for (const { kind, value, name } of reservations) {
     if (value === 0 || name !== undefined) continue;
     if (countResources(rest, kind) < value) return null;
     const named = rest.filter((resource) => resource.kind === kind && resource.name !== null);
@@ -78,8 +78,8 @@ export function claimResources(
 }
 
 /** Returns the resources that are reserved by name. */
-export function namedReservations(wanted: readonly GenericReservation[]): GenericResource[] {
-  return wanted.flatMap(({ kind, name }) =>
+export function namedReservations(reservations: readonly GenericReservation[]): GenericResource[] {
+  return reservations.flatMap(({ kind, name }) =>
     name === undefined ? [] : [{ kind, value: null, name }],
   );
 }

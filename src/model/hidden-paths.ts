@@ -32,14 +32,14 @@ const defaultPaths: HiddenPaths = {
  * lists them. `thermalPaths` are the host's files that expose CPU thermal data.
  */
 export function resolveHiddenPaths(
-  host: Pick<HostConfig, "privileged" | "maskedPaths" | "readonlyPaths"> | undefined,
+  hostConfig: Pick<HostConfig, "privileged" | "maskedPaths" | "readonlyPaths"> | undefined,
   thermalPaths: readonly string[],
 ): HiddenPaths {
-  const defaults = host?.privileged
+  const defaults = hostConfig?.privileged
     ? { masked: [], readonly: [] }
     : { ...defaultPaths, masked: [...defaultPaths.masked, ...thermalPaths] };
   return {
-    masked: host?.maskedPaths ?? defaults.masked,
-    readonly: host?.readonlyPaths ?? defaults.readonly,
+    masked: hostConfig?.maskedPaths ?? defaults.masked,
+    readonly: hostConfig?.readonlyPaths ?? defaults.readonly,
   };
 }

@@ -33,8 +33,9 @@ function findIgnoreReason(target: LabelTarget, key: string, labels: Labels): str
   if (definition.isInternal === true) return null;
   if (!definition.targets.includes(target)) return `set it ${describeTargets(definition, target)}`;
   if (!definition.spellings.includes(key)) return null;
-  const used = definition.spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
-  return labels[used] === labels[key] ? null : `"${used}" overrides it`;
+  const effectiveKey =
+    definition.spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
+  return labels[effectiveKey] === labels[key] ? null : `"${effectiveKey}" overrides it`;
 }
 
 function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget): string {
@@ -49,9 +50,12 @@ function nearestLabel(key: string): LabelDefinition {
   const scored = allLabels
     .filter(({ isInternal }) => isInternal !== true)
     .map((definition) => {
-      const known = normalized(definition.key);
+      const normalizedKey = normalized(definition.key);
       // A truncated key, such as shoal.restart, matches the label that starts with it.
-      return { definition, distance: known.startsWith(input) ? 0 : editDistance(input, known) };
+      return {
+        definition,
+        distance: normalizedKey.startsWith(input) ? 0 : editDistance(input, normalizedKey),
+      };
     });
   return scored.reduce((best, candidate) => (candidate.distance < best.distance ? candidate : best))
     .definition;

@@ -15,15 +15,20 @@ function linkTarget(link: string): string {
 
 /** Returns the container's legacy links. */
 export function legacyLinks({
-  host,
+  host: hostConfig,
 }: Pick<Container, "host">): readonly { readonly target: string; readonly alias: string }[] {
-  const links = host?.endpoints.find(({ networkName }) => networkName === defaultNetwork)?.links;
+  const links = hostConfig?.endpoints.find(
+    ({ networkName }) => networkName === defaultNetwork,
+  )?.links;
   return (links ?? []).map((link) => ({ target: linkTarget(link), alias: linkAlias(link) }));
 }
 
 /** Returns the configuration with the target of each legacy link replaced. */
-export function withLinkTargets(host: HostConfig, replace: (target: string) => string): HostConfig {
-  const endpoints = host.endpoints.map((endpoint) =>
+export function withLinkTargets(
+  hostConfig: HostConfig,
+  replace: (target: string) => string,
+): HostConfig {
+  const endpoints = hostConfig.endpoints.map((endpoint) =>
     endpoint.networkName === defaultNetwork
       ? {
           ...endpoint,
@@ -31,7 +36,7 @@ export function withLinkTargets(host: HostConfig, replace: (target: string) => s
         }
       : endpoint,
   );
-  return { ...host, endpoints };
+  return { ...hostConfig, endpoints };
 }
 
 /**

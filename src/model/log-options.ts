@@ -112,13 +112,13 @@ export function selectLogDetails(
   container: LoggedContainer,
   matches: (option: LogPatternOption, name: string) => boolean,
 ): Readonly<Record<string, string>> {
-  const found = new Map<string, string>();
+  const selected = new Map<string, string>();
   const { tag } = driver.options;
-  if (tag !== undefined && tag !== "") found.set("tag", expandTag(tag, container));
+  if (tag !== undefined && tag !== "") selected.set("tag", expandTag(tag, container));
   const collect = (option: "labels" | "env", pairs: readonly (readonly [string, string])[]) => {
     const names = new Set((driver.options[option] ?? "").split(","));
     for (const [name, value] of pairs) {
-      if (names.has(name) || matches(`${option}-regex`, name)) found.set(name, value);
+      if (names.has(name) || matches(`${option}-regex`, name)) selected.set(name, value);
     }
   };
   collect("labels", Object.entries(container.labels));
@@ -129,7 +129,7 @@ export function selectLogDetails(
       return [entry.slice(0, equals), entry.slice(equals + 1)];
     }),
   );
-  return Object.fromEntries([...found].sort(([a], [b]) => (a < b ? -1 : 1)));
+  return Object.fromEntries([...selected].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
 /**

@@ -44,7 +44,7 @@ export function isSticky({ labels }: Pick<ServiceSpec, "labels">): boolean {
 }
 
 /** Returns whether tasks on a drained node stop only after their replacements are running. */
-export function startsFirstAtDrain({
+export function usesStartFirstOnDrain({
   labels,
   update,
 }: Pick<ServiceSpec, "labels" | "update">): boolean {
@@ -59,8 +59,8 @@ export function startsFirstAtDrain({
  * Returns whether tasks on a host that is shutting down stop only after their replacements are
  * running. Replicas without their own data already run concurrently, so an extra one is harmless.
  */
-export function startsFirstAtShutdown(spec: ServiceSpec): boolean {
-  if (startsFirstAtDrain(spec)) return true;
+export function usesStartFirstOnShutdown(spec: ServiceSpec): boolean {
+  if (usesStartFirstOnDrain(spec)) return true;
   const { labels, mode, task } = spec;
   if (isSticky(spec) || readLabel(shoalLabels.drain, labels) === "stop-first") return false;
   const hasOwnData =

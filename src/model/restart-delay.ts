@@ -9,18 +9,20 @@ import type { Labels } from "./stored.ts";
 const delayMsMin = 1_000;
 
 /**
- * Returns the restart delay after a failure, in milliseconds. `lastMs` is the failed task's delay,
- * and `ranMs` is how long it ran. The backoff is reset if the task ran for at least the maximum
- * delay.
+ * Returns the restart delay after a failure, in milliseconds. `previousDelayMs` is the failed
+ * task's delay, and `runtimeMs` is how long it ran. The backoff is reset if the task ran for at
+ * least the maximum delay.
  */
 export function restartDelayMs(
   labels: Labels,
   delayMs: number,
-  lastMs: number,
-  ranMs: number,
+  previousDelayMs: number,
+  runtimeMs: number,
 ): number {
-  const max = readLabel(shoalLabels.restartDelayMax, labels);
-  if (max === null) return delayMs;
-  const first = Math.min(max, Math.max(delayMs, delayMsMin));
-  return ranMs >= max ? first : Math.min(max, Math.max(first, 2 * lastMs));
+  const maxDelayMs = readLabel(shoalLabels.restartDelayMax, labels);
+  if (maxDelayMs === null) return delayMs;
+  const first = Math.min(maxDelayMs, Math.max(delayMs, delayMsMin));
+  return runtimeMs >= maxDelayMs
+    ? first
+    : Math.min(maxDelayMs, Math.max(first, 2 * previousDelayMs));
 }

@@ -35,7 +35,7 @@ export async function matchingValues(
   let steps = 0;
   // Only one pattern is compiled at a time, because each may cache megabytes of states.
   for (const text of new Set(patterns)) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     const pattern = await compile(option, text);
     steps += (text.length + (pattern?.instructions ?? 0)) * compileSteps;
     const instructions = pattern?.instructions ?? 0;
@@ -45,7 +45,7 @@ export async function matchingValues(
       if (instructions * value.length > valueStepsMax) {
         throw tooManySteps(option, valueStepsMax, `for the value ${abbreviate(value, 64)}`);
       }
-      if (slices.isOver()) await slices.next();
+      if (slices.isExpired()) await slices.next();
       if (!pattern?.test(value)) continue;
       matched.add(value);
       unmatched.delete(value);

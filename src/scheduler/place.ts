@@ -1,7 +1,7 @@
 /** Chooses a node for each pending task, or explains why there is none. It has no side effects. */
 
 import { present } from "../lib/assert.ts";
-import { eachInSteps, filterInSteps, finish, type Steps } from "../lib/steps.ts";
+import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../lib/steps.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -33,7 +33,7 @@ export interface ScheduleResult {
  *    group sees the resources that earlier groups took.
  */
 export function schedule(tasks: readonly Task[], nodes: readonly NodeView[]): ScheduleResult {
-  return finish(scheduleInSteps(tasks, nodes));
+  return runToCompletion(scheduleInSteps(tasks, nodes));
 }
 
 export function* scheduleInSteps(

@@ -4,7 +4,7 @@
  */
 
 import { assert } from "../lib/assert.ts";
-import { eachInSteps, finish, type Steps } from "../lib/steps.ts";
+import { eachInSteps, runToCompletion, type Steps } from "../lib/steps.ts";
 import type { Stored } from "../model/stored.ts";
 import { applyEntry } from "./apply.ts";
 import { mapTables, tableNames } from "./definitions.ts";
@@ -93,7 +93,7 @@ class ReplicatedStore implements Store {
   }
 
   load(snapshot: StoreSnapshot): void {
-    finish(this.prepareLoad(snapshot))();
+    runToCompletion(this.prepareLoad(snapshot))();
   }
 
   *prepareLoad(snapshot: StoreSnapshot): Steps<() => void> {

@@ -8,7 +8,7 @@ import type { Packr as TypedPackr } from "msgpackr";
 // row would keep its entire log entry in memory.
 import { Packr } from "msgpackr/pack";
 import { failure } from "../lib/errors.ts";
-import { finish, type Steps } from "../lib/steps.ts";
+import { runToCompletion, type Steps } from "../lib/steps.ts";
 import type { EntryBody, StoreSnapshot } from "../store/types.ts";
 import { snapshotRowsPerSliceMax } from "./limits.ts";
 
@@ -108,7 +108,7 @@ function header(format: number, count: number): Uint8Array {
 
 /** Decodes a snapshot of the store. */
 export function decodeStore(data: Uint8Array): StoreSnapshot {
-  return finish(decodeStoreInSteps(data));
+  return runToCompletion(decodeStoreInSteps(data));
 }
 
 /** Like `decodeStore`, but yields after every `snapshotRowsPerSliceMax` rows. */

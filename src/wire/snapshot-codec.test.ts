@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { finish } from "../lib/steps.ts";
+import { runToCompletion } from "../lib/steps.ts";
 import { aTask } from "../model/testing/rows.ts";
 import { decodeStore, decodeStoreInSteps, encodeStore, encodeStoreInSteps } from "./codec.ts";
 
@@ -8,7 +8,7 @@ const snapshot = { index: 7, tables: { nodes: [], tasks, services: [] } };
 
 test.each([
   ["at once", encodeStore(snapshot)],
-  ["in steps", finish(encodeStoreInSteps(snapshot))],
+  ["in steps", runToCompletion(encodeStoreInSteps(snapshot))],
 ])("a snapshot that was encoded %s is decoded in steps", (_how, data) => {
   expect([...decodeStoreInSteps(data)]).toHaveLength(2);
   expect(JSON.stringify(decodeStore(data)) === JSON.stringify(snapshot)).toBe(true);

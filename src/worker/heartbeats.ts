@@ -109,7 +109,7 @@ export class Heartbeats {
 
   #setDeadline(): void {
     const { clock, timeouts, link, onOverdue, onAbandoned } = this.#options;
-    const scale = Math.max(this.#scale, timeouts.floor);
+    const scale = Math.max(this.#scale, timeouts.minimumFactor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
     const multiplier = Math.max(timeouts.patience, link.factor);
     const overdueMs = Math.round(this.#periodMs * (periods + multiplier - 1));

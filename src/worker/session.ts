@@ -94,7 +94,7 @@ export class Session {
     this.#options = options;
     this.#clock = monotonic(options.clock);
     this.#timeouts = options.timeouts ?? new Timeouts(options.clock);
-    this.#swarmSizeFactor = this.#timeouts.floor;
+    this.#swarmSizeFactor = this.#timeouts.minimumFactor;
   }
 
   get connected(): boolean {

@@ -182,7 +182,9 @@ async function exportOutput(
   }
   if (type === "tar") {
     await report.step("exporting to client tarball", () =>
-      report.part("sending tarball", () => requireSession(session).sendBytes(index, image.root())),
+      report.part("sending tarball", () =>
+        requireSession(session).sendBytes(index, image.rootFilesystem()),
+      ),
     );
     return [];
   }

@@ -102,7 +102,7 @@ export function readSolveOptions(
       .map(({ Type = "" }) => Type)
       .filter((type) => type !== "registry" && type !== "local"),
     embedsCache,
-    pulls,
+    alwaysPull: pulls,
     credentials: new Map(),
     // "scratch" is a placeholder; each build step supplies its own image.
     container: readCreateRequest(config, machine).request,

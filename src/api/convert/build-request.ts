@@ -71,7 +71,7 @@ export function readBuildQuery(
     uncachedStages: [],
     cacheImages: readCacheSources(query),
     embedsCache: args.some(([name, value]) => name === inlineCacheArgument && value === "1"),
-    pulls: query.flag("pull"),
+    alwaysPull: query.flag("pull"),
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),
     ...(version === "1" && readKeptContainers(query)),

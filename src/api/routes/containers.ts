@@ -63,7 +63,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const summaries: unknown[] = [];
       const slices = new TimeSlices();
       for (let offset = 0; offset < listed.length; offset += summaryBatchSize) {
-        if (slices.isOver()) await slices.next();
+        if (slices.isExpired()) await slices.next();
         summaries.push(
           ...(await Promise.all(listed.slice(offset, offset + summaryBatchSize).map(summarize))),
         );
@@ -81,7 +81,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       let bytes = 0;
       for (const { id } of prunable) {
         try {
-          const { written } = await backend.containers.files.sizes(id);
+          const { writableLayerBytes: written } = await backend.containers.files.sizes(id);
           await backend.containers.control.remove(id, { force: false, volumes: false });
           removed.push(id);
           bytes += written;
@@ -218,7 +218,7 @@ export function summaryWithSizes(
 
 /** Returns the IDs of the node-local networks, such as `host` and `none`. */
 export async function nodeNetworkIds(backend: Backend): Promise<NodeNetworkIds> {
-  return new Map((await backend.networks.local()).map(({ name, id }) => [name, id]));
+  return new Map((await backend.networks.listLocal()).map(({ name, id }) => [name, id]));
 }
 
 /**
@@ -226,7 +226,8 @@ export async function nodeNetworkIds(backend: Backend): Promise<NodeNetworkIds> 
  */
 async function withSizes(backend: Backend, { id }: Container, json: object): Promise<object> {
   try {
-    const { written: bytes, root } = await backend.containers.files.sizes(id);
+    const { writableLayerBytes: bytes, rootFilesystemBytes: root } =
+      await backend.containers.files.sizes(id);
     return { ...json, SizeRw: bytes, SizeRootFs: root };
   } catch (error) {
     if (error instanceof ShoalError && error.code === "not-found") return json;

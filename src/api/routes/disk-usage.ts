@@ -112,7 +112,7 @@ async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
     backend.containers.list(),
   ]);
   const items = volumes.map(async (volume) => {
-    const size = await backend.volumes.bytes(volume);
+    const size = await backend.volumes.diskUsageBytes(volume);
     const users = containers.filter(({ mounts }) =>
       mounts.some(({ kind, source }) => kind === "volume" && source === volume.name),
     );

@@ -51,7 +51,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
           parseDetachKeys(execRequest.detachKeys),
           execRequest.terminal && !isRaw,
         );
-        if (hasDetached) execs.detached(id);
+        if (hasDetached) execs.publishDetach(id);
       } catch (error) {
         // The response has already started, so write the error to the stream, where the Docker CLI
         // prints it.

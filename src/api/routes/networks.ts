@@ -45,7 +45,10 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
   routes.get("/networks", { action: "list", resource: "network" }, async (request, reply) => {
     const filters = parseFilters(getQuery(request).get("filters"), networkFilters);
     requireValues(filters, "type", ["builtin", "custom"]);
-    const [swarm, local] = await Promise.all([backend.networks.list(), backend.networks.local()]);
+    const [swarm, local] = await Promise.all([
+      backend.networks.list(),
+      backend.networks.listLocal(),
+    ]);
     const dangling = booleanFilter(filters, "dangling");
     const used = dangling === null ? null : await networksInUse(backend);
     const all = [...swarm, ...local];
@@ -107,7 +110,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/shoal/v1/networks/doctor",
     { action: "diagnose", resource: "network" },
     async (request, reply) => {
-      const findings = await backend.networks.examine(getQuery(request).get("network") || null);
+      const findings = await backend.networks.diagnose(getQuery(request).get("network") || null);
       return sendJson(reply, {
         Checks: findings.map(({ check, node, peer, problem }) => ({
           Node: node,
@@ -294,8 +297,9 @@ async function prune(
 ): Promise<readonly string[]> {
   const untilNs = parseTimestamp("until", pruneUntil(filters), now);
   const deleted: string[] = [];
-  const localCandidates = (await backend.networks.local()).flatMap(({ asked, createdAtMs, id }) =>
-    asked === undefined ? [] : [{ id, createdAtMs, labels: asked.labels, name: asked.name }],
+  const localCandidates = (await backend.networks.listLocal()).flatMap(
+    ({ asked, createdAtMs, id }) =>
+      asked === undefined ? [] : [{ id, createdAtMs, labels: asked.labels, name: asked.name }],
   );
   // Only managers can remove swarm networks, although workers know some of them.
   const swarm = backend.system.swarm().controlAvailable ? await backend.networks.list() : [];
@@ -350,7 +354,9 @@ async function networksInUse(backend: Backend): Promise<ReadonlySet<string>> {
     for (const network of container.networks) used.add(network.networkId);
   }
   // The ingress sandbox of a swarm node is connected to this network.
-  const gateway = (await backend.networks.local()).find(({ name }) => name === "docker_gwbridge");
+  const gateway = (await backend.networks.listLocal()).find(
+    ({ name }) => name === "docker_gwbridge",
+  );
   if (gateway !== undefined && backend.system.swarm().nodeId) used.add(gateway.id);
   if (!backend.system.swarm().controlAvailable) return used;
   for (const service of await backend.services.list()) {

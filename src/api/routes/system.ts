@@ -68,7 +68,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   routes.post(
     "/shoal/v1/dashboard/link",
     { action: "login", resource: "dashboard" },
-    async (_request, reply) => sendJson(reply, { URL: await backend.dashboard.link() }),
+    async (_request, reply) => sendJson(reply, { URL: await backend.dashboard.createSignInLink() }),
   );
 
   routes.delete(

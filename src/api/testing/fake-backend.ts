@@ -33,7 +33,10 @@ export function fakeBackend(state: FakeState): Backend {
   };
 
   return {
-    dashboard: { link: async () => "http://192.0.2.1:8080/#link", signOutAll: async () => {} },
+    dashboard: {
+      createSignInLink: async () => "http://192.0.2.1:8080/#link",
+      signOutAll: async () => {},
+    },
     system: {
       info: async () => ({
         id: "6IBQ:ZULJ",
@@ -46,7 +49,7 @@ export function fakeBackend(state: FakeState): Backend {
         operatingSystem: "Debian GNU/Linux 12 (bookworm)",
         architecture: "x86_64",
         cpus: 2,
-        processors: "0-1",
+        cpuList: "0-1",
         memoryNodes: "0",
         fileSystem: "extfs",
         memoryBytes: 8 * 1024 ** 3,

@@ -102,7 +102,7 @@ async function sessionBuild(
     async keep() {},
     async withFiles() {},
     storeIn: async () => ({ mediaType: "", digest: imageId, size: 0 }),
-    root: bytes,
+    rootFilesystem: bytes,
     archive: bytes,
   });
   return { imageId };

@@ -116,7 +116,7 @@ export function fakeCluster(
     configs: fakeFiles("config", state, record),
     networks: {
       list: async () => state.networks,
-      local: async () => state.local,
+      listLocal: async () => state.local,
       get: async (reference) =>
         find<Network | LocalNetwork>(
           "network",
@@ -132,7 +132,7 @@ export function fakeCluster(
         record("networks.remove", reference);
       },
       usedAddresses: async () => null,
-      examine: async (reference) => {
+      diagnose: async (reference) => {
         record("networks.examine", reference);
         const problem = { what: "lost", advice: "open it" };
         return [{ node: "m1", peer: "w1", check: "udp 4789", problem }];

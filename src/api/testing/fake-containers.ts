@@ -65,7 +65,7 @@ export function fakeExecs(record: (name: string, value: unknown) => void): ExecB
       const { terminal } = exec.request;
       return attached === null ? null : { terminal, stream: echo(terminal) };
     },
-    detached: (id) => void record("execs.detached", id),
+    publishDetach: (id) => void record("execs.detached", id),
     resize: async (id, size) => void record("execs.resize", { id, size }),
   };
 }
@@ -128,7 +128,7 @@ export function fakeFiles(record: (name: string, value: unknown) => void): Conta
     export: async () => fakeArchive(),
     sizes: async (id) => {
       if (id === removedContainerId) throw failure("not-found", `No such container: ${id}`);
-      return { written: 5, root: 12 };
+      return { writableLayerBytes: 5, rootFilesystemBytes: 12 };
     },
     changes: async () => [{ path: "/a", kind: "added" }],
   };

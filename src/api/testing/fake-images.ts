@@ -88,7 +88,7 @@ export function fakeImages(
         record("volumes.prune", names);
         return { removed: names, bytes: 5 };
       },
-      bytes: async () => 4_096,
+      diskUsageBytes: async () => 4_096,
     },
   };
 }

@@ -43,7 +43,7 @@ export function createEngineBackend(options: {
       create: (driver, spec) => engine.volumes.create(driver, spec),
       remove: (name, force) => engine.volumes.remove(name, force),
       prune: (names) => engine.volumes.prune(names),
-      bytes: (volume) => engine.volumes.diskUsage(volume),
+      diskUsageBytes: (volume) => engine.volumes.diskUsage(volume),
     },
     containers: {
       list: () => engine.list(),

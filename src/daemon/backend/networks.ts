@@ -58,7 +58,7 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
         : listActiveNetworks(await view());
     },
     defaultBridgeOptions: localNetworks.defaultOptions ?? {},
-    local: async () => localNetworks.all(),
+    listLocal: async () => localNetworks.all(),
     async get(reference) {
       const local = localNetworks.all();
       // Check local networks first, so that they resolve even if no manager is reachable.
@@ -98,7 +98,7 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       const network = rows?.table("networks").get(networkId);
       return rows === undefined || network === undefined ? null : [...usedAddresses(rows, network)];
     },
-    async examine(reference) {
+    async diagnose(reference) {
       const rows = await view();
       const network = reference === null ? null : findNetwork(listActiveNetworks(rows), reference);
       return await examineNetworks(swarm, rows, network?.id ?? null);

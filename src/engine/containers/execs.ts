@@ -116,7 +116,7 @@ export class Execs implements ExecBackend {
     }
   }
 
-  detached(id: string): void {
+  publishDetach(id: string): void {
     const exec = this.#execs.get(id);
     if (exec !== undefined) {
       this.#options.table.publish(exec.containerId, "exec_detach", { execID: id });

@@ -46,7 +46,7 @@ export async function resolveBaseImage(
     tag === null &&
     !localImage.tags.includes(familiarReference(withDefaultTag(parseNameOrId(name))));
   const isPinned = digest !== null && (matchesPlatform || digest === localImage?.id);
-  if (localImage !== null && (isId || isPinned || (matchesPlatform && !request.pulls)))
+  if (localImage !== null && (isId || isPinned || (matchesPlatform && !request.alwaysPull)))
     return localImage;
   const reference = withDefaultTag(parseReference(name));
   const credentialsEntry = [...request.credentials].find(

@@ -595,7 +595,7 @@ export class Build {
    * disconnected.
    */
   async #yieldAndCheckAbort(): Promise<void> {
-    if (this.#timeSlices.isOver()) await this.#timeSlices.next();
+    if (this.#timeSlices.isExpired()) await this.#timeSlices.next();
     this.#request.signal.throwIfAborted();
   }
 

@@ -49,7 +49,7 @@ export function createBuiltImage(
         await root.close();
       }
     },
-    async *root() {
+    async *rootFilesystem() {
       const fields = { layers: layers(), upper: null, compression: "none" } as const;
       yield* (await packArchive(native, "export", fields)).archive;
     },

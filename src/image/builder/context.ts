@@ -89,7 +89,7 @@ export async function applyDockerignore(
   if (digests === null || ignored.size === 0) return { directory, digests };
   const remaining = new Map<string, string>();
   for (const [path, digest] of digests) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     if (!ignored.has(path)) remaining.set(path, digest);
   }
   return { directory, digests: remaining };
@@ -125,7 +125,7 @@ async function removeIgnored(removal: RemovalContext, relativeDirectory: string)
   const { root, isIgnored, slices, ignored } = removal;
   const directories: string[] = [];
   for await (const entry of await opendir(join(root, relativeDirectory), { bufferSize: 256 })) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     const path = relativeDirectory === "" ? entry.name : `${relativeDirectory}/${entry.name}`;
     if (entry.isDirectory()) directories.push(path);
     else if (isIgnored(path)) {

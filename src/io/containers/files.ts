@@ -141,7 +141,10 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     async sizes(reference) {
       const container = await get(reference);
       const written = await directorySize(`${getLayout(container).root}/upper`);
-      return { written, root: written + (options.images.find(container.imageId)?.sizeBytes ?? 0) };
+      return {
+        writableLayerBytes: written,
+        rootFilesystemBytes: written + (options.images.find(container.imageId)?.sizeBytes ?? 0),
+      };
     },
     async changes(reference) {
       const container = await get(reference);

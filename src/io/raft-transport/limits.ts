@@ -107,7 +107,7 @@ export function scaledLimits(timeouts: Timeouts): Partial<RaftTransportLimits> {
     "snapshotStallMsMax",
     "snapshotPartMsMax",
   ] as const;
-  const { floor } = timeouts;
+  const { minimumFactor: floor } = timeouts;
   const scaled = Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * floor]));
   return { ...scaled, timeoutFactor: () => timeouts.factor / floor };
 }

@@ -50,7 +50,7 @@ export async function* readTar(
   try {
     for (;;) {
       // A connection can deliver thousands of entries in one turn of the event loop.
-      if (slices.isOver()) await slices.next();
+      if (slices.isExpired()) await slices.next();
       const header = await input.read(blockBytes);
       if (header === null || header.equals(zeroBlock)) break;
       if (strict && readNumber(header, 148, 8) !== computeChecksum(header)) {

@@ -101,11 +101,14 @@ export class AbsentNodes {
   }
 
   #isLarge(): boolean {
-    return heartbeatScale(this.#store.view(), this.#timeouts.floor) > 1;
+    return heartbeatScale(this.#store.view(), this.#timeouts.minimumFactor) > 1;
   }
 
   #deadline(baseMs: number): InstantMs {
-    return after(this.#clock.now(), absenceMs(this.#store.view(), baseMs, this.#timeouts.floor));
+    return after(
+      this.#clock.now(),
+      absenceMs(this.#store.view(), baseMs, this.#timeouts.minimumFactor),
+    );
   }
 
   /**

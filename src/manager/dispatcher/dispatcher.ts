@@ -253,7 +253,7 @@ class LeaderDispatcher implements Dispatcher {
     for (const id of session.sent.networks.keys()) this.#joinNetwork(session, id);
     this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
-    adjustPace(session, view, this.#timeouts.floor);
+    adjustPace(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);
     channel.send({
       kind: "assign-all",
@@ -278,7 +278,7 @@ class LeaderDispatcher implements Dispatcher {
         if (session.peer.relay === undefined) {
           session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
         }
-        adjustPace(session, this.#options.store.view(), this.#timeouts.floor);
+        adjustPace(session, this.#options.store.view(), this.#timeouts.minimumFactor);
         return;
       case "status":
         this.#storeStatuses(session, message.updates);

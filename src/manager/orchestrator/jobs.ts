@@ -5,7 +5,7 @@
 
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { eachInSteps, filterInSteps, finish, type Steps } from "../../lib/steps.ts";
+import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -97,7 +97,7 @@ function isHistory(task: Task, { job }: Service, view: View): boolean {
 
 /** Returns the time at which the job's current run ended, or null if it has work left. */
 export function runEndedAt(service: Service, view: View): InstantMs | null {
-  const run = finish(loadRun(service, view));
+  const run = runToCompletion(loadRun(service, view));
   const { mode } = service.spec;
   const tasks = [...run.completed.values()];
   const finishedSlots = new Set(run.completed.keys());

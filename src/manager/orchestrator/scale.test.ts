@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { finish } from "../../lib/steps.ts";
+import { runToCompletion } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
@@ -42,7 +42,7 @@ test.each<[string, readonly Slot[], readonly number[]]>([
     [3, 4, 2, 1],
   ],
 ])("the order in which slots are kept: %s", (_what, slots, expected) => {
-  expect(finish(keepOrder(slots)).map(({ number }) => number)).toEqual(expected);
+  expect(runToCompletion(keepOrder(slots)).map(({ number }) => number)).toEqual(expected);
 });
 
 test("free numbers fill the gaps from 1", () => {

@@ -4,13 +4,13 @@
  */
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
-import { eachInSteps, finish, type Steps } from "../../lib/steps.ts";
+import { eachInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
 import { isShuttingDown } from "../../model/node.ts";
 import {
   isSticky,
-  startsFirstAtDrain,
-  startsFirstAtShutdown,
+  usesStartFirstOnDrain,
+  usesStartFirstOnShutdown,
 } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
@@ -41,7 +41,7 @@ const noTasks: readonly Task[] = [];
 
 /** Returns the slots of a service that have any task, by key. */
 export function serviceSlots(view: View, serviceId: string): Map<string, Slot> {
-  return finish(groupBySlot(view.table("tasks").by("service", serviceId)));
+  return runToCompletion(groupBySlot(view.table("tasks").by("service", serviceId)));
 }
 
 /** Groups tasks of one service into slots, by key. */
@@ -125,10 +125,10 @@ export function nodeLossReason(
   if (isBefore(task.status.state, "assigned") && isStickyTask(task, view)) return null;
   if (node.state === "down") return "down";
   if (node.spec.availability === "drain") {
-    return servesUntilReplaced(task, view, startsFirstAtDrain) ? null : "drain";
+    return servesUntilReplaced(task, view, usesStartFirstOnDrain) ? null : "drain";
   }
   if (!isShuttingDown(node)) return null;
-  return servesUntilReplaced(task, view, startsFirstAtShutdown) ? null : "shutdown";
+  return servesUntilReplaced(task, view, usesStartFirstOnShutdown) ? null : "shutdown";
 }
 
 /** Returns whether the task belongs to a sticky slot, and so must wait for its home node. */

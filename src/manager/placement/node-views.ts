@@ -1,7 +1,7 @@
 /** Builds the scheduler's view of all nodes, and recomputes only those that have changed. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { finish, type Steps } from "../../lib/steps.ts";
+import { runToCompletion, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { buildNodeView, type NodeView } from "../../scheduler/node-view.ts";
@@ -11,7 +11,7 @@ const nodesPerStep = 16;
 
 /** Returns the view of every node, in ID order. */
 export function nodeViews(view: View, now: InstantMs): readonly NodeView[] {
-  return finish(nodeViewsInSteps(view, now));
+  return runToCompletion(nodeViewsInSteps(view, now));
 }
 
 export function* nodeViewsInSteps(view: View, now: InstantMs): Steps<readonly NodeView[]> {

@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from "vitest";
-import { finish } from "../../lib/steps.ts";
+import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
@@ -35,7 +35,7 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
     { table: "nodes", kind: "put", row: aNode(id), expect: null } as const,
   ]);
   store.apply(1, { proposalId: "p", at: now, groups: nodes });
-  const trial = finish(
+  const trial = runToCompletion(
     tryService(store.view(), aServiceSpec("web", over), createTestRandom(), now),
   );
   expect(Object.fromEntries(trial.placed)).toEqual(placed);

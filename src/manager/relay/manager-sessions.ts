@@ -117,6 +117,6 @@ export class ManagerSessions {
 
   #factor(): number {
     const { store, timeouts } = this.#options;
-    return heartbeatScale(store.view(), timeouts.floor) + timeouts.patience - 1;
+    return heartbeatScale(store.view(), timeouts.minimumFactor) + timeouts.patience - 1;
   }
 }

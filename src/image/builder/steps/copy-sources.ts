@@ -82,7 +82,7 @@ async function expandPattern(root: string, pattern: string): Promise<readonly st
       const names = directory === null ? [] : await readdir(directory).catch(() => []);
       const matches: string[] = [];
       for (const name of names) {
-        if (slices.isOver()) await slices.next();
+        if (slices.isExpired()) await slices.next();
         if (matchesWhole(tokens, [...name], pathBudget(name))) matches.push(name);
       }
       for (const name of await sortedInSlices(matches, slices)) {

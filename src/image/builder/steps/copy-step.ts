@@ -50,7 +50,7 @@ export async function computeSourceKeys(
   const keys: string[] = [];
   const slices = new TimeSlices(signal);
   for (const source of step.sources) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     const isIncluded = (path: string) => !isIgnored(path);
     const key =
       (await keyFromDigests(source, isIncluded, slices)) ??
@@ -76,13 +76,13 @@ async function keyFromDigests(
   const lines: string[] = [];
   for (const [name, digest] of digests) {
     if (!name.startsWith(prefix)) continue;
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     const subpath = name.slice(prefix.length);
     if (isIncluded(subpath)) lines.push(`${subpath} ${digest}\n`);
   }
   const hash = createHash("sha256");
   for (const line of await sortedInSlices(lines, slices)) {
-    if (slices.isOver()) await slices.next();
+    if (slices.isExpired()) await slices.next();
     hash.update(line);
   }
   return hash.digest("hex");

@@ -140,7 +140,7 @@ export class BlobFetcher {
       .then(() => this.#download(descriptor, source, controller.signal, onProgress, verify))
       .finally(() => this.#downloads.delete(descriptor.digest));
     done.catch(() => {});
-    const status = this.#slots.full ? "waiting" : "downloading";
+    const status = this.#slots.isExhausted ? "waiting" : "downloading";
     const last: FetchState = { status, current: 0 };
     const download: Download = { done, controller, listeners, last };
     this.#downloads.set(descriptor.digest, download);

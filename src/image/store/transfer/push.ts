@@ -157,7 +157,7 @@ class Uploader {
         lines.push({ id, status, current, total });
       report("Preparing");
       return async () => {
-        if (slots.full) report("Waiting");
+        if (slots.isExhausted) report("Waiting");
         const release = await slots.acquire(signal);
         try {
           await this.send(await prepare(diffId, blob), report, signal);
