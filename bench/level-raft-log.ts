@@ -5,8 +5,8 @@
  */
 import { Level } from "level";
 import { getNumber, putNumber, toDataView } from "../src/io/raft-log/bytes.ts";
-import { GROUP_BYTES_MAX, WAITING_MAX } from "../src/io/raft-log/segmented-log.ts";
-import { encodeSnapshot, openSnapshot, snapshotFrame } from "../src/io/raft-log/snapshot.ts";
+import { GROUP_BYTES_MAX, QUEUED_OPERATIONS_MAX } from "../src/io/raft-log/segmented-log.ts";
+import { encodeSnapshot, openSnapshot, parseSnapshotFrame } from "../src/io/raft-log/snapshot.ts";
 import { estimateSaveBytes, mergeSaves, type SaveChange } from "../src/io/raft-log/sync/group.ts";
 import { assert } from "../src/lib/assert.ts";
 import { crc32c } from "../src/lib/crc32c.ts";
@@ -103,7 +103,7 @@ class LevelRaftLog implements Storage {
   #wait(change: SaveChange | null, run: () => Operation[]): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#dead !== null) return reject(this.#dead);
-      assert(this.#waiting.length < WAITING_MAX, "the driver waits for its saves");
+      assert(this.#waiting.length < QUEUED_OPERATIONS_MAX, "the driver waits for its saves");
       this.#waiting.push({ change, run, resolve, reject });
       if (!this.#working) this.#work = this.#drain();
     });
@@ -181,7 +181,7 @@ async function read(level: Level<string, Uint8Array>, directory: string): Promis
     // Copy to a plain Uint8Array, because LevelDB's Buffer may be a slice of a larger one.
     const value = new Uint8Array(found);
     if (key === SNAPSHOT) {
-      const frame = snapshotFrame(value);
+      const frame = parseSnapshotFrame(value);
       snapshot = frame === null ? null : openSnapshot(frame, null);
       if (snapshot === null) throw damaged("its snapshot's checksum does not hold");
       continue;

@@ -268,7 +268,7 @@ export class Host implements Endpoint {
   checkFreeSpace(): void {
     const { running } = this;
     if (running === null) return;
-    running.storage.roomFor(REQUIRED_FREE_BYTES).then(
+    running.storage.hasSpaceFor(REQUIRED_FREE_BYTES).then(
       (hasSpace) => {
         running.isDiskFull = !hasSpace;
       },

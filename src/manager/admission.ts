@@ -50,21 +50,29 @@ function effectiveRole(node: Pick<Node, "manager">): NodeRole {
 export async function admitNode(
   { store, raft, clock, random, log, authority }: ManagerContext,
   request: JoinRequest,
-  seenAddress: string,
+  remoteAddress: string,
 ): Promise<JoinReply> {
-  checkJoin(request);
+  validateJoinRequest(request);
   await raft.linearize();
   const cluster = requireCluster(store.view());
   const { role, customToken } = verifyJoinToken(cluster, request.token, clock.now());
   if (role === "manager") {
-    // The first two releases send identical join requests, so assume the later one.
+    // Shoal's first two releases send no feature level and cannot be told apart, so assume the
+    // second release.
     const level = request.featureLevel ?? featureLevels.secrets;
     requireManagerCandidate(store.view(), level, "this node");
   }
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
-  const clusterAddress = reachableAddress(request.clusterAddress, seenAddress);
-  const certificatePem = await certifyNode(cluster, id, role, request.csrPem, authority, clock);
+  const clusterAddress = reachableAddress(request.clusterAddress, remoteAddress);
+  const certificatePem = await issueNodeCertificate(
+    cluster,
+    id,
+    role,
+    request.csrPem,
+    authority,
+    clock,
+  );
   const address = clusterAddress.replace(/:\d+$/, "");
   const availability = customToken?.availability ?? request.availability;
   const labels = customToken?.labels ?? {};
@@ -72,8 +80,8 @@ export async function admitNode(
   await retryOnConflict(
     async () => {
       const view = store.view();
-      const join = joinNode(node, view.index);
-      if (customToken === null) return join;
+      const joinActions = joinNode(node, view.index);
+      if (customToken === null) return joinActions;
       // Other nodes may have used up the token in the meantime.
       const currentCluster = requireCluster(view);
       const { customToken: currentToken } = verifyJoinToken(
@@ -82,8 +90,8 @@ export async function admitNode(
         clock.now(),
       );
       return currentToken === null
-        ? join
-        : [...join, ...useJoinToken(currentCluster, currentToken)];
+        ? joinActions
+        : [...joinActions, ...useJoinToken(currentCluster, currentToken)];
     },
     async (group) => {
       await commit(raft, group, id);
@@ -97,7 +105,7 @@ export async function admitNode(
     certificatePem,
     caPem: cluster.rootCa.certificatePem,
     managers: managerAddresses(store.view()).filter((manager) => manager !== clusterAddress),
-    seenAddress,
+    seenAddress: remoteAddress,
     raftId,
   };
 }
@@ -119,7 +127,7 @@ export async function renewCertificate(
     throw failure("forbidden", `node ${peer.nodeId} is not in the cluster`);
   }
   const role = effectiveRole(node);
-  const certificatePem = await certifyNode(
+  const certificatePem = await issueNodeCertificate(
     cluster,
     node.id,
     role,
@@ -132,11 +140,11 @@ export async function renewCertificate(
 }
 
 /**
- * Issues a certificate for this manager's own node from the local store, which may be stale. A
- * manager with an expired certificate cannot reach its peers, and it has the root key anyway.
- * Returns null if the node is not in the store.
+ * Issues a certificate for this manager's own node from the local store, which may be stale. This
+ * is needed because a manager with an expired certificate cannot reach its peers. It is safe
+ * because the manager already has the root key. Returns null if the node is not in the store.
  */
-export async function certifyOwnNode(
+export async function issueOwnCertificate(
   { store, clock, authority }: ManagerContext,
   csrPem: string,
   nodeId: string,
@@ -144,7 +152,7 @@ export async function certifyOwnNode(
   const view = store.view();
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) return null;
-  return await certifyNode(
+  return await issueNodeCertificate(
     requireCluster(view),
     nodeId,
     effectiveRole(node),
@@ -158,7 +166,7 @@ export async function certifyOwnNode(
  * Signs a node certificate with the current signing root, and appends the cross-signed
  * intermediates.
  */
-export async function certifyNode(
+export async function issueNodeCertificate(
   cluster: Cluster,
   nodeId: string,
   role: NodeRole,
@@ -176,15 +184,15 @@ export async function certifyNode(
  * Returns the joining node's listen address, with an unspecified host replaced by the request's
  * source address.
  */
-function reachableAddress(listening: string, seenHost: string): string {
-  const colon = listening.lastIndexOf(":");
-  const host = listening.slice(0, colon);
+function reachableAddress(listenAddress: string, remoteHost: string): string {
+  const colon = listenAddress.lastIndexOf(":");
+  const host = listenAddress.slice(0, colon);
   return ["", "0.0.0.0", "[::]"].includes(host)
-    ? `${seenHost}${listening.slice(colon)}`
-    : listening;
+    ? `${remoteHost}${listenAddress.slice(colon)}`
+    : listenAddress;
 }
 
-function checkJoin(request: JoinRequest): void {
+function validateJoinRequest(request: JoinRequest): void {
   const isValidString = (value: unknown) => typeof value === "string" && value.length <= 16_384;
   const fields = [request?.token, request?.csrPem, request?.clusterAddress, request?.hostname];
   if (!fields.every(isValidString)) throw failure("invalid", "joining: the request lacks a field");

@@ -16,7 +16,7 @@ const textLengthMax = 1_024;
 /** Maximum number of aliases of one container on one network. */
 const aliasesMax = 1_024;
 /** Maximum number of attachments that one request can release. */
-const detachedMax = 1_024;
+const detachTaskIdsMax = 1_024;
 
 export async function handleAttachmentRequest(
   { store, raft, clock, random }: ManagerContext,
@@ -60,13 +60,14 @@ function parseRequest(body: unknown): AttachmentRequest {
   const request = (body ?? {}) as Partial<Record<string, unknown>>;
   const { kind, network, taskIds } = request;
   if (kind === "find" && isText(network)) return { kind, network };
-  if (kind === "detach" && isTextList(taskIds, detachedMax)) return { kind, taskIds };
+  if (kind === "detach" && isTextList(taskIds, detachTaskIdsMax)) return { kind, taskIds };
   if (kind === "attach" && isText(network)) {
     const { address, aliases, container, ipv6Disabled, mac } = request as Partial<AttachRequest>;
     const { id, name, hostname } = container ?? {};
-    const isOptional = (value: unknown): value is string | null => value === null || isText(value);
+    const isTextOrNull = (value: unknown): value is string | null =>
+      value === null || isText(value);
     if (isText(id) && isText(name) && isText(hostname) && isTextList(aliases, aliasesMax)) {
-      if (isOptional(address) && isOptional(mac)) {
+      if (isTextOrNull(address) && isTextOrNull(mac)) {
         return {
           kind,
           network,

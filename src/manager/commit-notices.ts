@@ -7,15 +7,15 @@ import type { Message, PeerId, Transport } from "../raft/types.ts";
 import { commitNoticeMs } from "./limits.ts";
 
 /**
- * Sends a core's messages, but briefly holds back appends that carry only the commit index. Under
- * load, this saves half of all messages. With one write at a time, it avoids waking the followers
- * while the leader's disk is still busy.
+ * Sends Raft messages, but briefly delays commit notices, which are appends that carry only the
+ * commit index. Under load, this saves half of all messages. With one write at a time, it avoids
+ * waking the followers while the leader's disk is still busy.
  */
 export class CommitNotices {
   readonly #transport: Transport;
   readonly #clock: Clock;
   /** The latest delayed notice for each peer, and the time at which the delay began. */
-  readonly #waiting = new Map<PeerId, { readonly message: Message; readonly sinceMs: InstantMs }>();
+  readonly #delayed = new Map<PeerId, { readonly message: Message; readonly sinceMs: InstantMs }>();
   #cancelTimer: (() => void) | null = null;
   #stopped = false;
 
@@ -28,14 +28,14 @@ export class CommitNotices {
     const immediate: Message[] = [];
     for (const message of messages) {
       if (isCommitNotice(message)) {
-        const sinceMs = this.#waiting.get(message.to)?.sinceMs ?? this.#clock.now();
-        this.#waiting.set(message.to, { message, sinceMs });
+        const sinceMs = this.#delayed.get(message.to)?.sinceMs ?? this.#clock.now();
+        this.#delayed.set(message.to, { message, sinceMs });
       } else {
-        if (message.kind === "append") this.#waiting.delete(message.to);
+        if (message.kind === "append") this.#delayed.delete(message.to);
         immediate.push(message);
       }
     }
-    if (this.#waiting.size > 0) {
+    if (this.#delayed.size > 0) {
       this.#cancelTimer ??= this.#wakeAfter(this.#clock.now(), commitNoticeMs);
     }
     if (immediate.length > 0) this.#transport.send(immediate);
@@ -56,10 +56,10 @@ export class CommitNotices {
     const messages: Message[] = [];
     let oldest: InstantMs | null = null;
     const now = this.#clock.now();
-    for (const [to, { message, sinceMs }] of this.#waiting) {
+    for (const [to, { message, sinceMs }] of this.#delayed) {
       if (now >= after(sinceMs, commitNoticeMs)) {
         messages.push(message);
-        this.#waiting.delete(to);
+        this.#delayed.delete(to);
       } else oldest = oldest === null || sinceMs < oldest ? sinceMs : oldest;
     }
     if (oldest !== null) {

@@ -106,13 +106,16 @@ class Leadership {
   readonly #ready: ReadonlyMap<Controller, Set<WorkItem>>;
   readonly #timers: TimerQueue<WorkItem>;
   readonly #unwatch: () => void;
-  readonly #queued: Entry[] = [];
+  readonly #queuedEntries: Entry[] = [];
   readonly #retries = new Set<() => void>();
-  /** The keys of a change beyond `keysPerTurnMax`, in reverse order. They are queued in batches. */
+  /**
+   * When a change affects more than `keysPerTurnMax` keys, the remaining keys are stored here in
+   * reverse order. They are queued in batches.
+   */
   readonly #deferred: { readonly controller: Controller; readonly keys: string[] }[] = [];
   readonly #stopwatch: () => number;
   /** The pass that is paused until the next event loop iteration. */
-  #paused: Steps | null = null;
+  #pausedPass: Steps | null = null;
   /** False until the first pass has asked every controller for its keys. */
   #hasStarted = false;
   #inFlight = 0;
@@ -126,7 +129,7 @@ class Leadership {
     this.#stopwatch = options.stopwatch ?? (() => monotonic(options.clock).now());
     this.#workItems = new Map(options.controllers.map((controller) => [controller, new Map()]));
     this.#ready = new Map(options.controllers.map((controller) => [controller, new Set()]));
-    this.#timers = createTimerQueue(options.clock, (work) => this.#wake(work));
+    this.#timers = createTimerQueue(options.clock, (item) => this.#markReady(item));
     this.#unwatch = options.store.watch((committed) => this.#observe(committed));
     this.#schedulePass();
   }
@@ -137,13 +140,14 @@ class Leadership {
     this.#timers.clear();
     for (const cancel of this.#retries) cancel();
     this.#retries.clear();
-    this.#queued.length = 0;
-    this.#paused?.return();
+    this.#queuedEntries.length = 0;
+    this.#pausedPass?.return();
   }
 
   isIdle(): boolean {
-    if (this.#inFlight > 0 || this.#queued.length > 0 || this.#retries.size > 0) return false;
-    if (!this.#hasStarted || this.#paused !== null || this.#deferred.length > 0) return false;
+    if (this.#inFlight > 0 || this.#queuedEntries.length > 0 || this.#retries.size > 0)
+      return false;
+    if (!this.#hasStarted || this.#pausedPass !== null || this.#deferred.length > 0) return false;
     return !this.#hasReadyKeys();
   }
 
@@ -152,7 +156,7 @@ class Leadership {
     for (const controller of this.#options.controllers) {
       try {
         for (const change of committed.changes) {
-          this.#wakeKeys(controller, controller.keysForChange(change, view));
+          this.#markKeysReady(controller, controller.keysForChange(change, view));
         }
       } catch (error) {
         this.#fail(`keys of controller ${controller.name} at index ${view.index}`, error);
@@ -161,21 +165,22 @@ class Leadership {
     }
   }
 
-  #wakeKeys(controller: Controller, allKeys: Iterable<string>): void {
-    let woken = 0;
+  #markKeysReady(controller: Controller, allKeys: Iterable<string>): void {
+    let keyCount = 0;
     const keys: string[] = [];
     for (const key of allKeys) {
-      if (woken++ < keysPerTurnMax) this.#wake(this.#getWorkItem(controller, key));
+      if (keyCount++ < keysPerTurnMax) this.#markReady(this.#getWorkItem(controller, key));
       else keys.push(key);
     }
     if (keys.length > 0) this.#deferred.push({ controller, keys: keys.reverse() });
   }
 
-  #wakeDeferred(): void {
+  #markDeferredKeysReady(): void {
     const [first] = this.#deferred;
     if (first === undefined) return;
-    const room = keysPerTurnMax - (this.#ready.get(first.controller)?.size ?? 0);
-    if (room > 0) this.#wakeKeys(first.controller, first.keys.splice(-room).reverse());
+    const availableKeys = keysPerTurnMax - (this.#ready.get(first.controller)?.size ?? 0);
+    if (availableKeys > 0)
+      this.#markKeysReady(first.controller, first.keys.splice(-availableKeys).reverse());
     if (first.keys.length === 0) this.#deferred.shift();
   }
 
@@ -184,19 +189,19 @@ class Leadership {
     assert(items !== undefined, `controller ${controller.name} is registered with the loop`);
     const found = items.get(key);
     if (found !== undefined) return found;
-    const work: WorkItem = { controller, key, ready: false, inFlight: 0, dirty: false };
-    items.set(key, work);
-    return work;
+    const item: WorkItem = { controller, key, ready: false, inFlight: 0, dirty: false };
+    items.set(key, item);
+    return item;
   }
 
-  #wake(work: WorkItem): void {
-    if (this.#ended || work.ready) return;
-    if (work.inFlight > 0) {
-      work.dirty = true;
+  #markReady(item: WorkItem): void {
+    if (this.#ended || item.ready) return;
+    if (item.inFlight > 0) {
+      item.dirty = true;
       return;
     }
-    work.ready = true;
-    this.#ready.get(work.controller)?.add(work);
+    item.ready = true;
+    this.#ready.get(item.controller)?.add(item);
     this.#schedulePass();
   }
 
@@ -210,16 +215,16 @@ class Leadership {
     queueMicrotask(() => {
       this.#passScheduled = false;
       if (this.#ended) return;
-      this.#send();
-      const hasRoom = this.#queued.length === 0 && this.#inFlight < entriesInFlightMax;
-      if (this.#paused !== null || hasRoom) this.#runSlice();
+      this.#proposeQueuedEntries();
+      const hasRoom = this.#queuedEntries.length === 0 && this.#inFlight < entriesInFlightMax;
+      if (this.#pausedPass !== null || hasRoom) this.#runSlice();
     });
   }
 
   /** Runs a pass until it ends or has used up its time. No other pass starts while one is paused. */
   #runSlice(): void {
-    const pass = this.#paused ?? this.#pass();
-    this.#paused = null;
+    const pass = this.#pausedPass ?? this.#runPass();
+    this.#pausedPass = null;
     // Keys that are queued during the slice must not start another slice in this event loop
     // iteration.
     this.#passScheduled = true;
@@ -228,11 +233,11 @@ class Leadership {
     do isDone = pass.next().done === true;
     while (!isDone && this.#stopwatch() - startedAt < sliceMsMax);
     if (this.#ended) return void pass.return();
-    this.#send();
-    if (!isDone) this.#paused = pass;
+    this.#proposeQueuedEntries();
+    if (!isDone) this.#pausedPass = pass;
     this.#passScheduled = false;
     if (!isDone || this.#hasLeftoverKeys || this.#deferred.length > 0) this.#continueNextTurn();
-    // A key may have become ready after the pass had left its controller.
+    // A key may have become ready after the pass had finished with that key's controller.
     else if (this.#hasReadyKeys()) this.#schedulePass();
   }
 
@@ -251,52 +256,53 @@ class Leadership {
   }
 
   /** Reconciles the ready keys and queues their decisions. */
-  *#pass(): Steps {
+  *#runPass(): Steps {
     if (!this.#hasStarted) {
       for (const controller of this.#options.controllers) {
-        this.#wakeKeys(controller, controller.keysAtStart(this.#options.store.view()));
+        this.#markKeysReady(controller, controller.keysAtStart(this.#options.store.view()));
         yield;
       }
       this.#hasStarted = true;
     }
-    this.#wakeDeferred();
+    this.#markDeferredKeysReady();
     const startedAt = this.#stopwatch();
     this.#hasLeftoverKeys = false;
     for (const controller of this.#options.controllers) {
-      // Give each controller as much time as the earlier ones used, so that expensive keys cannot
-      // starve cheap ones.
+      // Give each controller as much time as the earlier controllers used in this pass, so that
+      // slow controllers cannot starve fast ones.
       yield* this.#reconcileReady(controller, Math.max(turnMsMin, this.#stopwatch() - startedAt));
       if (this.#ended) return;
     }
   }
 
   /**
-   * Reconciles one controller's ready keys. Its time is limited, so that tasks are placed while
-   * more are being created.
+   * Reconciles one controller's ready keys within a time budget. The budget lets the scheduler
+   * place tasks while the orchestrator is still creating more.
    */
-  *#reconcileReady(controller: Controller, turnMs: number): Steps {
+  *#reconcileReady(controller: Controller, budgetMs: number): Steps {
     const ready = this.#ready.get(controller);
-    assert(ready !== undefined, `controller ${controller.name} has its keys`);
+    assert(ready !== undefined, `controller ${controller.name} has a set of ready keys`);
     const startedAt = this.#stopwatch();
     let reconciled = 0;
-    for (const work of ready) {
+    for (const item of ready) {
       if (
         reconciled >= keysPerTurnMax ||
-        (reconciled > 0 && this.#stopwatch() - startedAt >= turnMs)
+        (reconciled > 0 && this.#stopwatch() - startedAt >= budgetMs)
       ) {
         this.#hasLeftoverKeys = true;
         return;
       }
       reconciled += 1;
-      ready.delete(work);
-      work.ready = false;
-      // While the key counts as in flight, a change during a pause causes another reconciliation afterwards.
-      work.inFlight += 1;
-      const decision = yield* this.#reconcile(work);
+      ready.delete(item);
+      item.ready = false;
+      // Count the key as in flight, so that a change while the pass is paused causes another
+      // reconciliation afterwards.
+      item.inFlight += 1;
+      const decision = yield* this.#reconcile(item);
       if (decision === null) return;
-      this.#timers.set(work, decision.requeueAt);
-      yield* eachInSteps(decision.groups, (group) => this.#enqueue(work, group));
-      this.#release(work, false);
+      this.#timers.set(item, decision.requeueAt);
+      yield* eachInSteps(decision.groups, (group) => this.#enqueue(item, group));
+      this.#release(item, false);
       yield;
     }
   }
@@ -319,34 +325,34 @@ class Leadership {
    * Adds a group to the last queued entry or to a new one, which preserves the order of a key's
    * groups.
    */
-  #enqueue(work: WorkItem, group: ActionGroup): void {
+  #enqueue(item: WorkItem, group: ActionGroup): void {
     const bytes = JSON.stringify(group).length;
-    let entry = this.#queued.at(-1);
+    let entry = this.#queuedEntries.at(-1);
     const isFull =
       entry === undefined ||
       entry.groups.length >= groupsPerEntryMax ||
       entry.bytes + bytes > jsonBytesPerEntryMax;
     if (entry === undefined || isFull) {
       entry = { groups: [], owners: [], bytes: 0 };
-      this.#queued.push(entry);
+      this.#queuedEntries.push(entry);
     }
-    if (entry.owners.at(-1) !== work) work.inFlight += 1;
+    if (entry.owners.at(-1) !== item) item.inFlight += 1;
     entry.groups.push(group);
-    entry.owners.push(work);
+    entry.owners.push(item);
     entry.bytes += bytes;
   }
 
   /**
    * Drops a key that has no work and no timer, so that the keys of deleted rows do not accumulate.
    */
-  #forgetIfIdle(work: WorkItem): void {
-    if (work.inFlight > 0 || work.ready || this.#timers.has(work)) return;
-    this.#workItems.get(work.controller)?.delete(work.key);
+  #forgetIfIdle(item: WorkItem): void {
+    if (item.inFlight > 0 || item.ready || this.#timers.has(item)) return;
+    this.#workItems.get(item.controller)?.delete(item.key);
   }
 
-  #send(): void {
+  #proposeQueuedEntries(): void {
     while (this.#inFlight < entriesInFlightMax) {
-      const entry = this.#queued.shift();
+      const entry = this.#queuedEntries.shift();
       if (entry === undefined) return;
       this.#inFlight += 1;
       this.#options.proposer.propose(entry.groups).then(
@@ -389,16 +395,16 @@ class Leadership {
     this.#schedulePass();
   }
 
-  #release(work: WorkItem, requeue: boolean): void {
-    work.inFlight -= 1;
-    assert(work.inFlight >= 0, `key ${work.key} is not released more often than it was sent`);
-    if (requeue) work.dirty = true;
-    if (work.inFlight > 0) return;
-    if (work.dirty) {
-      work.dirty = false;
-      this.#wake(work);
+  #release(item: WorkItem, requeue: boolean): void {
+    item.inFlight -= 1;
+    assert(item.inFlight >= 0, `key ${item.key} is not released more often than it was sent`);
+    if (requeue) item.dirty = true;
+    if (item.inFlight > 0) return;
+    if (item.dirty) {
+      item.dirty = false;
+      this.#markReady(item);
     } else {
-      this.#forgetIfIdle(work);
+      this.#forgetIfIdle(item);
     }
   }
 

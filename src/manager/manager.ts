@@ -15,7 +15,12 @@ import type {
   ToAgent,
   ToManager,
 } from "../wire/session.ts";
-import { admitNode, certifyOwnNode, type ManagerContext, renewCertificate } from "./admission.ts";
+import {
+  admitNode,
+  issueOwnCertificate,
+  type ManagerContext,
+  renewCertificate,
+} from "./admission.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
@@ -138,7 +143,7 @@ class ClusterManager implements Manager {
   }
 
   certifyOwn(csrPem: string, nodeId: string): Promise<string | null> {
-    return certifyOwnNode(this.#options, csrPem, nodeId);
+    return issueOwnCertificate(this.#options, csrPem, nodeId);
   }
 
   attachment(request: unknown, peer: Identity): Promise<unknown> {

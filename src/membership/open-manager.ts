@@ -7,7 +7,7 @@ import { probeHost } from "../io/cluster/probe-host.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
-import { checkByCertificate } from "../io/raft-transport/identity.ts";
+import { createCertificateValidator } from "../io/raft-transport/identity.ts";
 import { scaledLimits } from "../io/raft-transport/limits.ts";
 import {
   createRaftTransport,
@@ -83,7 +83,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   const storage = await openRaftLog({ directory, log, cipher, oldSnapshotsMax });
   /** Whether there is a leader, which keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
-  const validatePeer = checkByCertificate((nodeId, peer) =>
+  const validatePeer = createCertificateValidator((nodeId, peer) =>
     peerRejectionReason(store.view(), hasLeader(), nodeId, peer),
   );
   const transport = createRaftTransport(
@@ -131,7 +131,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       snapshotPolicy: () => {
         const spec = currentSpec();
         // Entries that use an old data key prevent its removal, so take a snapshot sooner.
-        const stale = storage.staleThrough();
+        const stale = storage.lastIndexWithOldKey();
         const isDue = stale !== null && stale <= store.view().index;
         return {
           interval: isDue

@@ -14,7 +14,7 @@ import { SerialQueue } from "../lib/serial-queue.ts";
 import { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
-import { readUnlockKey } from "../manager/ca/unlock-key.ts";
+import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
 import { requireCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
@@ -174,7 +174,7 @@ class DefaultSwarmNode implements SwarmNode {
       if (membership === null) throw failure("unavailable", notManagerText);
       if (!membership.isLocked) throw failure("conflict", "swarm is not locked");
       const { keyFile } = this.#options.files;
-      if (!(await keyFile.unlock(readUnlockKey(unlockKey)))) {
+      if (!(await keyFile.unlock(parseUnlockKey(unlockKey)))) {
         throw failure("unauthorized", "swarm could not be unlocked: invalid key provided");
       }
       await membership.close();

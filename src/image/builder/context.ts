@@ -9,7 +9,7 @@ import type { NativeCore } from "../../engine/native-core.ts";
 import { resolveWithin } from "../../io/files/link-free-path.ts";
 import { removeIfEmpty } from "../../io/files/remove-tree.ts";
 import { unpackStream } from "../../io/native/archives.ts";
-import { indexedArchive } from "../../io/tar/tar-entries.ts";
+import { digestEntries } from "../../io/tar/tar-entries.ts";
 import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
@@ -53,7 +53,7 @@ export async function unpackFiles(
   await unpackStream(
     native,
     fields,
-    digests === null ? fullStream : indexedArchive(fullStream, recordDigest),
+    digests === null ? fullStream : digestEntries(fullStream, recordDigest),
   );
   return { directory, digests: isComplete ? digests : null };
 }

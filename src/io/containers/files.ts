@@ -15,8 +15,8 @@ import type { Container } from "../../model/container.ts";
 import { directorySize } from "../files/bytes-below.ts";
 import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { packArchive, unpackStream } from "../native/archives.ts";
-import { rootedPath } from "../tar/tar-filter.ts";
-import { firstEntry } from "../tar/tar-header.ts";
+import { toAbsolutePath } from "../tar/tar-filter.ts";
+import { peekFirstEntry } from "../tar/tar-header.ts";
 import { readTar } from "../tar/tar-reader.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
 import { readSmallFile } from "./small-file.ts";
@@ -75,7 +75,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         compression: "none",
         part: { path: absolute, name, unread: target === "/" ? kernelDirectories : [] },
       });
-      const { status, whole } = await firstEntry(archive);
+      const { status, whole } = await peekFirstEntry(archive);
       return {
         status: { ...status, name, linkTarget: status.linkTarget === "" ? "" : target },
         archive: whole,
@@ -154,7 +154,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const { archive } = await packArchive(native, "diff", { upper, compression: "none" });
       const entries: LayerEntry[] = [];
       for await (const { path, kind, mode, uid, gid } of readTar(archive)) {
-        entries.push({ path: rootedPath(path), isDirectory: kind === "5", mode, uid, gid });
+        entries.push({ path: toAbsolutePath(path), isDirectory: kind === "5", mode, uid, gid });
       }
       return await computeChanges(entries, layers, engineMountPoints);
     },

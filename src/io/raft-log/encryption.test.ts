@@ -17,7 +17,7 @@ import { decodeSegmentHeader, frameAt, SEGMENT_HEADER_BYTES } from "./format.ts"
 import { openLogOn } from "./raft-log.ts";
 import { segmentName } from "./recovery.ts";
 import type { RaftLog } from "./segmented-log.ts";
-import { snapshotFrame } from "./snapshot.ts";
+import { parseSnapshotFrame } from "./snapshot.ts";
 
 const SMALL = { segmentBytes: 512, freeMarginBytes: 0 };
 
@@ -170,11 +170,11 @@ describe("rotation", () => {
     });
     await fill(log, 1, 8);
     await log.compact(snapshot(4), 4);
-    expect(log.staleThrough()).toBeNull();
+    expect(log.lastIndexWithOldKey()).toBeNull();
     const old = keys.keys?.current;
     await log.rotateKey();
     expect(keys.keys?.previous).toEqual(old);
-    expect(log.staleThrough()).toBe(8);
+    expect(log.lastIndexWithOldKey()).toBe(8);
     await fill(log, 9, 3);
     await expect(log.rotateKey()).rejects.toMatchObject({ code: "failed-precondition" });
     await log.compact(snapshot(7), 1);
@@ -256,10 +256,10 @@ describe("rotation", () => {
       cipher: await openDataKeyCipher(keys),
     });
     expect((await log.load()).entries).toHaveLength(4);
-    expect(log.staleThrough()).toBe(5);
+    expect(log.lastIndexWithOldKey()).toBe(5);
     await fill(log, 6, 1);
     await log.compact(snapshot(6), 1);
-    expect(log.staleThrough()).toBeNull();
+    expect(log.lastIndexWithOldKey()).toBeNull();
     await log.close();
     expect(keyIdsOn(disk)).toEqual(new Set([dataKeyId(keys.keys?.current ?? new Uint8Array(32))]));
     expect((await loaded(disk, keys)).snapshot).toEqual(snapshot(6));
@@ -413,7 +413,7 @@ function collectNonces(disk: MemoryLogDisk): string[] {
     found.push(Buffer.from(payload.subarray(0, 28)).toString("hex"));
   };
   for (const [name, { bytes }] of disk.files) {
-    if (name.startsWith("snapshot")) note(snapshotFrame(bytes)?.payload ?? new Uint8Array(0));
+    if (name.startsWith("snapshot")) note(parseSnapshotFrame(bytes)?.payload ?? new Uint8Array(0));
     if (!name.startsWith("segment")) continue;
     for (let frame = frameAt(bytes, SEGMENT_HEADER_BYTES); frame !== null; ) {
       note(frame.payload);
@@ -427,7 +427,7 @@ function keyIdsOn(disk: MemoryLogDisk): Set<string | null> {
   const ids = new Set<string | null>();
   for (const [name, { bytes }] of disk.files) {
     if (name.startsWith("segment")) ids.add(decodeSegmentHeader(bytes)?.keyId ?? null);
-    if (name.startsWith("snapshot")) ids.add(snapshotFrame(bytes)?.keyId ?? null);
+    if (name.startsWith("snapshot")) ids.add(parseSnapshotFrame(bytes)?.keyId ?? null);
   }
   return ids;
 }

@@ -128,7 +128,7 @@ function createLogFile(fd: number, getSyncThread: () => SyncThread): LogFile {
       }
     },
     sync: (mayBlock) => getSyncThread().sync(fd, mayBlock),
-    canSyncInline: () => getSyncThread().isQuick(),
+    canSyncInline: () => getSyncThread().canSyncInline(),
     syncNow: () => getSyncThread().syncNow(fd),
     close: () => closeFd(fd),
   };

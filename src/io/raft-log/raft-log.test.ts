@@ -329,7 +329,7 @@ describe("a failing disk", () => {
     const syncs = disk.syncs;
     await expect(save(2)).rejects.toThrow("EIO");
     await expect(log.compact(snapshot(1), 1)).rejects.toThrow("EIO");
-    expect(await log.roomFor(0)).toBe(false);
+    expect(await log.hasSpaceFor(0)).toBe(false);
     expect(disk.syncs).toBe(syncs);
     await log.close();
     expect((await loaded(disk.afterPowerLoss())).entries).toEqual([entry(1)]);
@@ -357,17 +357,17 @@ describe("a failing disk", () => {
     const disk = new MemoryLogDisk();
     disk.capacityBytes = 4 * 512;
     const log = await openLogOn(disk, silentLog, SMALL);
-    expect(await log.roomFor(100)).toBe(true);
+    expect(await log.hasSpaceFor(100)).toBe(true);
     disk.capacityBytes = 2 * 512;
-    expect(await log.roomFor(100)).toBe(false);
+    expect(await log.hasSpaceFor(100)).toBe(false);
     // These saves still fit into the preallocated segment.
     for (let index = 1; index <= 5; index += 1) {
       await log.save({ hardState: null, entries: [entry(index)], snapshot: null });
     }
-    expect(await log.roomFor(100)).toBe(false);
+    expect(await log.hasSpaceFor(100)).toBe(false);
     await expect(log.compact(snapshot(2), 1)).rejects.toMatchObject({ code: "unavailable" });
     disk.capacityBytes = 8 * 512;
-    expect(await log.roomFor(100)).toBe(true);
+    expect(await log.hasSpaceFor(100)).toBe(true);
     await log.compact(snapshot(2), 1);
     await log.close();
     expect((await loaded(disk)).entries).toHaveLength(5);
@@ -376,7 +376,7 @@ describe("a failing disk", () => {
   test("a save on a completely full disk fails as unavailable and disables the log", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, SMALL);
-    await log.roomFor(0);
+    await log.hasSpaceFor(0);
     disk.capacityBytes = 0;
     const save = async (): Promise<void> => {
       for (let index = 1; index <= 20; index += 1) {

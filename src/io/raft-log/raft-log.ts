@@ -15,7 +15,7 @@ import { type RaftLog, SegmentedLog } from "./segmented-log.ts";
  */
 const SEGMENT_BYTES: number = 8 * 1024 * 1024;
 /**
- * The space that `roomFor` keeps free on the device, for the next segment and for replacing a
+ * The space that `hasSpaceFor` keeps free on the device, for the next segment and for replacing a
  * snapshot.
  */
 const FREE_MARGIN_BYTES: number = 32 * 1024 * 1024;
@@ -121,8 +121,8 @@ async function createFirstSegment(
     lastIndex: 0,
     nextRecord: 1,
     segments: [{ ...header, name: segmentName(1), bytes: segmentBytes }],
-    writeAt: SEGMENT_HEADER_BYTES,
-    cutBytes: 0,
+    writeOffset: SEGMENT_HEADER_BYTES,
+    tornTailBytes: 0,
     headerMissing: false,
     snapshotKeyId: null,
     leftovers: [],
@@ -140,15 +140,16 @@ async function prepareForWriting(
 ): Promise<void> {
   if (recovered.headerMissing)
     file.write(encodeSegmentHeader(activeSegment(recovered.segments)), 0);
-  if (recovered.cutBytes > 0) file.write(new Uint8Array(recovered.cutBytes), recovered.writeAt);
+  if (recovered.tornTailBytes > 0)
+    file.write(new Uint8Array(recovered.tornTailBytes), recovered.writeOffset);
   // Rewrite the records that were just read, because they may exist only in the page cache. A sync
   // alone is not enough, since the kernel marks pages as clean after a failed sync. Earlier
   // segments were synced before this one was started.
   const { name } = activeSegment(recovered.segments);
   const segmentData = await disk.read(name);
   const startOffset = recovered.headerMissing ? SEGMENT_HEADER_BYTES : 0;
-  if (recovered.writeAt > startOffset)
-    file.write(segmentData.subarray(startOffset, recovered.writeAt), startOffset);
+  if (recovered.writeOffset > startOffset)
+    file.write(segmentData.subarray(startOffset, recovered.writeOffset), startOffset);
   await file.sync();
   for (const leftover of recovered.leftovers) await disk.remove(leftover);
   await disk.syncDirectory();

@@ -17,7 +17,7 @@ import {
   type SnapshotMark,
 } from "./format.ts";
 import type { LogDisk } from "./log-disk.ts";
-import { openSnapshot, snapshotFrame } from "./snapshot.ts";
+import { openSnapshot, parseSnapshotFrame } from "./snapshot.ts";
 
 /** A segment file on disk. */
 export interface Segment extends SegmentHeader {
@@ -32,9 +32,12 @@ export interface Recovered {
   readonly nextRecord: number;
   /** The segments in order. There is at least one, and the last is the active segment. */
   readonly segments: readonly Segment[];
-  readonly writeAt: number;
-  /** The number of bytes from `writeAt` that must be zeroed before anything is written there. */
-  readonly cutBytes: number;
+  readonly writeOffset: number;
+  /**
+   * The size of the torn tail. These bytes start at `writeOffset` and must be zeroed before
+   * anything is written there.
+   */
+  readonly tornTailBytes: number;
   /**
    * True if the last segment's header is missing or incomplete, because the segment was created
    * just before the crash.
@@ -120,7 +123,7 @@ export async function recover(
   // Old segments are removed one by one, but a power failure may undo only some of the removals.
   // Segments before a gap are obsolete, provided that the snapshot covers everything before the
   // segment after the gap.
-  const from = Math.max(
+  const firstUsableIndex = Math.max(
     0,
     segmentNames.findLastIndex(
       (name, offset) =>
@@ -129,24 +132,27 @@ export async function recover(
     ),
   );
   const replay = new Replay(disk, cipher);
-  for (const name of segmentNames.slice(from)) {
-    await replay.segment(name, parseSegmentNumber(name), name === segmentNames.at(-1), log);
+  for (const name of segmentNames.slice(firstUsableIndex)) {
+    await replay.replaySegment(name, parseSegmentNumber(name), name === segmentNames.at(-1), log);
   }
-  const firstName = segmentNames[from] ?? "";
-  replay.checkContinuity(firstName, from > 0);
+  const firstName = segmentNames[firstUsableIndex] ?? "";
+  replay.checkContinuity(firstName, firstUsableIndex > 0);
   const snapshot = await readSnapshot(disk, replay.mark, cipher);
-  const kept = replay.mark === null ? null : snapshotName(replay.mark);
+  const currentSnapshotName = replay.mark === null ? null : snapshotName(replay.mark);
   return {
     state: replay.state(snapshot?.snapshot ?? null),
     mark: replay.mark,
     lastIndex: replay.lastIndex,
     nextRecord: replay.nextRecord,
     segments: replay.segments,
-    writeAt: replay.writeAt,
-    cutBytes: replay.cutBytes,
+    writeOffset: replay.writeOffset,
+    tornTailBytes: replay.tornTailBytes,
     headerMissing: replay.headerMissing,
     snapshotKeyId: snapshot?.keyId ?? null,
-    leftovers: [...segmentNames.slice(0, from), ...snapshotNames.filter((name) => name !== kept)],
+    leftovers: [
+      ...segmentNames.slice(0, firstUsableIndex),
+      ...snapshotNames.filter((name) => name !== currentSnapshotName),
+    ],
   };
 }
 
@@ -164,7 +170,7 @@ async function readSnapshot(
     const reason = `the log's current snapshot cannot be read: ${errorMessage(error)}`;
     throw corruptLogError(disk, name, 0, reason);
   }
-  const frame = snapshotFrame(bytes);
+  const frame = parseSnapshotFrame(bytes);
   if (frame === null || frame.index !== mark.index || frame.term !== mark.term) {
     throw corruptLogError(disk, name, 0, "the snapshot's checksum does not match");
   }
@@ -177,8 +183,7 @@ async function readSnapshot(
 }
 
 /**
- * Describes data that has a valid checksum but cannot be decrypted, which a disk fault cannot
- * cause.
+ * Describes data that has a valid checksum but cannot be decrypted. A disk fault cannot cause this.
  */
 export function describeDecryptionFailure(keyId: string | null): string {
   return `its checksum is valid, but data key ${keyId} cannot decrypt it: it was copied from another log or deliberately modified`;
@@ -189,14 +194,14 @@ class Replay {
   readonly segments: Segment[] = [];
   nextRecord = 1;
   mark: SnapshotMark | null = null;
-  writeAt = SEGMENT_HEADER_BYTES;
-  cutBytes = 0;
+  writeOffset = SEGMENT_HEADER_BYTES;
+  tornTailBytes = 0;
   headerMissing = false;
   readonly #disk: LogDisk;
   readonly #cipher: LogCipher | null;
   #hardState: HardState = { term: 0, vote: null, commit: 0 };
   /** The index before the first element of `#entries`. */
-  #base = 0;
+  #baseIndex = 0;
   #entries: Entry[] = [];
   /** The most recently read segment, and the end of its last valid record. */
   #previousSegment: {
@@ -211,23 +216,23 @@ class Replay {
   }
 
   get lastIndex(): number {
-    return this.#base + this.#entries.length;
+    return this.#baseIndex + this.#entries.length;
   }
 
-  async segment(name: string, number: number, last: boolean, log: Log): Promise<void> {
+  async replaySegment(name: string, number: number, isLast: boolean, log: Log): Promise<void> {
     const bytes = await this.#disk.read(name);
     const first = this.segments.length === 0;
-    const header = this.#readHeader(name, number, bytes, first, last);
+    const header = this.#readHeader(name, number, bytes, first, isLast);
     this.segments.push({ ...header, name, bytes: bytes.length });
     if (first) {
       this.nextRecord = header.firstRecord;
-      this.#base = header.lastIndexBefore;
+      this.#baseIndex = header.lastIndexBefore;
     } else if (header.firstRecord !== this.nextRecord) {
       const previous = this.segments.at(-2)?.name ?? name;
       throw corruptLogError(
         this.#disk,
         previous,
-        this.writeAt,
+        this.writeOffset,
         `record ${this.nextRecord} is missing or broken, though ${name} continues with record ${header.firstRecord}`,
       );
     }
@@ -246,17 +251,17 @@ class Replay {
       this.#applyRecord(name, offset, record);
       offset = frame.nextOffset;
     }
-    this.writeAt = offset;
+    this.writeOffset = offset;
     this.#previousSegment = { name, bytes, end: offset };
-    if (last) this.#checkTail(name, bytes, offset, log);
+    if (isLast) this.#checkTail(name, bytes, offset, log);
   }
 
   #readHeader(
     name: string,
     number: number,
     bytes: Uint8Array,
-    first: boolean,
-    last: boolean,
+    isFirst: boolean,
+    isLast: boolean,
   ): SegmentHeader {
     const header = decodeSegmentHeader(bytes);
     if (header !== null && header.number === number) return header;
@@ -265,7 +270,7 @@ class Replay {
     // nothing in it was acknowledged.
     const isUnwritten =
       bytes.length >= SEGMENT_HEADER_BYTES && findRecord(bytes, SEGMENT_HEADER_BYTES, 0) === null;
-    if (!isUnwritten || !last || (first && number !== 1)) {
+    if (!isUnwritten || !isLast || (isFirst && number !== 1)) {
       throw corruptLogError(this.#disk, name, 0, "the segment's header is broken");
     }
     this.#checkPreviousSegment(name);
@@ -281,12 +286,13 @@ class Replay {
   /**
    * Checks that the previous segment has only zeros after its last valid record. A new segment is
    * started only after the previous one is durable, so any other data is a corrupt, acknowledged
-   * record. An intact header in `next` would have revealed the same problem.
+   * record. This check is needed if the header of the segment `nextName` is torn, because its first
+   * record number is then unknown.
    */
-  #checkPreviousSegment(next: string): void {
+  #checkPreviousSegment(nextName: string): void {
     const previous = this.#previousSegment;
     if (previous === null || usedBytes(previous.bytes) <= previous.end) return;
-    const reason = `record ${this.nextRecord} is broken, though ${next} was started after it`;
+    const reason = `record ${this.nextRecord} is broken, though ${nextName} was started after it`;
     throw corruptLogError(this.#disk, previous.name, previous.end, reason);
   }
 
@@ -302,7 +308,7 @@ class Replay {
     this.#hardState = record.hardState;
     this.mark = record.mark;
     if (record.install && record.mark !== null) {
-      this.#base = record.mark.index;
+      this.#baseIndex = record.mark.index;
       this.#entries = [];
     }
     const first = record.entries[0];
@@ -311,17 +317,17 @@ class Replay {
         const reason = `its entries begin at ${first.index}, but the log before it ends at ${this.lastIndex}`;
         throw corruptLogError(this.#disk, name, offset, reason);
       }
-      if (first.index <= this.#base) {
-        this.#base = first.index - 1;
+      if (first.index <= this.#baseIndex) {
+        this.#baseIndex = first.index - 1;
         this.#entries = [];
       }
-      this.#entries.length = first.index - 1 - this.#base;
+      this.#entries.length = first.index - 1 - this.#baseIndex;
       for (const entry of record.entries) this.#entries.push(entry);
     }
     const keepFrom = record.mark?.keepFrom ?? 1;
-    if (keepFrom - 1 > this.#base) {
-      this.#entries.splice(0, keepFrom - 1 - this.#base);
-      this.#base = keepFrom - 1;
+    if (keepFrom - 1 > this.#baseIndex) {
+      this.#entries.splice(0, keepFrom - 1 - this.#baseIndex);
+      this.#baseIndex = keepFrom - 1;
     }
   }
 
@@ -332,14 +338,14 @@ class Replay {
   #checkTail(name: string, bytes: Uint8Array, offset: number, log: Log): void {
     const end = usedBytes(bytes);
     if (end <= offset) return;
-    const later = findRecord(bytes, offset, this.nextRecord);
-    if (later !== null) {
-      const reason = `record ${this.nextRecord} is broken, though there is a good record at byte ${later}`;
+    const nextValidOffset = findRecord(bytes, offset, this.nextRecord);
+    if (nextValidOffset !== null) {
+      const reason = `record ${this.nextRecord} is broken, though there is a good record at byte ${nextValidOffset}`;
       throw corruptLogError(this.#disk, name, offset, reason);
     }
-    this.cutBytes = end - offset;
+    this.tornTailBytes = end - offset;
     log.warn(
-      { file: `${this.#disk.path}/${name}`, offset: offset, bytes: this.cutBytes },
+      { file: `${this.#disk.path}/${name}`, offset: offset, bytes: this.tornTailBytes },
       "raft log: truncated a torn last save, which was never acknowledged",
     );
   }
@@ -349,8 +355,8 @@ class Replay {
    * commit index.
    */
   checkContinuity(firstName: string, afterGap: boolean): void {
-    const covered = this.mark === null ? 0 : this.mark.index;
-    if (this.#base > covered && afterGap) {
+    const snapshotIndex = this.mark === null ? 0 : this.mark.index;
+    if (this.#baseIndex > snapshotIndex && afterGap) {
       const missing = segmentName(parseSegmentNumber(firstName) - 1);
       throw corruptLogError(
         this.#disk,
@@ -359,16 +365,16 @@ class Replay {
         "this segment is missing, though there are later ones",
       );
     }
-    if (this.#base > covered) {
-      const reason = `entries ${covered + 1} to ${this.#base} are missing: segments before this one are gone`;
+    if (this.#baseIndex > snapshotIndex) {
+      const reason = `entries ${snapshotIndex + 1} to ${this.#baseIndex} are missing: segments before this one are gone`;
       throw corruptLogError(this.#disk, firstName, 0, reason);
     }
-    if (this.#hardState.commit > Math.max(this.lastIndex, covered)) {
+    if (this.#hardState.commit > Math.max(this.lastIndex, snapshotIndex)) {
       const reason = `entry ${this.#hardState.commit} was committed, but the log ends at ${this.lastIndex}`;
       throw corruptLogError(
         this.#disk,
         this.segments.at(-1)?.name ?? firstName,
-        this.writeAt,
+        this.writeOffset,
         reason,
       );
     }
@@ -387,15 +393,19 @@ export function usedBytes(bytes: Uint8Array): number {
 }
 
 /**
- * Returns the offset of the first valid record at or after `from` whose number is at least
- * `number`, or null. Records are aligned to 8 bytes.
+ * Returns the offset of the first valid record at or after `startOffset` whose number is at least
+ * `numberMin`, or null. Records are aligned to 8 bytes.
  */
-export function findRecord(bytes: Uint8Array, from: number, number: number): number | null {
-  for (let offset = Math.ceil(from / 8) * 8; offset < bytes.length; offset += 8) {
+export function findRecord(
+  bytes: Uint8Array,
+  startOffset: number,
+  numberMin: number,
+): number | null {
+  for (let offset = Math.ceil(startOffset / 8) * 8; offset < bytes.length; offset += 8) {
     // Skip zeros cheaply, because they make up most of a segment.
     if (bytes[offset] === 0) continue;
     const found = frameAt(bytes, offset);
-    if (found !== null && found.number >= number) return offset;
+    if (found !== null && found.number >= numberMin) return offset;
   }
   return null;
 }

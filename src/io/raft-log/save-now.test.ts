@@ -25,7 +25,7 @@ describe.each(modes)("%s", (mode, cipher) => {
     let disk = new MemoryLogDisk();
     return {
       open: async () => {
-        disk.isQuick = true;
+        disk.canSyncInline = true;
         return preferSaveNow(await openLogOn(disk, silentLog, { ...SMALL, cipher }));
       },
       remove: async () => {},
@@ -49,7 +49,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
   test("is durable on return and can be mixed with save()", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
-    disk.isQuick = true;
+    disk.canSyncInline = true;
     let now = 0;
     for (let index = 1; index <= 40; index += 1) {
       const next = change(entry(index));
@@ -68,7 +68,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     expect(log.saveNow?.(change(entry(1))), "a device that is not quick").toBe(false);
-    disk.isQuick = true;
+    disk.canSyncInline = true;
     expect(log.saveNow?.(change(entry(1), entry(2))), "several entries").toBe(false);
     expect(log.saveNow?.({ ...change(), snapshot: snapshot(3) }), "a snapshot").toBe(false);
     const first = log.save(change(entry(1)));
@@ -91,7 +91,7 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
   test("a failed sync disables the log permanently", async () => {
     const disk = new MemoryLogDisk();
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
-    disk.isQuick = true;
+    disk.canSyncInline = true;
     disk.failNextSync = systemError("EIO", "i/o error");
     expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");
     expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");

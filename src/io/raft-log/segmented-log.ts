@@ -28,12 +28,12 @@ export interface RaftLog extends Storage {
    * full or the log has failed, the caller must refuse new work. Work in flight still fits into the
    * preallocated segment.
    */
-  roomFor(bytes: number): Promise<boolean>;
+  hasSpaceFor(bytes: number): Promise<boolean>;
   /**
    * Returns the index of the last entry that is not encrypted with the current data key, or null if
    * there is none. The old key stays in the key file until a snapshot covers that index.
    */
-  staleThrough(): number | null;
+  lastIndexWithOldKey(): number | null;
   /**
    * Switches to a new data key for all further writes, and resolves when it is durable in the key
    * file. Rejects with ShoalError "failed-precondition" if the previous rotation has not finished.
@@ -43,10 +43,10 @@ export interface RaftLog extends Storage {
 }
 
 /**
- * The maximum number of queued saves and compactions. The driver's limit on bytes applies long
- * before this one.
+ * The maximum number of queued saves and compactions. In practice, the Raft driver reaches its own
+ * limit on unsaved bytes long before this one.
  */
-export const WAITING_MAX = 1024;
+export const QUEUED_OPERATIONS_MAX = 1024;
 /** The maximum number of queued compactions. */
 const COMPACTIONS_MAX = 4;
 /**
@@ -91,10 +91,10 @@ export class SegmentedLog implements RaftLog {
   readonly #options: WriterOptions;
   readonly #groupBytesMax: number;
   readonly #buffer: Uint8Array = new Uint8Array(BUFFER_BYTES);
-  #loaded: SavedState | null;
+  #recoveredState: SavedState | null;
   #segments: Segment[];
   #file: LogFile;
-  #writeAt: number;
+  #writeOffset: number;
   #nextRecord: number;
   #lastIndex: number;
   #mark: SnapshotMark | null;
@@ -114,15 +114,15 @@ export class SegmentedLog implements RaftLog {
   #closed = false;
   /** The queued operations, in order. An operation leaves the queue when it starts. */
   #queue: QueuedOperation[] = [];
-  #working = false;
+  #isProcessingQueue = false;
   /** Resolves when the most recently requested compaction has finished. */
   #compaction: Promise<void> = Promise.resolve();
-  #compactions = 0;
+  #pendingCompactions = 0;
   /**
    * Resolves when all superseded files have been removed. Removals run in sequence, oldest first.
    */
   #removal: Promise<void> = Promise.resolve();
-  #removals = 0;
+  #pendingRemovals = 0;
   /**
    * The preallocated segment, or null if there is none. Resolves to its size, or to 0 if it could
    * not be created.
@@ -135,23 +135,29 @@ export class SegmentedLog implements RaftLog {
    */
   #rotating = false;
 
-  constructor(disk: LogDisk, log: Log, found: Recovered, file: LogFile, options: WriterOptions) {
+  constructor(
+    disk: LogDisk,
+    log: Log,
+    recovered: Recovered,
+    file: LogFile,
+    options: WriterOptions,
+  ) {
     this.#disk = disk;
     this.#log = log;
     this.#options = options;
     this.#groupBytesMax = Math.min(GROUP_BYTES_MAX, Math.floor(options.segmentBytes / 2));
-    this.#loaded = found.state;
-    this.#segments = [...found.segments];
+    this.#recoveredState = recovered.state;
+    this.#segments = [...recovered.segments];
     this.#file = file;
-    this.#writeAt = found.writeAt;
-    this.#nextRecord = found.nextRecord;
-    this.#lastIndex = found.lastIndex;
-    this.#mark = found.mark;
-    this.#snapshotKeyId = found.snapshotKeyId;
-    this.#hardState = found.state.hardState;
-    this.#spare = this.#makeSpare();
-    // Remove any files and key that a compaction left behind before the last shutdown.
-    this.#remove(this.#countObsoleteSegments(), null);
+    this.#writeOffset = recovered.writeOffset;
+    this.#nextRecord = recovered.nextRecord;
+    this.#lastIndex = recovered.lastIndex;
+    this.#mark = recovered.mark;
+    this.#snapshotKeyId = recovered.snapshotKeyId;
+    this.#hardState = recovered.state.hardState;
+    this.#spare = this.#createSpareSegment();
+    // Remove the files and the old key that an interrupted compaction may have left behind.
+    this.#removeObsoleteFiles(this.#countObsoleteSegments(), null);
   }
 
   /**
@@ -160,8 +166,11 @@ export class SegmentedLog implements RaftLog {
    */
   async load(): Promise<SavedState> {
     this.#assertOpen();
-    const state = present(this.#loaded, "the recovered state, which can be loaded only once");
-    this.#loaded = null;
+    const state = present(
+      this.#recoveredState,
+      "the recovered state, which can be loaded only once",
+    );
+    this.#recoveredState = null;
     return state;
   }
 
@@ -180,12 +189,12 @@ export class SegmentedLog implements RaftLog {
     this.#assertOpen();
     if (this.#fatalError !== null) throw this.#fatalError;
     const isSmall = change.snapshot === null && change.entries.length <= 1;
-    const isIdle = !this.#working && this.#queue.length === 0;
+    const isIdle = !this.#isProcessingQueue && this.#queue.length === 0;
     if (!isSmall || !isIdle || !this.#file.canSyncInline()) return false;
     const group = mergeSaves([change], this.#hardState, this.#lastIndex);
     if (group.entries.length === 0 && !group.termOrVoteChanged) return false;
     const record = this.#buildRecord(group.hardState, group.entries, false);
-    if (!this.#fits(record)) return false;
+    if (!this.#fitsInActiveSegment(record)) return false;
     this.#hardState = group.hardState;
     this.#lastIndex = group.lastIndex;
     try {
@@ -201,18 +210,18 @@ export class SegmentedLog implements RaftLog {
   compact(snapshot: Snapshot, keepFrom: number): Promise<void> {
     this.#assertOpen();
     assert(keepFrom <= snapshot.index + 1, "every discarded entry is in the snapshot");
-    assert(this.#compactions < COMPACTIONS_MAX, "the driver waits for its compactions");
-    this.#compactions += 1;
+    assert(this.#pendingCompactions < COMPACTIONS_MAX, "the driver waits for its compactions");
+    this.#pendingCompactions += 1;
     const run = this.#compaction.then(() => this.#compactNow(snapshot, keepFrom));
     this.#compaction = run
       .catch(() => {})
       .then(() => {
-        this.#compactions -= 1;
+        this.#pendingCompactions -= 1;
       });
     return run;
   }
 
-  async roomFor(bytes: number): Promise<boolean> {
+  async hasSpaceFor(bytes: number): Promise<boolean> {
     if (this.#fatalError !== null || this.#closed) return false;
     const free = await this.#disk.freeBytes();
     if (free < bytes + this.#options.freeMarginBytes) return false;
@@ -220,12 +229,12 @@ export class SegmentedLog implements RaftLog {
     const spare = this.#spare;
     if (spare !== null && (await spare) > 0) return true;
     // The disk was full but has space again. Preallocate a segment before accepting more work.
-    if (this.#spare === spare && !this.#rotating) this.#spare = this.#makeSpare();
+    if (this.#spare === spare && !this.#rotating) this.#spare = this.#createSpareSegment();
     return this.#spare === null || (await this.#spare) > 0;
   }
 
-  staleThrough(): number | null {
-    const entries = this.#lastStaleIndex();
+  lastIndexWithOldKey(): number | null {
+    const entries = this.#lastSegmentIndexWithOldKey();
     if (this.#mark === null || this.#snapshotKeyId === this.#currentKeyId()) return entries;
     return Math.max(entries ?? 0, this.#mark.index);
   }
@@ -233,11 +242,11 @@ export class SegmentedLog implements RaftLog {
   async rotateKey(): Promise<void> {
     this.#assertOpen();
     const { cipher } = this.#options;
-    assert(cipher !== null, "a log without encryption has no key to change");
+    assert(cipher !== null, "the log is encrypted when its key is rotated");
     if (cipher.previous !== null || this.#changingKeys) {
       throw failure(
         "failed-precondition",
-        `changing the data key of ${this.#disk.path}: the last change is not finished; it finishes when a snapshot covers entry ${this.staleThrough() ?? 0}. Try again then.`,
+        `changing the data key of ${this.#disk.path}: the last change is not finished; it finishes when a snapshot covers entry ${this.lastIndexWithOldKey() ?? 0}. Try again then.`,
       );
     }
     this.#changingKeys = true;
@@ -285,14 +294,14 @@ export class SegmentedLog implements RaftLog {
       operation.reject(this.#fatalError);
       return;
     }
-    assert(this.#queue.length < WAITING_MAX, "the driver waits for its saves");
+    assert(this.#queue.length < QUEUED_OPERATIONS_MAX, "the driver waits for its saves");
     this.#queue.push(operation);
-    if (!this.#working) void this.#processQueue();
+    if (!this.#isProcessingQueue) void this.#processQueue();
   }
 
   /** Processes the queue. Never rejects, because failures are passed to the queued callers. */
   async #processQueue(): Promise<void> {
-    this.#working = true;
+    this.#isProcessingQueue = true;
     for (;;) {
       const group = this.#takeGroup();
       const [first] = group;
@@ -315,7 +324,7 @@ export class SegmentedLog implements RaftLog {
       // The callers resume only after the next write has started, so the device is not left idle.
       for (const { resolve } of group) resolve();
     }
-    this.#working = false;
+    this.#isProcessingQueue = false;
   }
 
   /** Dequeues the next job, or as many saves as fit into one record. */
@@ -336,51 +345,52 @@ export class SegmentedLog implements RaftLog {
   async #saveGroup(changes: readonly SaveChange[]): Promise<void> {
     const [firstChange] = changes;
     const snapshot = firstChange?.snapshot ?? null;
-    const before = this.#hardState;
+    const previousHardState = this.#hardState;
     const keyId = snapshot === null ? null : await this.#writeSnapshot(snapshot);
-    const group = mergeSaves(changes, before, snapshot?.index ?? this.#lastIndex);
+    const group = mergeSaves(changes, previousHardState, snapshot?.index ?? this.#lastIndex);
     this.#hardState = group.hardState;
     if (group.entries.length === 0 && snapshot === null && !group.termOrVoteChanged) {
-      this.#commitUnsaved ||= group.hardState.commit !== before.commit;
+      this.#commitUnsaved ||= group.hardState.commit !== previousHardState.commit;
       return;
     }
     this.#lastIndex = group.lastIndex;
-    const replaced = this.#mark;
+    const previousMark = this.#mark;
     if (snapshot !== null) {
       this.#mark = { index: snapshot.index, term: snapshot.term, keepFrom: snapshot.index + 1 };
     }
     await this.#append(group.entries, snapshot !== null);
     if (snapshot === null) return;
     this.#snapshotKeyId = keyId;
-    this.#remove(this.#segments.length - 1, replaced);
+    this.#removeObsoleteFiles(this.#segments.length - 1, previousMark);
   }
 
   /**
-   * Runs one compaction, never concurrently with another. It is harmless if its snapshot fails for
-   * lack of space, because the log still holds all of the entries.
+   * Runs one compaction, never concurrently with another. If the disk has no space for the
+   * snapshot, no data is lost, because the log still holds all of the entries.
    */
   async #compactNow(snapshot: Snapshot, keepFrom: number): Promise<void> {
     if (this.#fatalError !== null) throw this.#fatalError;
     // The leader may have sent a newer snapshot while this one was being created.
-    const superseded = (): boolean => this.#mark !== null && snapshot.index <= this.#mark.index;
-    if (superseded()) return;
-    const keyId = await this.#writeOwnSnapshot(snapshot);
+    const isSuperseded = (): boolean => this.#mark !== null && snapshot.index <= this.#mark.index;
+    if (isSuperseded()) return;
+    const keyId = await this.#writeCompactionSnapshot(snapshot);
     await this.#enqueueJob("compacting the raft log", async () => {
-      if (superseded()) {
-        this.#remove(0, snapshot);
+      if (isSuperseded()) {
+        this.#removeObsoleteFiles(0, snapshot);
         return;
       }
       assert(snapshot.index <= this.#lastIndex, "a snapshot covers entries of this log");
-      const replaced = this.#mark;
-      let kept = Math.max(keepFrom, replaced?.keepFrom ?? 1);
+      const previousMark = this.#mark;
+      let firstKeptIndex = Math.max(keepFrom, previousMark?.keepFrom ?? 1);
       // Drop the entries that use the old key once the snapshot covers them, which completes the
       // key rotation. Slow followers can still get them from memory.
-      const stale = this.#lastStaleIndex();
-      if (stale !== null && stale <= snapshot.index) kept = Math.max(kept, stale + 1);
-      this.#mark = { index: snapshot.index, term: snapshot.term, keepFrom: kept };
+      const lastOldKeyIndex = this.#lastSegmentIndexWithOldKey();
+      if (lastOldKeyIndex !== null && lastOldKeyIndex <= snapshot.index)
+        firstKeptIndex = Math.max(firstKeptIndex, lastOldKeyIndex + 1);
+      this.#mark = { index: snapshot.index, term: snapshot.term, keepFrom: firstKeptIndex };
       await this.#append([], false);
       this.#snapshotKeyId = keyId;
-      this.#remove(this.#countObsoleteSegments(), replaced);
+      this.#removeObsoleteFiles(this.#countObsoleteSegments(), previousMark);
     });
     await this.#removal;
     if (this.#fatalError !== null) throw this.#fatalError;
@@ -388,9 +398,9 @@ export class SegmentedLog implements RaftLog {
 
   #fail(description: string, error: unknown): ShoalError {
     if (this.#fatalError !== null) return this.#fatalError;
-    const full = isFull(error);
-    const code: ErrorCode = full ? "unavailable" : "internal";
-    const advice = full
+    const isDiskFull = isDiskFullError(error);
+    const code: ErrorCode = isDiskFull ? "unavailable" : "internal";
+    const advice = isDiskFull
       ? "free space on that device and start the manager again"
       : "the contents of the device are now unknown; check the device and start the manager again";
     const message = `${description} in ${this.#disk.path}: ${errorMessage(error)}. This manager stops: ${advice}.`;
@@ -411,7 +421,7 @@ export class SegmentedLog implements RaftLog {
    * Returns the last entry index of the segments that do not use the current key, or null if there
    * are none.
    */
-  #lastStaleIndex(): number | null {
+  #lastSegmentIndexWithOldKey(): number | null {
     const current = this.#currentKeyId();
     const firstCurrentIndex =
       this.#segments.findLastIndex((segment) => segment.keyId !== current) + 1;
@@ -427,11 +437,11 @@ export class SegmentedLog implements RaftLog {
   async #append(entries: LogRecord["entries"], install: boolean): Promise<void> {
     const record = this.#buildRecord(this.#hardState, entries, install);
     let header: Uint8Array | null = null;
-    if (!this.#fits(record)) {
+    if (!this.#fitsInActiveSegment(record)) {
       const first = entries[0];
-      const before = first === undefined || install ? this.#lastIndex : first.index - 1;
+      const lastIndexBefore = first === undefined || install ? this.#lastIndex : first.index - 1;
       const recordSize = recordBytes(record, this.#options.cipher?.current ?? null);
-      header = await this.#nextSegment(SEGMENT_HEADER_BYTES + recordSize, before);
+      header = await this.#startNextSegment(SEGMENT_HEADER_BYTES + recordSize, lastIndexBefore);
     }
     const bytes = this.#write(record, header);
     // With at most one entry and an empty queue, there is nothing else to do meanwhile, so the sync
@@ -446,10 +456,10 @@ export class SegmentedLog implements RaftLog {
   }
 
   /** Returns true if `record` can be written to the active segment. */
-  #fits(record: LogRecord): boolean {
+  #fitsInActiveSegment(record: LogRecord): boolean {
     const { bytes: size, keyId } = activeSegment(this.#segments);
     if (keyId !== this.#currentKeyId()) return false;
-    return this.#writeAt + recordBytes(record, this.#activeSegmentKey()) <= size;
+    return this.#writeOffset + recordBytes(record, this.#activeSegmentKey()) <= size;
   }
 
   /**
@@ -467,13 +477,13 @@ export class SegmentedLog implements RaftLog {
         : new Uint8Array(totalBytes);
     if (header !== null) buffer.set(header);
     encodeRecord(record, buffer.subarray(headerBytes), key);
-    this.#file.write(buffer, this.#writeAt - headerBytes);
+    this.#file.write(buffer, this.#writeOffset - headerBytes);
     return bytes;
   }
 
   /** Advances the write position after a record of `bytes` bytes has become durable. */
   #advance(bytes: number): void {
-    this.#writeAt += bytes;
+    this.#writeOffset += bytes;
     this.#nextRecord += 1;
     this.#commitUnsaved = false;
   }
@@ -488,8 +498,8 @@ export class SegmentedLog implements RaftLog {
    * Starts a new segment of at least `bytes` bytes. Returns its header, which the caller must
    * write.
    */
-  async #nextSegment(bytes: number, lastIndexBefore: number): Promise<Uint8Array> {
-    const spare = this.#spare ?? this.#makeSpare();
+  async #startNextSegment(bytes: number, lastIndexBefore: number): Promise<Uint8Array> {
+    const spare = this.#spare ?? this.#createSpareSegment();
     this.#spare = null;
     this.#rotating = true;
     let size = await spare;
@@ -507,17 +517,17 @@ export class SegmentedLog implements RaftLog {
     const keyId = this.#currentKeyId();
     const header = { number, firstRecord: this.#nextRecord, lastIndexBefore, keyId };
     this.#segments.push({ ...header, name, bytes: size });
-    this.#writeAt = SEGMENT_HEADER_BYTES;
+    this.#writeOffset = SEGMENT_HEADER_BYTES;
     this.#rotating = false;
-    this.#spare = this.#makeSpare();
+    this.#spare = this.#createSpareSegment();
     return encodeSegmentHeader(header);
   }
 
   /**
-   * Preallocates the next segment. Never rejects. After a failure, `roomFor` returns false and the
-   * next rotation tries again.
+   * Preallocates the next segment. Never rejects. After a failure, `hasSpaceFor` returns false and
+   * the next rotation tries again.
    */
-  async #makeSpare(): Promise<number> {
+  async #createSpareSegment(): Promise<number> {
     const size = this.#options.segmentBytes;
     try {
       await this.#disk.create(SPARE_NAME, new Uint8Array(0), size);
@@ -540,14 +550,14 @@ export class SegmentedLog implements RaftLog {
   async #writeSnapshot(snapshot: Snapshot): Promise<string | null> {
     const name = snapshotName(snapshot);
     const key = this.#options.cipher?.current ?? null;
-    const bytes = await this.#inSlices(encodeSnapshotInSlices(snapshot, key));
+    const bytes = await this.#runInSlices(encodeSnapshotInSlices(snapshot, key));
     await this.#disk.create(`${name}.tmp`, bytes, bytes.length);
     await this.#disk.rename(`${name}.tmp`, name);
     await this.#disk.syncDirectory();
     return key?.id ?? null;
   }
 
-  async #inSlices(work: Generator<undefined, Uint8Array>): Promise<Uint8Array> {
+  async #runInSlices(work: Generator<undefined, Uint8Array>): Promise<Uint8Array> {
     for (;;) {
       const step = work.next();
       if (step.done === true) return step.value;
@@ -555,11 +565,11 @@ export class SegmentedLog implements RaftLog {
     }
   }
 
-  async #writeOwnSnapshot(snapshot: Snapshot): Promise<string | null> {
+  async #writeCompactionSnapshot(snapshot: Snapshot): Promise<string | null> {
     try {
       return await this.#writeSnapshot(snapshot);
     } catch (error) {
-      if (!isFull(error)) throw this.#fail("writing a snapshot of the raft log", error);
+      if (!isDiskFullError(error)) throw this.#fail("writing a snapshot of the raft log", error);
       await this.#removeOrWarn(`${snapshotName(snapshot)}.tmp`);
       throw failure(
         "unavailable",
@@ -596,23 +606,23 @@ export class SegmentedLog implements RaftLog {
    * Queues the removal of the first `count` segments and the retirement of `snapshot`. The old key
    * is then retired if nothing uses it any more.
    */
-  #remove(count: number, snapshot: Pick<SnapshotMark, "index" | "term"> | null): void {
-    const keep = this.#options.oldSnapshotsMax();
+  #removeObsoleteFiles(count: number, snapshot: Pick<SnapshotMark, "index" | "term"> | null): void {
+    const keepCount = this.#options.oldSnapshotsMax();
     const names = this.#segments.splice(0, count).map((segment) => segment.name);
-    this.#removals += 1;
+    this.#pendingRemovals += 1;
     this.#removal = this.#removal
       .then(async () => {
         if (this.#fatalError !== null) return;
         for (const name of names) await this.#disk.remove(name);
-        if (snapshot !== null) await retireSnapshot(this.#disk, snapshotName(snapshot), keep);
+        if (snapshot !== null) await retireSnapshot(this.#disk, snapshotName(snapshot), keepCount);
         if (names.length > 0 || snapshot !== null) await this.#disk.syncDirectory();
       })
       .catch((error: unknown) => {
         this.#fail("removing superseded files of the raft log", error);
       })
       .then(async () => {
-        this.#removals -= 1;
-        if (this.#removals === 0) await this.#retireKey();
+        this.#pendingRemovals -= 1;
+        if (this.#pendingRemovals === 0) await this.#retireKey();
       });
   }
 
@@ -623,7 +633,7 @@ export class SegmentedLog implements RaftLog {
   async #retireKey(): Promise<void> {
     const { cipher } = this.#options;
     if (this.#fatalError !== null || cipher === null || cipher.previous === null) return;
-    if (this.#changingKeys || this.staleThrough() !== null) return;
+    if (this.#changingKeys || this.lastIndexWithOldKey() !== null) return;
     this.#changingKeys = true;
     try {
       // Old snapshots may be encrypted with this key, and would be unreadable without it.
@@ -645,7 +655,7 @@ function activeSegment(segments: readonly Segment[]): Segment {
   return present(segments.at(-1), "the active segment");
 }
 
-function isFull(error: unknown): boolean {
+function isDiskFullError(error: unknown): boolean {
   const code = (error as NodeJS.ErrnoException | null)?.code;
   return code === "ENOSPC" || code === "EDQUOT";
 }

@@ -1,6 +1,6 @@
 /**
  * The format of a snapshot file: a header with a checksum of the whole file, followed by the
- * membership and the data. Those two are encrypted if the log is.
+ * membership and the data. The membership and the data are encrypted if the log is encrypted.
  */
 import { crc32c } from "../../lib/crc32c.ts";
 import type { Membership, Snapshot } from "../../raft/types.ts";
@@ -55,21 +55,21 @@ export function* encodeSnapshotInSlices(
   putNumber(view, 40, bytes.length - HEADER_BYTES);
   view.setBigUint64(48, key === null ? 0n : BigInt(`0x${key.id}`), true);
   const payload = bytes.subarray(HEADER_BYTES);
-  const plain = key === null ? payload : new Uint8Array(plainBytes);
-  plain.set(membership);
-  plain.set(snapshot.data, membership.length);
-  key?.seal(plain, associatedDataBytes(bytes), payload);
+  const plaintext = key === null ? payload : new Uint8Array(plainBytes);
+  plaintext.set(membership);
+  plaintext.set(snapshot.data, membership.length);
+  key?.seal(plaintext, associatedDataBytes(bytes), payload);
   let checksum = crc32c(bytes.subarray(0, 8));
-  for (let from = 12; from < bytes.length; from += SLICE_BYTES) {
+  for (let offset = 12; offset < bytes.length; offset += SLICE_BYTES) {
     yield;
-    checksum = crc32c(bytes.subarray(from, from + SLICE_BYTES), checksum);
+    checksum = crc32c(bytes.subarray(offset, offset + SLICE_BYTES), checksum);
   }
   view.setUint32(8, checksum, true);
   return bytes;
 }
 
 /** Parses a snapshot file. Returns null if it is incomplete or corrupt. */
-export function snapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
+export function parseSnapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
   if (bytes.length < VERSION_1_HEADER_BYTES) return null;
   const view = toDataView(bytes);
   if (view.getUint32(0, true) !== SNAPSHOT_MAGIC) return null;
@@ -93,15 +93,15 @@ export function snapshotFrame(bytes: Uint8Array): SnapshotFrame | null {
 
 /** Decodes the snapshot in `frame`. Returns null if `key` cannot decrypt it. */
 export function openSnapshot(frame: SnapshotFrame, key: LogKey | null): Snapshot | null {
-  const plain = key === null ? frame.payload : key.open(frame.payload, frame.associatedData);
-  if (plain === null) return null;
+  const plaintext = key === null ? frame.payload : key.open(frame.payload, frame.associatedData);
+  if (plaintext === null) return null;
   const { index, term, membershipBytes } = frame;
-  const text = new TextDecoder().decode(plain.subarray(0, membershipBytes));
+  const text = new TextDecoder().decode(plaintext.subarray(0, membershipBytes));
   return {
     index,
     term,
     membership: JSON.parse(text) as Membership,
-    data: plain.subarray(membershipBytes),
+    data: plaintext.subarray(membershipBytes),
   };
 }
 

@@ -34,18 +34,18 @@ const refusedCode = 4000;
 const reasonBytesMax = 120;
 
 /**
- * Performs the handshake on an open socket. `expected` is the peer that was dialed, or null for an
- * incoming connection. Calls `done` exactly once, before any later frame is read, with either the
- * peer or the reason why the connection was closed.
+ * Performs the handshake on an open socket. `expectedPeer` is the peer that was dialed, or null for
+ * an incoming connection. Calls `onDone` exactly once, before any later frame is read, with either
+ * the peer or the reason why the connection was closed.
  */
-export function greet(
+export function performHandshake(
   socket: WebSocket,
   self: LocalPeer,
-  expected: PeerId | null,
-  done: (outcome: HandshakeResult | { readonly refused: string }) => void,
+  expectedPeer: PeerId | null,
+  onDone: (outcome: HandshakeResult | { readonly refused: string }) => void,
 ): void {
   const nonce = randomUUID();
-  let first: Hello | null = null;
+  let firstHello: Hello | null = null;
   let isDone = false;
   const waitMs = Math.round(self.limits.greetingMsMax * self.limits.timeoutFactor());
   const timeout = setTimeout(() => {
@@ -57,7 +57,7 @@ export function greet(
     if (isDone) return;
     isDone = true;
     socket.off("message", onMessage);
-    done(outcome);
+    onDone(outcome);
   }
 
   function refuse(reason: string): void {
@@ -96,18 +96,18 @@ export function greet(
       return;
     }
     const reason =
-      validateHello(hello, self, expected, first) ?? self.validatePeer(socket, hello.from);
+      validateHello(hello, self, expectedPeer, firstHello) ?? self.validatePeer(socket, hello.from);
     if (reason !== null) {
       refuse(reason);
       return;
     }
-    const isInitialHello = expected === null && first === null;
+    const isInitialHello = expectedPeer === null && firstHello === null;
     if (!isInitialHello && hello.echo !== nonce) {
       refuse("the greeting echoes another connection");
       return;
     }
-    if (isInitialHello || expected !== null) sendHello(hello.from, hello.nonce);
-    first ??= hello;
+    if (isInitialHello || expectedPeer !== null) sendHello(hello.from, hello.nonce);
+    firstHello ??= hello;
     if (isInitialHello) return;
     clearTimeout(timeout);
     const version = Math.min(hello.versionMax, self.limits.versionMax);
@@ -119,21 +119,24 @@ export function greet(
     clearTimeout(timeout);
     finish({ refused: reason.toString() || `connection closed (${code})` });
   });
-  if (expected !== null) sendHello(expected, "");
+  if (expectedPeer !== null) sendHello(expectedPeer, "");
 }
 
 /** Validates a hello message. Returns the reason to reject it, or null. */
 function validateHello(
   hello: Hello,
   self: LocalPeer,
-  expected: PeerId | null,
-  first: Hello | null,
+  expectedPeer: PeerId | null,
+  firstHello: Hello | null,
 ): string | null {
   const { versionMin, versionMax } = self.limits;
   if (hello.to !== self.id) return `here is ${self.id}, not ${hello.to}`;
   if (hello.from === self.id) return "that is this manager itself";
-  if (expected !== null && hello.from !== expected) return `there is ${hello.from}`;
-  if (first !== null && (hello.from !== first.from || hello.incarnation !== first.incarnation)) {
+  if (expectedPeer !== null && hello.from !== expectedPeer) return `there is ${hello.from}`;
+  if (
+    firstHello !== null &&
+    (hello.from !== firstHello.from || hello.incarnation !== firstHello.incarnation)
+  ) {
     return "two greetings differ";
   }
   if (hello.versionMax < versionMin || hello.versionMin > versionMax) {

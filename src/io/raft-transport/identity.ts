@@ -17,7 +17,7 @@ export type PeerValidator = (socket: WebSocket, peer: PeerId) => string | null;
  * Creates a check that passes the node ID from the peer's certificate to `checkNode`. A connection
  * without a certificate is rejected.
  */
-export function checkByCertificate(
+export function createCertificateValidator(
   checkNode: (nodeId: string, peer: PeerId) => string | null,
 ): PeerValidator {
   return (socket, peer) => {
@@ -31,7 +31,7 @@ export function checkByCertificate(
  * expose its socket publicly.
  */
 function certificateNodeId(socket: WebSocket): string | null {
-  const inner = (socket as unknown as { readonly _socket?: Partial<TLSSocket> | null })._socket;
-  if (typeof inner?.getPeerCertificate !== "function") return null;
-  return getPeerIdentity(inner as TLSSocket)?.nodeId ?? null;
+  const tlsSocket = (socket as unknown as { readonly _socket?: Partial<TLSSocket> | null })._socket;
+  if (typeof tlsSocket?.getPeerCertificate !== "function") return null;
+  return getPeerIdentity(tlsSocket as TLSSocket)?.nodeId ?? null;
 }

@@ -72,9 +72,12 @@ export const raftTransportLimits: RaftTransportLimits = {
 
 /** Asserts that the limits are consistent. Inconsistent limits are a programming error. */
 export function validateTransportLimits(limits: RaftTransportLimits): void {
-  const longest = Math.max(ENTRY_BYTES_MAX + ENTRY_OVERHEAD_BYTES, RAFT_DEFAULTS.appendBytesMax);
+  const largestAppendBytes = Math.max(
+    ENTRY_BYTES_MAX + ENTRY_OVERHEAD_BYTES,
+    RAFT_DEFAULTS.appendBytesMax,
+  );
   assert(2 * limits.snapshotChunkBytesMax < raftFrameBytesMax, "a snapshot chunk fits in a frame");
-  assert(longest < raftFrameBytesMax, "an append of the largest entry fits a frame");
+  assert(largestAppendBytes < raftFrameBytesMax, "an append of the largest entry fits a frame");
   assert(
     limits.versionMin <= limits.versionMax,
     "the minimum wire version does not exceed the maximum",

@@ -17,7 +17,7 @@ import {
 import { decodeLinkFrame, encodeLinkPieces, type LinkFrame } from "../../wire/raft-link.ts";
 import type { HandshakeResult } from "./greeting.ts";
 import type { RaftTransportLimits } from "./limits.ts";
-import { buildFrame, innerSocket, wholeFrameBytesMax } from "./ws-frame.ts";
+import { buildFrame, getUnderlyingSocket, wholeFrameBytesMax } from "./ws-frame.ts";
 
 export interface LinkEvents {
   message(message: Message): void;
@@ -28,7 +28,7 @@ export interface LinkEvents {
   closed(replaced: boolean): void;
 }
 
-/** The close code for the redundant one of two connections to the same peer. */
+/** The close code that is used when a peer has two connections and the redundant one is closed. */
 const replacedCode = 4001;
 
 export class RaftLink {
@@ -43,7 +43,7 @@ export class RaftLink {
   readonly #log: Log;
   readonly #queue: { readonly pieces: readonly Uint8Array[]; readonly bytes: number }[] = [];
   #queuedBytes = 0;
-  #dropped = 0;
+  #droppedCount = 0;
   #isTerminated = false;
   /** Whether anything has been received since the last ping interval. */
   #hasReceived = false;
@@ -83,8 +83,8 @@ export class RaftLink {
   }
 
   /**
-   * Sends one Ready's messages for this peer, as a single frame if the socket keeps up. Messages
-   * that exceed the buffer limits are dropped, and Raft resends them.
+   * Sends a batch of Raft messages to this peer, as a single frame if the socket's buffer has room.
+   * Messages that exceed the buffer limits are dropped, and Raft resends them.
    */
   send(messages: readonly Message[], blocks: EntryBlocks): void {
     if (this.#socket.readyState !== this.#socket.OPEN) return;
@@ -113,7 +113,7 @@ export class RaftLink {
    * Closes gracefully in favor of another connection to the same incarnation of the peer. Data in
    * flight is still delivered.
    */
-  replace(): void {
+  closeAsRedundant(): void {
     this.#socket.close(replacedCode, "another connection is kept");
     const terminateTimer = setTimeout(() => this.#socket.terminate(), this.#limits.greetingMsMax);
     this.#socket.once("close", () => clearTimeout(terminateTimer));
@@ -133,7 +133,10 @@ export class RaftLink {
     let frame: LinkFrame | null = null;
     try {
       if (!isBinary || bytes.length > raftFrameBytesMax) {
-        throw failure("invalid", `a frame of ${bytes.length} bytes, binary: ${isBinary}`);
+        throw failure(
+          "invalid",
+          `the frame is too large or not binary (${bytes.length} bytes, binary: ${isBinary})`,
+        );
       }
       if (bytes[0] === frameTypes.messages) messages = decodeMessages(bytes);
       else frame = decodeLinkFrame(bytes);
@@ -187,17 +190,20 @@ export class RaftLink {
 
   #drop(count: number): void {
     if (count === 0) return;
-    if (this.#dropped === 0) {
-      this.#log.debug({ peer: this.peer, buffered: this.buffered }, "raft peer is slow: dropping");
+    if (this.#droppedCount === 0) {
+      this.#log.debug(
+        { peer: this.peer, buffered: this.buffered },
+        "raft peer is slow: dropping messages",
+      );
     }
-    this.#dropped += count;
+    this.#droppedCount += count;
   }
 
   #write(pieces: readonly Uint8Array[]): void {
     const last = pieces.length - 1;
     const [first] = pieces;
     if (last === 0 && first !== undefined && first.byteLength <= wholeFrameBytesMax) {
-      const inner = innerSocket(this.#socket);
+      const inner = getUnderlyingSocket(this.#socket);
       if (inner !== null) {
         // This cannot interleave with a message from ws, because compression is off and all
         // fragments are written in the same tick.
@@ -219,7 +225,7 @@ export class RaftLink {
       const next = this.#queue.shift();
       if (next === undefined) return;
       this.#queuedBytes -= next.bytes;
-      if (this.#queue.length === 0) this.#dropped = 0;
+      if (this.#queue.length === 0) this.#droppedCount = 0;
       this.#write(next.pieces);
     }
   };
@@ -231,10 +237,10 @@ export class RaftLink {
   #startPings(): () => void {
     let bytesBefore = -1;
     let silentIntervals = 0;
-    const pinger = setInterval(() => {
+    const pingTimer = setInterval(() => {
       // Partial frames count as activity too. If the inner socket is not accessible, only complete
       // frames count.
-      const bytes = innerSocket(this.#socket)?.bytesRead ?? 0;
+      const bytes = getUnderlyingSocket(this.#socket)?.bytesRead ?? 0;
       if (this.#hasReceived || bytes !== bytesBefore) silentIntervals = 0;
       else silentIntervals += 1;
       this.#hasReceived = false;
@@ -252,13 +258,14 @@ export class RaftLink {
     };
     this.#socket.on("pong", markReceived);
     this.#socket.on("ping", markReceived);
-    return () => clearInterval(pinger);
+    return () => clearInterval(pingTimer);
   }
 }
 
 /**
- * Returns true for messages that can fill a connection. All others are small and urgent. Appends
- * must stay in order, because one that overtakes another is rejected.
+ * Returns true for messages that can fill a connection. All other messages are small and urgent.
+ * Appends must stay in order, because a follower rejects an append that arrives before its
+ * predecessor.
  */
 function isBulk(message: Message): boolean {
   return message.kind === "append" || message.kind === "propose";

@@ -220,7 +220,7 @@ describe("connections", () => {
     const a = await managers.open("a", {}, false);
     const b = await managers.open("b", {}, false);
     const [ofA, ofB] = [ears(a), ears(b)];
-    managers.introduce();
+    managers.shareAddresses();
     await managers.until(() => {
       a.send([heartbeat("a", "b", 1)]);
       b.send([heartbeat("b", "a", 1)]);
@@ -268,7 +268,7 @@ describe("connections", () => {
     const b = await managers.open("b", { versionMin: 1, versionMax: 2 }, false);
     const c = await managers.open("c", { versionMin: 4, versionMax: 5 }, false);
     const [ofB, ofC] = [ears(b), ears(c)];
-    managers.introduce();
+    managers.shareAddresses();
     await managers.until(() => {
       a.send([heartbeat("a", "b", 1), heartbeat("a", "c", 1)]);
       return ofB.messages.length > 0;

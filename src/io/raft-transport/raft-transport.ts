@@ -11,7 +11,7 @@ import type { Message, PeerId, Transport } from "../../raft/types.ts";
 import { raftFrameBytesMax } from "../../wire/limits.ts";
 import { EntryBlocks } from "../../wire/raft-frames.ts";
 import type { LinkFrame } from "../../wire/raft-link.ts";
-import { greet, type HandshakeResult, type LocalPeer } from "./greeting.ts";
+import { type HandshakeResult, type LocalPeer, performHandshake } from "./greeting.ts";
 import type { PeerValidator } from "./identity.ts";
 import {
   type RaftTransportLimits,
@@ -30,9 +30,9 @@ export interface RaftTransport extends Transport {
 }
 
 /**
- * The options for Raft connections. The mask is all zeros, which avoids copying every message.
- * Masking only protects proxies that do not understand WebSockets, and there are none between
- * managers. The ws library sets TCP_NODELAY itself.
+ * The options for Raft connections. The WebSocket mask is all zeros, which avoids copying every
+ * message. Masking only protects proxies that do not understand WebSockets, and there are no
+ * proxies between managers. The ws library sets TCP_NODELAY itself.
  */
 export const raftSocketOptions: ClientOptions = {
   perMessageDeflate: false,
@@ -81,7 +81,7 @@ class WebSocketTransport implements RaftTransport {
   readonly #receiver: SnapshotReceiver;
   #receive: (message: Message) => void = () => {};
   #onPeerClosed: (peer: PeerId) => void = () => {};
-  #snapshotSent: (peer: PeerId, ok: boolean) => void = () => {};
+  #onSnapshotSent: (peer: PeerId, ok: boolean) => void = () => {};
   #isClosed = false;
 
   constructor(
@@ -103,7 +103,7 @@ class WebSocketTransport implements RaftTransport {
       validatePeer: (socket, peer) => this.#validateAndLog(socket, peer),
     };
     this.#sender = new SnapshotSender(limits, log, (peer, ok) => {
-      if (!this.#isClosed) this.#snapshotSent(peer, ok);
+      if (!this.#isClosed) this.#onSnapshotSent(peer, ok);
     });
     this.#receiver = new SnapshotReceiver(self, limits, log, (message) => this.#receive(message));
   }
@@ -134,9 +134,9 @@ class WebSocketTransport implements RaftTransport {
   }
 
   onSnapshotSent(callback: (peer: PeerId, ok: boolean) => void): () => void {
-    this.#snapshotSent = callback;
+    this.#onSnapshotSent = callback;
     return () => {
-      this.#snapshotSent = () => {};
+      this.#onSnapshotSent = () => {};
     };
   }
 
@@ -162,11 +162,11 @@ class WebSocketTransport implements RaftTransport {
       return;
     }
     this.#trackSocket(socket);
-    greet(socket, this.#localPeer, null, (outcome) => {
+    performHandshake(socket, this.#localPeer, null, (outcome) => {
       if (this.#isClosed) return;
       if ("refused" in outcome) {
         this.#log.info({ why: outcome.refused }, "raft connection refused");
-      } else this.#adopt(socket, outcome, outcome.peer);
+      } else this.#activateConnection(socket, outcome, outcome.peer);
     });
   }
 
@@ -214,7 +214,8 @@ class WebSocketTransport implements RaftTransport {
     if (peer.address === address) return;
     peer.address = address;
     cancelLinger(peer);
-    // The peer may have connected before this node knew its row, so check it again.
+    // The peer may have connected before this node had the peer's row in the store, so validate the
+    // connection again.
     if (peer.link !== null && this.#validateAndLog(peer.link.socket, id) !== null) {
       peer.link.terminate();
     }
@@ -250,7 +251,7 @@ class WebSocketTransport implements RaftTransport {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
     socket.on("error", (error) => {
-      this.#log.debug({ error: errorMessage(error) }, "raft connection");
+      this.#log.debug({ error: errorMessage(error) }, "raft connection failed");
       socket.terminate();
     });
   }
@@ -269,7 +270,7 @@ class WebSocketTransport implements RaftTransport {
     if (this.#isClosed || peer.dialing || peer.link !== null || peer.address === null) return;
     const { address } = peer;
     peer.dialing = true;
-    const failed = (reason: string): void => {
+    const onDialFailed = (reason: string): void => {
       peer.dialing = false;
       this.#log.debug({ peer: id, address, error: reason }, "raft dial failed");
       this.#scheduleDial(id, peer);
@@ -284,18 +285,18 @@ class WebSocketTransport implements RaftTransport {
           return this.#dialPeer(id, peer);
         }
         this.#trackSocket(socket);
-        greet(socket, this.#localPeer, id, (outcome) => {
-          if ("refused" in outcome) return failed(outcome.refused);
+        performHandshake(socket, this.#localPeer, id, (outcome) => {
+          if ("refused" in outcome) return onDialFailed(outcome.refused);
           peer.dialing = false;
-          if (!this.#isClosed) this.#adopt(socket, outcome, this.#self);
+          if (!this.#isClosed) this.#activateConnection(socket, outcome, this.#self);
         });
       },
-      (error: unknown) => failed(errorMessage(error)),
+      (error: unknown) => onDialFailed(errorMessage(error)),
     );
   }
 
   /** Starts using a connection after its handshake, unless the existing connection is preferred. */
-  #adopt(socket: WebSocket, handshake: HandshakeResult, dialer: PeerId): void {
+  #activateConnection(socket: WebSocket, handshake: HandshakeResult, dialer: PeerId): void {
     const id = handshake.peer;
     const peer = this.#getOrCreatePeer(id);
     const link = this.#createLink(socket, handshake, dialer, peer);
@@ -303,7 +304,7 @@ class WebSocketTransport implements RaftTransport {
     const isNewIncarnation = peer.incarnation !== null && peer.incarnation !== link.incarnation;
     peer.incarnation = link.incarnation;
     if (existing !== null && !isNewIncarnation && this.#prefersExisting(existing, link)) {
-      link.replace();
+      link.closeAsRedundant();
       return;
     }
     peer.link = link;
@@ -311,7 +312,7 @@ class WebSocketTransport implements RaftTransport {
     if (existing !== null && isNewIncarnation) {
       existing.terminate();
       this.#onPeerClosed(id);
-    } else existing?.replace();
+    } else existing?.closeAsRedundant();
     this.#sender.connected(id, link);
   }
 
@@ -337,13 +338,13 @@ class WebSocketTransport implements RaftTransport {
           this.#handleFrame(link, frame);
       },
       closed: (replaced) => {
-        if (peer.link === link) this.#linkClosed(link, peer, replaced);
+        if (peer.link === link) this.#handleLinkClosed(link, peer, replaced);
       },
     });
     return link;
   }
 
-  #linkClosed(link: RaftLink, peer: Peer, replaced: boolean): void {
+  #handleLinkClosed(link: RaftLink, peer: Peer, replaced: boolean): void {
     peer.link = null;
     this.#sender.disconnected(link.peer);
     const { redialMsMin, redialMsMax } = this.#limits;

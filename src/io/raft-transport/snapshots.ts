@@ -13,7 +13,7 @@ import type { RaftTransportLimits } from "./limits.ts";
 
 export type SnapshotMessage = Extract<Message, { kind: "snapshot" }>;
 /** A connection on which frames are sent. Connections are compared by object identity. */
-export interface SnapshotPort {
+export interface SnapshotConnection {
   sendFrame(frame: LinkFrame): void;
   readonly buffered: number;
 }
@@ -22,18 +22,18 @@ interface OutgoingTransfer {
   message: SnapshotMessage;
   readonly transfer: number;
   checksum: number | null;
-  port: SnapshotPort | null;
-  /** Whether the peer has responded to the offer on `port`. */
+  connection: SnapshotConnection | null;
+  /** Whether the peer has responded to the offer on the current connection. */
   isOfferAccepted: boolean;
-  acknowledged: number;
-  sent: number;
+  acknowledgedBytes: number;
+  sentBytes: number;
   windowBytes: number;
   /** The unacknowledged chunks, each with its end offset and the time when it was sent. */
   inFlight: { readonly end: number; readonly atMs: number }[];
   readonly stallTimer: NodeJS.Timeout;
 }
 /** The number of bytes to checksum in one turn of the event loop, which takes about 5 ms. */
-const checksumTurnBytes: number = 4 * 1024 * 1024;
+const checksumSliceBytes: number = 4 * 1024 * 1024;
 
 /** Sends snapshots, at most one to each peer at a time. A newer snapshot replaces an older one. */
 export class SnapshotSender {
@@ -42,7 +42,7 @@ export class SnapshotSender {
   readonly #report: (peer: PeerId, ok: boolean) => void;
   readonly #checksums = new WeakMap<Snapshot, number>();
   readonly #outgoing = new Map<PeerId, OutgoingTransfer>();
-  #transfers = 0;
+  #lastTransferId = 0;
 
   /** `report` receives the result of each transfer. It is always called asynchronously. */
   constructor(limits: RaftTransportLimits, log: Log, report: (peer: PeerId, ok: boolean) => void) {
@@ -52,30 +52,30 @@ export class SnapshotSender {
   }
 
   /**
-   * Sends `message` to its peer over `port`, or over a later connection if one is established
-   * before the timeout.
+   * Sends `message` to its peer over the given connection, or over a later connection if one is
+   * established before the timeout.
    */
-  start(message: SnapshotMessage, port: SnapshotPort | null): void {
+  start(message: SnapshotMessage, connection: SnapshotConnection | null): void {
     const peer = message.to;
-    const before = this.#outgoing.get(peer);
-    if (before?.message.snapshot === message.snapshot) {
-      before.message = message;
+    const existing = this.#outgoing.get(peer);
+    if (existing?.message.snapshot === message.snapshot) {
+      existing.message = message;
       return;
     }
-    if (before !== undefined) this.#drop(peer, before);
-    this.#transfers += 1;
+    if (existing !== undefined) this.#drop(peer, existing);
+    this.#lastTransferId += 1;
     const outgoing: OutgoingTransfer = {
       message,
-      transfer: this.#transfers,
+      transfer: this.#lastTransferId,
       checksum: this.#checksums.get(message.snapshot) ?? null,
-      port,
+      connection,
       isOfferAccepted: false,
-      acknowledged: 0,
-      sent: 0,
+      acknowledgedBytes: 0,
+      sentBytes: 0,
       windowBytes: this.#limits.snapshotWindowBytesMin,
       inFlight: [],
       stallTimer: setTimeout(() => {
-        this.#log.info({ peer, acknowledged: outgoing.acknowledged }, "raft snapshot stalled");
+        this.#log.info({ peer, acknowledged: outgoing.acknowledgedBytes }, "raft snapshot stalled");
         this.#finish(peer, outgoing, false);
       }, this.#limits.snapshotStallMsMax),
     };
@@ -89,29 +89,29 @@ export class SnapshotSender {
   }
 
   /** Resumes the transfer to `peer` on a new connection. */
-  connected(peer: PeerId, port: SnapshotPort): void {
+  connected(peer: PeerId, connection: SnapshotConnection): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
-    outgoing.port = port;
+    outgoing.connection = connection;
     this.#offer(outgoing);
   }
 
   disconnected(peer: PeerId): void {
     const outgoing = this.#outgoing.get(peer);
     if (outgoing === undefined) return;
-    outgoing.port = null;
+    outgoing.connection = null;
     outgoing.isOfferAccepted = false;
   }
 
-  /** Handles a progress report that the peer sent over `port`. */
-  handleProgress(peer: PeerId, progress: SnapshotProgress, port: SnapshotPort): void {
+  /** Handles a progress report that the peer sent over the given connection. */
+  handleProgress(peer: PeerId, progress: SnapshotProgress, connection: SnapshotConnection): void {
     const outgoing = this.#outgoing.get(peer);
-    if (outgoing?.transfer !== progress.transfer || outgoing.port !== port) return;
+    if (outgoing?.transfer !== progress.transfer || outgoing.connection !== connection) return;
     const { byteLength } = outgoing.message.snapshot.data;
     const isFirst = !outgoing.isOfferAccepted;
-    const bytesMax = isFirst ? byteLength : outgoing.sent;
+    const bytesMax = isFirst ? byteLength : outgoing.sentBytes;
     const isPlausible =
-      progress.bytes <= bytesMax && (isFirst || progress.bytes >= outgoing.acknowledged);
+      progress.bytes <= bytesMax && (isFirst || progress.bytes >= outgoing.acknowledgedBytes);
     if (progress.state === "refused" || !isPlausible) {
       this.#log.warn(
         { peer, bytes: progress.bytes, state: progress.state },
@@ -126,14 +126,14 @@ export class SnapshotSender {
     }
     if (isFirst) {
       outgoing.isOfferAccepted = true;
-      outgoing.sent = progress.bytes;
+      outgoing.sentBytes = progress.bytes;
       outgoing.inFlight = [];
     } else this.#adjustWindow(outgoing, progress.bytes);
     // Only progress resets the stall timer, so a peer that responds without accepting data also
     // times out.
-    if (progress.bytes !== outgoing.acknowledged) outgoing.stallTimer.refresh();
-    outgoing.acknowledged = progress.bytes;
-    this.#sendChunks(outgoing, port);
+    if (progress.bytes !== outgoing.acknowledgedBytes) outgoing.stallTimer.refresh();
+    outgoing.acknowledgedBytes = progress.bytes;
+    this.#sendChunks(outgoing, connection);
   }
 
   /** Aborts the transfer to a peer that has left the cluster. */
@@ -149,13 +149,13 @@ export class SnapshotSender {
   /**
    * Computes the checksum one slice per turn of the event loop, so that heartbeats are not delayed.
    */
-  #computeChecksum(peer: PeerId, outgoing: OutgoingTransfer, from: number, seed: number): void {
+  #computeChecksum(peer: PeerId, outgoing: OutgoingTransfer, start: number, seed: number): void {
     if (this.#outgoing.get(peer) !== outgoing) return;
     const { snapshot } = outgoing.message;
-    const to = Math.min(from + checksumTurnBytes, snapshot.data.byteLength);
-    const checksum = crc32c(snapshot.data.subarray(from, to), seed);
-    if (to < snapshot.data.byteLength) {
-      setImmediate(() => this.#computeChecksum(peer, outgoing, to, checksum));
+    const end = Math.min(start + checksumSliceBytes, snapshot.data.byteLength);
+    const checksum = crc32c(snapshot.data.subarray(start, end), seed);
+    if (end < snapshot.data.byteLength) {
+      setImmediate(() => this.#computeChecksum(peer, outgoing, end, checksum));
       return;
     }
     this.#checksums.set(snapshot, checksum);
@@ -165,7 +165,7 @@ export class SnapshotSender {
 
   #offer(outgoing: OutgoingTransfer): void {
     outgoing.isOfferAccepted = false;
-    const { message, transfer, checksum, port } = outgoing;
+    const { message, transfer, checksum, connection: port } = outgoing;
     if (checksum === null || port === null) return;
     const { index, term, membership, data } = message.snapshot;
     port.sendFrame({
@@ -181,8 +181,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Grows the window while acknowledgements are fast, and shrinks it otherwise. This keeps the data
-   * ahead of a heartbeat small on any link.
+   * Grows the window while acknowledgements are fast, and shrinks it otherwise. This limits the
+   * amount of snapshot data that a heartbeat must wait behind, even on a slow link.
    */
   #adjustWindow(outgoing: OutgoingTransfer, acknowledged: number): void {
     const { snapshotAckMsGoal, snapshotWindowBytesMin, snapshotWindowBytesMax } = this.#limits;
@@ -191,8 +191,8 @@ export class SnapshotSender {
       const [oldest] = outgoing.inFlight;
       if (oldest === undefined || oldest.end > acknowledged) break;
       outgoing.inFlight.shift();
-      const isQuick = now - oldest.atMs <= snapshotAckMsGoal;
-      const next = isQuick ? outgoing.windowBytes * 2 : outgoing.windowBytes / 2;
+      const isFastAck = now - oldest.atMs <= snapshotAckMsGoal;
+      const next = isFastAck ? outgoing.windowBytes * 2 : outgoing.windowBytes / 2;
       outgoing.windowBytes = Math.max(
         snapshotWindowBytesMin,
         Math.min(Math.floor(next), snapshotWindowBytesMax),
@@ -200,25 +200,25 @@ export class SnapshotSender {
     }
   }
 
-  #sendChunks(outgoing: OutgoingTransfer, port: SnapshotPort): void {
+  #sendChunks(outgoing: OutgoingTransfer, connection: SnapshotConnection): void {
     const { data } = outgoing.message.snapshot;
-    while (outgoing.sent < data.byteLength) {
-      const inFlightBytes = outgoing.sent - outgoing.acknowledged;
-      const room = outgoing.windowBytes - inFlightBytes;
-      if (room <= 0) return;
+    while (outgoing.sentBytes < data.byteLength) {
+      const inFlightBytes = outgoing.sentBytes - outgoing.acknowledgedBytes;
+      const availableBytes = outgoing.windowBytes - inFlightBytes;
+      if (availableBytes <= 0) return;
       // If the socket is backed up, keep only one chunk in flight. Its acknowledgement triggers the
       // next.
-      if (inFlightBytes > 0 && port.buffered > this.#limits.snapshotChunkBytesMax) return;
+      if (inFlightBytes > 0 && connection.buffered > this.#limits.snapshotChunkBytesMax) return;
       const length = Math.min(
-        room,
+        availableBytes,
         this.#limits.snapshotChunkBytesMax,
-        data.byteLength - outgoing.sent,
+        data.byteLength - outgoing.sentBytes,
       );
-      const offset = outgoing.sent;
-      outgoing.sent += length;
-      outgoing.inFlight.push({ end: outgoing.sent, atMs: performance.now() });
-      const chunkData = data.subarray(offset, outgoing.sent);
-      port.sendFrame({ kind: "chunk", transfer: outgoing.transfer, offset, data: chunkData });
+      const offset = outgoing.sentBytes;
+      outgoing.sentBytes += length;
+      outgoing.inFlight.push({ end: outgoing.sentBytes, atMs: performance.now() });
+      const chunkData = data.subarray(offset, outgoing.sentBytes);
+      connection.sendFrame({ kind: "chunk", transfer: outgoing.transfer, offset, data: chunkData });
     }
   }
 
@@ -237,9 +237,9 @@ export class SnapshotSender {
 interface PartialSnapshot {
   offer: Offer;
   from: PeerId;
-  port: SnapshotPort;
+  connection: SnapshotConnection;
   readonly bytes: Uint8Array;
-  received: number;
+  receivedBytes: number;
   checksum: number;
   readonly expiryTimer: NodeJS.Timeout;
 }
@@ -274,47 +274,48 @@ export class SnapshotReceiver {
     return this.#partial?.bytes.byteLength ?? 0;
   }
 
-  offer(from: PeerId, incarnation: string, offer: Offer, port: SnapshotPort): void {
+  offer(from: PeerId, incarnation: string, offer: Offer, connection: SnapshotConnection): void {
     const lastDelivered = this.#lastDelivered;
     if (lastDelivered?.incarnation === incarnation && lastDelivered.transfer === offer.transfer) {
-      sendProgress(port, offer.transfer, offer.bytes, "whole");
+      sendProgress(connection, offer.transfer, offer.bytes, "whole");
       return;
     }
     const partial = this.#partial;
     if (partial !== null && isSameContent(partial.offer, offer)) {
       partial.offer = offer;
       partial.from = from;
-      partial.port = port;
+      partial.connection = connection;
     } else if (partial !== null && partial.offer.term > offer.term) {
       // An older leader must not displace a newer leader's transfer.
-      sendProgress(port, offer.transfer, 0, "refused");
+      sendProgress(connection, offer.transfer, 0, "refused");
       return;
-    } else if (!this.#begin(from, offer, port)) {
-      sendProgress(port, offer.transfer, 0, "refused");
+    } else if (!this.#begin(from, offer, connection)) {
+      sendProgress(connection, offer.transfer, 0, "refused");
       return;
     }
     if (!this.#finish(incarnation))
-      sendProgress(port, offer.transfer, this.#partial?.received ?? 0, "part");
+      sendProgress(connection, offer.transfer, this.#partial?.receivedBytes ?? 0, "part");
   }
 
-  chunk(incarnation: string, chunk: Chunk, port: SnapshotPort): void {
+  chunk(incarnation: string, chunk: Chunk, connection: SnapshotConnection): void {
     const partial = this.#partial;
-    if (partial?.port !== port || partial.offer.transfer !== chunk.transfer) {
+    if (partial?.connection !== connection || partial.offer.transfer !== chunk.transfer) {
       // The chunk belongs to an offer that has been replaced.
-      sendProgress(port, chunk.transfer, 0, "refused");
+      sendProgress(connection, chunk.transfer, 0, "refused");
       return;
     }
     const end = chunk.offset + chunk.data.byteLength;
-    if (chunk.offset !== partial.received || end > partial.offer.bytes) {
+    if (chunk.offset !== partial.receivedBytes || end > partial.offer.bytes) {
       this.drop();
-      sendProgress(port, chunk.transfer, 0, "refused");
+      sendProgress(connection, chunk.transfer, 0, "refused");
       return;
     }
     partial.bytes.set(chunk.data, chunk.offset);
     partial.checksum = crc32c(chunk.data, partial.checksum);
-    partial.received = end;
+    partial.receivedBytes = end;
     partial.expiryTimer.refresh();
-    if (!this.#finish(incarnation)) sendProgress(port, chunk.transfer, partial.received, "part");
+    if (!this.#finish(incarnation))
+      sendProgress(connection, chunk.transfer, partial.receivedBytes, "part");
   }
 
   /** Discards the incomplete snapshot. */
@@ -323,7 +324,7 @@ export class SnapshotReceiver {
     this.#partial = null;
   }
 
-  #begin(from: PeerId, offer: Offer, port: SnapshotPort): boolean {
+  #begin(from: PeerId, offer: Offer, connection: SnapshotConnection): boolean {
     this.drop();
     let bytes: Uint8Array;
     try {
@@ -331,11 +332,14 @@ export class SnapshotReceiver {
       bytes = new Uint8Array(offer.bytes);
     } catch (error) {
       const text = errorMessage(error);
-      this.#log.error({ from, bytes: offer.bytes, error: text }, "no memory for a raft snapshot");
+      this.#log.error(
+        { from, bytes: offer.bytes, error: text },
+        "failed to allocate memory for a raft snapshot",
+      );
       return false;
     }
     const expiryTimer = setTimeout(() => this.drop(), this.#limits.snapshotPartMsMax);
-    this.#partial = { offer, from, port, bytes, received: 0, checksum: 0, expiryTimer };
+    this.#partial = { offer, from, connection, bytes, receivedBytes: 0, checksum: 0, expiryTimer };
     return true;
   }
 
@@ -345,9 +349,9 @@ export class SnapshotReceiver {
    */
   #finish(incarnation: string): boolean {
     const partial = this.#partial;
-    if (partial === null || partial.received < partial.offer.bytes) return false;
+    if (partial === null || partial.receivedBytes < partial.offer.bytes) return false;
     this.drop();
-    const { offer, from, port, bytes } = partial;
+    const { offer, from, connection: port, bytes } = partial;
     if (partial.checksum !== offer.checksum) {
       this.#log.warn({ from, index: offer.index }, "raft snapshot refused: its checksum is wrong");
       sendProgress(port, offer.transfer, 0, "refused");
@@ -377,10 +381,10 @@ function isSameContent(first: Offer, second: Offer): boolean {
 }
 
 function sendProgress(
-  port: SnapshotPort,
+  connection: SnapshotConnection,
   transfer: number,
   bytes: number,
   state: SnapshotProgress["state"],
 ): void {
-  port.sendFrame({ kind: "have", transfer, bytes, state });
+  connection.sendFrame({ kind: "have", transfer, bytes, state });
 }

@@ -18,7 +18,7 @@ import { certificateAuthority, createNodeKey } from "../cluster/certificates.ts"
 import { openSocket } from "../cluster/client.ts";
 import { listenForCluster } from "../cluster/listener.ts";
 import { LoopbackManagers } from "../testing/loopback-managers.ts";
-import { checkByCertificate } from "./identity.ts";
+import { createCertificateValidator } from "./identity.ts";
 import { createRaftTransport } from "./raft-transport.ts";
 
 const clusterId = "c".repeat(25);
@@ -159,7 +159,7 @@ async function open(
     (address) => openSocket(address, clusterPaths.raft, identity),
     log as Log,
     {},
-    checkByCertificate((holder, peer) => {
+    createCertificateValidator((holder, peer) => {
       const owner = rows.get(peer);
       return owner === undefined || owner === holder
         ? null

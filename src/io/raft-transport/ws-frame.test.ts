@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import { present } from "../../lib/assert.ts";
-import { buildFrame, innerSocket, wholeFrameBytesMax } from "./ws-frame.ts";
+import { buildFrame, getUnderlyingSocket, wholeFrameBytesMax } from "./ws-frame.ts";
 
 test.each([true, false])(
   "ws reads them as binary messages, from a client: %s",
@@ -34,7 +34,7 @@ test.each([true, false])(
         if (heard.length === 2 * sent.length) resolve();
       });
     });
-    const inner = present(innerSocket(from), "the socket below an open websocket");
+    const inner = present(getUnderlyingSocket(from), "the socket below an open websocket");
     let written = 0;
     for (const message of sent) {
       inner.write(buildFrame(message, fromClient), () => {
@@ -46,7 +46,7 @@ test.each([true, false])(
     await all;
     expect(heard).toEqual(sent.flatMap((message) => [message, message]));
     expect(written).toBe(sent.length);
-    expect(innerSocket(to)?.bytesRead).toBeGreaterThan(wholeFrameBytesMax);
+    expect(getUnderlyingSocket(to)?.bytesRead).toBeGreaterThan(wholeFrameBytesMax);
   },
 );
 

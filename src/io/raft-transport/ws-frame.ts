@@ -11,9 +11,9 @@ import { assert } from "../../lib/assert.ts";
  */
 export const wholeFrameBytesMax: number = 16 * 1024;
 /** The first byte of a final binary frame (RFC 6455, 5.2). */
-const binaryFinal = 0x82;
+const finalBinaryFrameByte = 0x82;
 const lengthIn16Bits = 126;
-const masked = 0x80;
+const maskedFlag = 0x80;
 const maskBytes = 4;
 
 /**
@@ -22,13 +22,13 @@ const maskBytes = 4;
  */
 export function buildFrame(message: Uint8Array, fromClient: boolean): Buffer {
   const bytes = message.byteLength;
-  assert(bytes <= wholeFrameBytesMax, "only a short message is copied");
+  assert(bytes <= wholeFrameBytesMax, "the message is short enough to be copied into one frame");
   const isShort = bytes < lengthIn16Bits;
   const lengthEnd = isShort ? 2 : 4;
   const start = fromClient ? lengthEnd + maskBytes : lengthEnd;
   const frame = Buffer.allocUnsafe(start + bytes);
-  frame[0] = binaryFinal;
-  frame[1] = (isShort ? bytes : lengthIn16Bits) | (fromClient ? masked : 0);
+  frame[0] = finalBinaryFrameByte;
+  frame[1] = (isShort ? bytes : lengthIn16Bits) | (fromClient ? maskedFlag : 0);
   if (!isShort) frame.writeUInt16BE(bytes, 2);
   frame.fill(0, lengthEnd, start);
   frame.set(message, start);
@@ -37,17 +37,17 @@ export function buildFrame(message: Uint8Array, fromClient: boolean): Buffer {
 
 /**
  * The parts of a WebSocket's underlying socket that are used here. The ws library does not expose
- * it publicly, so `innerSocket` returns null if it has an unexpected shape.
+ * that socket publicly, so `getUnderlyingSocket` returns null if it has an unexpected shape.
  */
-interface InnerSocket {
+interface UnderlyingSocket {
   readonly bytesRead: number;
   write(bytes: Uint8Array, written: () => void): boolean;
 }
-export function innerSocket(socket: WebSocket): InnerSocket | null {
+export function getUnderlyingSocket(socket: WebSocket): UnderlyingSocket | null {
   const { _socket: inner } = socket as unknown as {
-    readonly _socket?: Partial<InnerSocket> | null;
+    readonly _socket?: Partial<UnderlyingSocket> | null;
   };
   const hasExpectedShape =
     typeof inner?.write === "function" && typeof inner.bytesRead === "number";
-  return hasExpectedShape ? (inner as InnerSocket) : null;
+  return hasExpectedShape ? (inner as UnderlyingSocket) : null;
 }

@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, utimesSync, writeFileSync 
 import { join } from "node:path";
 import { packTar } from "modern-tar";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { archiveKey, indexedArchive, rewriteArchive } from "./tar-entries.ts";
+import { computeArchiveDigest, digestEntries, rewriteArchive } from "./tar-entries.ts";
 
 let folder: string;
 const long = `${"deep/".repeat(40)}file`;
@@ -50,7 +50,7 @@ test.each([1, 100, 512, 70_000])(
 );
 
 test("a key changes with content and modes, but not with times", async () => {
-  const key = async () => await archiveKey(inPieces(packed(), 1_000), false, () => true);
+  const key = async () => await computeArchiveDigest(inPieces(packed(), 1_000), false, () => true);
   const first = await key();
   utimesSync(join(folder, "höhe"), 1, 1);
   expect(await key()).toBe(first);
@@ -60,7 +60,7 @@ test("a key changes with content and modes, but not with times", async () => {
 
 test("an archive passes through unchanged, and each entry is reported", async () => {
   const found = new Map<string, string | null>();
-  const passed = indexedArchive(inPieces(packed(), 999), (path, digest) => found.set(path, digest));
+  const passed = digestEntries(inPieces(packed(), 999), (path, digest) => found.set(path, digest));
   expect(listed(await whole(passed))).toBe(listed(packed()));
   expect([...found.keys()]).toContain("./höhe");
   expect([...found.values()].every((digest) => /^[0-9a-f]{128}$/.test(digest ?? ""))).toBe(true);

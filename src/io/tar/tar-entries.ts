@@ -15,7 +15,7 @@ export interface TarChange {
  * The hash for build cache keys, which are used only on this node. Without SHA CPU instructions, it
  * is twice as fast as SHA-256.
  */
-const keyHash = "blake2b512";
+const cacheKeyHashAlgorithm = "blake2b512";
 
 /**
  * Rewrites the owners and modes of the entries. Entries for which `change` returns null are
@@ -28,7 +28,7 @@ export async function* rewriteArchive(
   for await (const entry of readTar(archive)) {
     const changed = change(entry);
     if (changed === null) continue;
-    yield headerWith(entry, changed);
+    yield rewriteHeader(entry, changed);
     yield* paddedBody(entry);
   }
   yield Buffer.alloc(2 * blockBytes);
@@ -38,13 +38,13 @@ export async function* rewriteArchive(
  * Passes an archive through and calls `onEntry` with the digest of each entry. The digest is null
  * unless the entry is a regular file, a symlink or a directory.
  */
-export async function* indexedArchive(
+export async function* digestEntries(
   archive: AsyncIterable<Uint8Array>,
   onEntry: (path: string, digest: string | null) => void,
 ): AsyncGenerator<Uint8Array> {
   for await (const entry of readTar(archive)) {
-    const hash = createHash(keyHash).update(serializeMetadata(entry, false));
-    yield headerWith(entry, entry);
+    const hash = createHash(cacheKeyHashAlgorithm).update(serializeMetadata(entry, false));
+    yield rewriteHeader(entry, entry);
     for await (const chunk of paddedBody(entry)) {
       hash.update(chunk);
       yield chunk;
@@ -56,17 +56,17 @@ export async function* indexedArchive(
 }
 
 /**
- * Returns a digest of the wanted entries. It ignores times, and ignores owners unless
- * `includeOwners` is set.
+ * Returns a digest of the entries that `shouldInclude` selects. The digest ignores times, and
+ * ignores owners unless `includeOwners` is set.
  */
-export async function archiveKey(
+export async function computeArchiveDigest(
   archive: AsyncIterable<Uint8Array>,
   includeOwners: boolean,
-  isWanted: (path: string) => boolean,
+  shouldInclude: (path: string) => boolean,
 ): Promise<string> {
-  const hash = createHash(keyHash);
+  const hash = createHash(cacheKeyHashAlgorithm);
   for await (const entry of readTar(archive)) {
-    if (!isWanted(entry.path)) continue;
+    if (!shouldInclude(entry.path)) continue;
     hash.update(`${entry.path} ${serializeMetadata(entry, includeOwners)}`);
     for await (const chunk of paddedBody(entry)) hash.update(chunk);
   }
@@ -91,21 +91,21 @@ async function* paddedBody({ body, size }: TarEntry): AsyncGenerator<Buffer> {
   if (paddingBytes(size) > 0) yield Buffer.alloc(paddingBytes(size));
 }
 
-function headerWith(entry: TarEntry, { uid, gid, mode }: TarChange): Buffer {
+function rewriteHeader(entry: TarEntry, { uid, gid, mode }: TarChange): Buffer {
   const { header: block, extensions: originalExtensions, records } = entry;
   const isSame = uid === entry.uid && gid === entry.gid && mode === entry.mode;
   if (isSame) return Buffer.concat([...originalExtensions, block]);
   const paxRecords = new Map(records);
   const header = Buffer.from(block);
-  const write = (value: number, offset: number) =>
+  const writeOctal = (value: number, offset: number) =>
     header.write(`${value.toString(8).padStart(7, "0")}\0`, offset, "latin1");
-  write(mode, 100);
+  writeOctal(mode, 100);
   for (const [name, id, offset] of [["uid", uid, 108] as const, ["gid", gid, 116] as const]) {
     paxRecords.delete(name);
     if (id > idMax) paxRecords.set(name, String(id));
-    write(Math.min(id, idMax), offset);
+    writeOctal(Math.min(id, idMax), offset);
   }
-  const extensionBlocks = paxRecords.size === 0 ? [] : recordBlocks(header, paxRecords);
+  const extensionBlocks = paxRecords.size === 0 ? [] : buildPaxBlocks(header, paxRecords);
   return Buffer.concat([...extensionBlocks, withChecksum(header)]);
 }
 
@@ -113,7 +113,7 @@ function headerWith(entry: TarEntry, { uid, gid, mode }: TarChange): Buffer {
  * Builds the pax header and body for an entry's records. `template` is the entry's own header,
  * which supplies the other fields.
  */
-export function recordBlocks(
+export function buildPaxBlocks(
   template: Buffer,
   records: ReadonlyMap<string, string>,
 ): readonly Buffer[] {

@@ -16,7 +16,7 @@ export async function* tarFile(
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   modifiedMs = 0,
 ): AsyncGenerator<Uint8Array> {
-  yield header(name, size, modifiedMs);
+  yield buildHeader(name, size, modifiedMs);
   let written = 0;
   for await (const chunk of body) {
     written += chunk.byteLength;
@@ -37,7 +37,7 @@ export function tarEnd(): Uint8Array {
   return Buffer.alloc(2 * blockBytes);
 }
 
-function header(name: string, size: number, modifiedMs: number): Uint8Array {
+function buildHeader(name: string, size: number, modifiedMs: number): Uint8Array {
   const block = Buffer.alloc(blockBytes);
   block.write(name, 0, 100);
   block.write("0000644\0", 100);

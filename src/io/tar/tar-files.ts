@@ -1,7 +1,7 @@
 /** Packs files into an archive for the native core to unpack (POSIX pax). */
 import type { BuildFile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
-import { recordBlocks, withChecksum } from "./tar-entries.ts";
+import { buildPaxBlocks, withChecksum } from "./tar-entries.ts";
 import { tarEnd } from "./tar-entry.ts";
 import { blockBytes, paddingBytes } from "./tar-reader.ts";
 
@@ -70,6 +70,6 @@ function buildHeader(file: BuildFile, kind: string, size: number): Uint8Array {
   block.write("ustar\x0000", 257);
   writeNumber("", file.device[0], 329, 7, idMax);
   writeNumber("", file.device[1], 337, 7, idMax);
-  const extensionBlocks = records.size === 0 ? [] : recordBlocks(block, records);
+  const extensionBlocks = records.size === 0 ? [] : buildPaxBlocks(block, records);
   return Buffer.concat([...extensionBlocks, withChecksum(block)]);
 }

@@ -2,17 +2,19 @@
 import { rewriteArchive } from "./tar-entries.ts";
 
 /**
- * Omits the entries for which `isWanted` returns false. It receives absolute paths without a
- * trailing slash.
+ * Omits the entries for which `shouldInclude` returns false. That function receives absolute paths
+ * without a trailing slash.
  */
 export function filterTar(
   archive: AsyncIterable<Uint8Array>,
-  isWanted: (path: string) => boolean,
+  shouldInclude: (path: string) => boolean,
 ): AsyncIterable<Uint8Array> {
-  return rewriteArchive(archive, (entry) => (isWanted(rootedPath(entry.path)) ? entry : null));
+  return rewriteArchive(archive, (entry) =>
+    shouldInclude(toAbsolutePath(entry.path)) ? entry : null,
+  );
 }
 
 /** Converts an entry's name to an absolute path, so `./a/` becomes `/a`. */
-export function rootedPath(name: string): string {
+export function toAbsolutePath(name: string): string {
   return `/${name.replace(/^\.?\//, "").replace(/\/$/, "")}`;
 }

@@ -15,7 +15,7 @@ const fileTypes: Readonly<Record<string, number>> = {
 };
 
 /** Reads up to the first header. `whole` yields the archive from its first byte. */
-export async function firstEntry(archive: AsyncIterable<Uint8Array>): Promise<{
+export async function peekFirstEntry(archive: AsyncIterable<Uint8Array>): Promise<{
   readonly status: Omit<PathStatus, "name">;
   readonly whole: AsyncIterable<Uint8Array>;
 }> {
@@ -23,7 +23,7 @@ export async function firstEntry(archive: AsyncIterable<Uint8Array>): Promise<{
   // This iterable has no `return` method, so a reader that stops early leaves the archive open.
   const remaining = { [Symbol.asyncIterator]: () => ({ next: () => iterator.next() }) };
   const consumed: Uint8Array[] = [];
-  async function* record(): AsyncGenerator<Uint8Array> {
+  async function* recordChunks(): AsyncGenerator<Uint8Array> {
     for await (const chunk of remaining) {
       consumed.push(chunk);
       yield chunk;
@@ -33,7 +33,7 @@ export async function firstEntry(archive: AsyncIterable<Uint8Array>): Promise<{
     yield* consumed;
     for await (const chunk of remaining) yield chunk;
   }
-  for await (const { size, kind, mode, modifiedMs, linkTarget } of readTar(record())) {
+  for await (const { size, kind, mode, modifiedMs, linkTarget } of readTar(recordChunks())) {
     const status = { size, mode: (fileTypes[kind] ?? 0) | mode, modifiedMs, linkTarget };
     return { status, whole: replay() };
   }

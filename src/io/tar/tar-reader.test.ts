@@ -9,7 +9,7 @@ import { afterAll, describe, expect, test } from "vitest";
 import { rewriteArchive } from "./tar-entries.ts";
 import { tarFile } from "./tar-entry.ts";
 import { fileArchive } from "./tar-files.ts";
-import { firstEntry } from "./tar-header.ts";
+import { peekFirstEntry } from "./tar-header.ts";
 import { readTar } from "./tar-reader.ts";
 
 const root = mkdtempSync(join(tmpdir(), "shoal-tar-"));
@@ -59,7 +59,7 @@ describe.each(["gnu", "pax"])("the %s format", (format) => {
 
   test("is still complete after its first entry has been inspected", async () => {
     const bytes = pack(format, longPath);
-    const { status, whole } = await firstEntry(inChunks(bytes));
+    const { status, whole } = await peekFirstEntry(inChunks(bytes));
     expect([status.size, status.mode & 0o170000]).toEqual([7, 0o100000]);
     expect(await buffer(whole)).toEqual(bytes);
   });
@@ -86,7 +86,7 @@ test("a header with an empty name field does not end the archive", async () => {
 });
 
 test("a size of 8 GiB or more is read from the binary field", async () => {
-  const { status } = await firstEntry(tarFile("large", 9 * 2 ** 30, []));
+  const { status } = await peekFirstEntry(tarFile("large", 9 * 2 ** 30, []));
   expect(status.size).toBe(9 * 2 ** 30);
 });
 

@@ -49,12 +49,13 @@ export async function* readTar(
   let extensionBytes = 0;
   try {
     for (;;) {
-      // A connection can deliver thousands of entries in one turn of the event loop.
+      // A connection can deliver thousands of entries at once, so yield to the event loop
+      // periodically.
       if (slices.isExpired()) await slices.next();
       const header = await input.read(blockBytes);
       if (header === null || header.equals(zeroBlock)) break;
       if (strict && readNumber(header, 148, 8) !== computeChecksum(header)) {
-        throw corrupt("invalid tar header checksum");
+        throw corruptArchiveError("invalid tar header checksum");
       }
       const kind = header.toString("latin1", 156, 157);
       const gnuRecord = gnuRecords[kind];
@@ -62,10 +63,12 @@ export async function* readTar(
         const size = checkSize(readNumber(header, 124, 12));
         extensionBytes += blockBytes + size;
         if (extensionBytes > extensionBytesMax) {
-          throw corrupt(`the extension headers of an entry exceed ${extensionBytesMax} bytes`);
+          throw corruptArchiveError(
+            `the extension headers of an entry exceed ${extensionBytesMax} bytes`,
+          );
         }
         const body = await input.read(size + paddingBytes(size));
-        if (body === null) throw truncated();
+        if (body === null) throw truncatedArchiveError();
         if (gnuRecord === undefined) parseRecords(body.subarray(0, size), records);
         else records.set(gnuRecord, readText(body, 0, size, "latin1"));
         extensions.push(header, body);
@@ -107,7 +110,7 @@ export function computeChecksum(header: Buffer): number {
 }
 
 function parseHeader(header: Buffer, kind: string, records: ReadonlyMap<string, string>) {
-  const number = (name: string, offset: number, length: number) =>
+  const numberField = (name: string, offset: number, length: number) =>
     Number(records.get(name) ?? readNumber(header, offset, length));
   const textRecord = (name: string) => {
     const value = records.get(name);
@@ -120,10 +123,10 @@ function parseHeader(header: Buffer, kind: string, records: ReadonlyMap<string, 
     path: textRecord("path") ?? `${prefix && `${prefix}/`}${readText(header, 0, 100)}`,
     kind,
     mode: readNumber(header, 100, 8),
-    uid: number("uid", 108, 8),
-    gid: number("gid", 116, 8),
-    size: headerOnlyKinds.test(kind) ? 0 : checkSize(number("size", 124, 12)),
-    modifiedMs: number("mtime", 136, 12) * 1_000,
+    uid: numberField("uid", 108, 8),
+    gid: numberField("gid", 116, 8),
+    size: headerOnlyKinds.test(kind) ? 0 : checkSize(numberField("size", 124, 12)),
+    modifiedMs: numberField("mtime", 136, 12) * 1_000,
     linkTarget: textRecord("linkpath") ?? readText(header, 157, 100),
   };
 }
@@ -132,10 +135,10 @@ function parseHeader(header: Buffer, kind: string, records: ReadonlyMap<string, 
 function parseRecords(bytes: Buffer, records: Map<string, string>): void {
   for (let offset = 0; offset < bytes.byteLength; ) {
     const length = Number.parseInt(bytes.toString("latin1", offset, offset + 8), 10);
-    if (!(length > 0)) throw corrupt("a pax record has no length");
+    if (!(length > 0)) throw corruptArchiveError("a pax record has no length");
     const record = bytes.toString("latin1", offset, offset + length - 1);
-    const equals = record.indexOf("=");
-    records.set(record.slice(record.indexOf(" ") + 1, equals), record.slice(equals + 1));
+    const equalsIndex = record.indexOf("=");
+    records.set(record.slice(record.indexOf(" ") + 1, equalsIndex), record.slice(equalsIndex + 1));
     offset += length;
   }
 }
@@ -160,14 +163,14 @@ function readNumber(header: Buffer, offset: number, length: number): number {
 
 function checkSize(size: number): number {
   if (Number.isSafeInteger(size) && size >= 0) return size;
-  throw corrupt("an entry has an invalid size");
+  throw corruptArchiveError("an entry has an invalid size");
 }
 
-function corrupt(reason: string): Error {
+function corruptArchiveError(reason: string): Error {
   return failure("invalid", `the data is corrupt or not a tar archive: ${reason}`);
 }
 
-function truncated(): Error {
+function truncatedArchiveError(): Error {
   return failure("invalid", "the tar archive is truncated");
 }
 
@@ -193,14 +196,14 @@ class ByteReader {
 
   async *stream(length: number): AsyncGenerator<Buffer> {
     for (const end = this.position + length; this.position < end; ) {
-      if (!(await this.#fill())) throw truncated();
+      if (!(await this.#fill())) throw truncatedArchiveError();
       yield this.#consume(end - this.position);
     }
   }
 
   async skip(length: number): Promise<void> {
     for (const end = this.position + length; this.position < end; ) {
-      if (!(await this.#fill())) throw truncated();
+      if (!(await this.#fill())) throw truncatedArchiveError();
       this.#consume(end - this.position);
     }
   }
@@ -211,9 +214,9 @@ class ByteReader {
     while (await this.#fill()) {
       const chunk = this.#consume(Number.POSITIVE_INFINITY);
       if (!chunk.equals(Buffer.alloc(chunk.byteLength)))
-        throw corrupt("data follows the end marker");
+        throw corruptArchiveError("data follows the end marker");
     }
-    if (this.position < end) throw truncated();
+    if (this.position < end) throw truncatedArchiveError();
   }
 
   async close(): Promise<void> {

@@ -37,7 +37,7 @@ export class LoopbackManagers implements TransportFixture {
   async open(
     id: PeerId,
     limits: Partial<RaftTransportLimits> = {},
-    introduce = true,
+    shareAddresses = true,
   ): Promise<RaftTransport> {
     const server = new WebSocketServer({ port: 0, host: "127.0.0.1", ...raftSocketOptions });
     await once(server, "listening");
@@ -46,12 +46,12 @@ export class LoopbackManagers implements TransportFixture {
     const transport = createRaftTransport(id, dialLoopback, this.#log, mergedLimits);
     server.on("connection", (socket) => transport.accept(socket));
     this.#managers.set(id, { transport, server, proxy });
-    if (introduce) this.introduce();
+    if (shareAddresses) this.shareAddresses();
     return transport;
   }
 
   /** Gives every manager the addresses of all peers. */
-  introduce(): void {
+  shareAddresses(): void {
     for (const { transport } of this.#managers.values()) transport.setPeers(this.addresses());
   }
 
@@ -199,7 +199,7 @@ class Relay {
 
 function getPort(address: unknown): number {
   if (typeof address !== "object" || address === null || !("port" in address)) {
-    throw new Error("a listening server has a port");
+    throw new Error("the server is not listening on a TCP port");
   }
   return Number(address.port);
 }

@@ -34,7 +34,7 @@ export class MemoryLogDisk implements LogDisk {
   /** Awaited before a file sync takes effect, so that saves can queue up behind it. */
   beforeSync: (() => Promise<void>) | null = null;
   /** Whether its files report that they may be synced on the event loop. */
-  isQuick = false;
+  canSyncInline = false;
   syncs = 0;
   writes = 0;
   #durableNames: Map<string, MemoryFile> = new Map();
@@ -140,14 +140,14 @@ export class MemoryLogDisk implements LogDisk {
         this.onChange?.();
       },
       sync: () => this.#sync(file),
-      canSyncInline: () => this.isQuick,
+      canSyncInline: () => this.canSyncInline,
       syncNow: () => this.#syncNow(file),
       close: async () => {},
     };
   }
   async create(name: string, contents: Uint8Array, bytes: number): Promise<void> {
-    const old = this.files.get(name)?.bytes.length ?? 0;
-    if (bytes > old + (await this.freeBytes()))
+    const previousSize = this.files.get(name)?.bytes.length ?? 0;
+    if (bytes > previousSize + (await this.freeBytes()))
       throw systemError("ENOSPC", "no space left on device");
     const data = new Uint8Array(Math.max(bytes, contents.length));
     data.set(contents);

@@ -20,7 +20,7 @@ import type { WorkerDb, WorkerState } from "../../worker/worker-db.ts";
 
 /**
  * The free space that a write requires, which is enough for LevelDB's next table. LevelDB must
- * never run out of space, because after a partial write it loses all later writes when it is
+ * never run out of space. If one write is incomplete, LevelDB discards all later writes when it is
  * reopened.
  */
 const workerDbReserveBytes: number = 8 * 1024 * 1024;
@@ -64,7 +64,7 @@ interface Batch {
 
 class LevelWorkerDb implements WorkerDb {
   readonly #directory: string;
-  #opened: Level<string, string> | null = null;
+  #database: Level<string, string> | null = null;
   /**
    * The text of every record, so that the checksum can be updated without reading from the
    * database.
@@ -84,17 +84,17 @@ class LevelWorkerDb implements WorkerDb {
 
   async open(): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    const mark = await this.#readMark();
+    const sequenceRecord = await this.#readSequenceFile();
     const exists = await access(join(this.#directory, "db", "CURRENT")).then(
       () => true,
       () => false,
     );
     await this.#requireFreeSpace("opening");
-    if (mark !== null && mark.sequence > 0 && !exists)
+    if (sequenceRecord !== null && sequenceRecord.sequence > 0 && !exists)
       throw this.#corruptionError("its files are missing");
     // Construct the database only after these checks, because it opens and creates its files
     // immediately.
-    this.#opened = new Level(join(this.#directory, "db"), { valueEncoding: "utf8" });
+    this.#database = new Level(join(this.#directory, "db"), { valueEncoding: "utf8" });
     try {
       await this.#level.open();
       await this.#readAll();
@@ -114,16 +114,16 @@ class LevelWorkerDb implements WorkerDb {
         error,
       );
     }
-    if (mark !== null && mark.sequence > this.#sequence) {
-      const missing = mark.sequence - this.#sequence;
+    if (sequenceRecord !== null && sequenceRecord.sequence > this.#sequence) {
+      const missing = sequenceRecord.sequence - this.#sequence;
       // A power loss can drop the newest unsynced writes. Within one boot or after a clean
       // shutdown, no write may be missing.
-      if (mark.clean || mark.boot === (await bootId())) {
+      if (sequenceRecord.clean || sequenceRecord.boot === (await bootId())) {
         await this.#level.close();
         throw this.#corruptionError(`its last ${missing} writes are missing`);
       }
     }
-    await this.#writeMark(false);
+    await this.#writeSequenceFile(false);
   }
 
   async load(): Promise<WorkerState> {
@@ -133,13 +133,13 @@ class LevelWorkerDb implements WorkerDb {
       [...this.#records]
         .filter(([key]) => key.startsWith(`${kind}/`))
         .map(([, text]) => JSON.parse(text) as T);
-    const setting = (name: string, fallback: number) => {
+    const readSetting = (name: string, fallback: number) => {
       const text = this.#records.get(`setting/${name}`);
       return text === undefined ? fallback : (JSON.parse(text) as number);
     };
     return {
-      revision: setting("revision", 0),
-      dataPathPort: setting("dataPathPort", defaultDataPathPort),
+      revision: readSetting("revision", 0),
+      dataPathPort: readSetting("dataPathPort", defaultDataPathPort),
       tasks: recordsOfKind<AssignedTask>("task").map(completeTask),
       statuses: recordsOfKind<{ readonly taskId: string; readonly status: TaskStatus }>("status"),
       networks: recordsOfKind<Network>("network"),
@@ -151,41 +151,47 @@ class LevelWorkerDb implements WorkerDb {
   saveAssignment(change: Parameters<WorkerDb["saveAssignment"]>[0]): Promise<void> {
     return this.#write(
       [
-        ...change.putTasks.map((item) => put("task", item.id, item)),
-        ...change.putNetworks.map((item) => put("network", item.id, item)),
-        ...change.removeNetworks.map((id) => put("network", id, null)),
-        ...change.putPeers.map((item) => put("peer", item.key, item)),
-        ...change.removePeers.map((key) => put("peer", key, null)),
-        ...change.putEndpoints.map((item) => put("endpoint", item.key, item)),
-        ...change.removeEndpoints.map((key) => put("endpoint", key, null)),
-        put("setting", "revision", change.revision),
+        ...change.putTasks.map((item) => createChange("task", item.id, item)),
+        ...change.putNetworks.map((item) => createChange("network", item.id, item)),
+        ...change.removeNetworks.map((id) => createChange("network", id, null)),
+        ...change.putPeers.map((item) => createChange("peer", item.key, item)),
+        ...change.removePeers.map((key) => createChange("peer", key, null)),
+        ...change.putEndpoints.map((item) => createChange("endpoint", item.key, item)),
+        ...change.removeEndpoints.map((key) => createChange("endpoint", key, null)),
+        createChange("setting", "revision", change.revision),
       ],
       false,
     );
   }
 
   saveDataPathPort(port: number): Promise<void> {
-    return this.#write([put("setting", "dataPathPort", port)], false);
+    return this.#write([createChange("setting", "dataPathPort", port)], false);
   }
 
   saveStatus(taskId: string, status: TaskStatus): Promise<void> {
-    return this.#write([put("status", taskId, { taskId, status })], isTerminal(status.state));
+    return this.#write(
+      [createChange("status", taskId, { taskId, status })],
+      isTerminal(status.state),
+    );
   }
 
   forgetTask(taskId: string): Promise<void> {
-    return this.#write([put("task", taskId, null), put("status", taskId, null)], false);
+    return this.#write(
+      [createChange("task", taskId, null), createChange("status", taskId, null)],
+      false,
+    );
   }
 
   async close(): Promise<void> {
     await this.#lastWrite;
     await this.#level.close();
-    await this.#writeMark(true);
-    await this.#mark?.sync();
-    await this.#mark?.close();
-    this.#mark = null;
+    await this.#writeSequenceFile(true);
+    await this.#sequenceFile?.sync();
+    await this.#sequenceFile?.close();
+    this.#sequenceFile = null;
   }
 
-  #mark: Awaited<ReturnType<typeof open>> | null = null;
+  #sequenceFile: Awaited<ReturnType<typeof open>> | null = null;
 
   /**
    * Adds the changes to the next batch. Writes that arrive while a batch is in flight share the
@@ -211,7 +217,7 @@ class LevelWorkerDb implements WorkerDb {
 
   async #writeBatch({ values, sync }: Batch): Promise<void> {
     await this.#requireFreeSpace("writing to");
-    const before = [...values.keys()].map((key) => [key, this.#records.get(key)] as const);
+    const previousRecords = [...values.keys()].map((key) => [key, this.#records.get(key)] as const);
     const operations = [...values].map(([key, value]) => {
       const text = value === null ? undefined : JSON.stringify(value);
       this.#setRecord(key, text);
@@ -225,7 +231,7 @@ class LevelWorkerDb implements WorkerDb {
         sync,
       });
     } catch (error) {
-      for (const [key, text] of before) this.#setRecord(key, text);
+      for (const [key, text] of previousRecords) this.#setRecord(key, text);
       throw failure(
         "internal",
         `writing to ${this.#directory}: ${errorMessage(error)}; is its disk full?`,
@@ -233,7 +239,7 @@ class LevelWorkerDb implements WorkerDb {
       );
     }
     this.#sequence++;
-    await this.#writeMark(false);
+    await this.#writeSequenceFile(false);
   }
 
   /**
@@ -290,38 +296,42 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   get #level(): Level<string, string> {
-    return present(this.#opened, "an open database");
+    return present(this.#database, "an open database");
   }
 
-  get #markPath(): string {
+  get #sequenceFilePath(): string {
     return join(this.#directory, "sequence");
   }
 
   /** Reads the file next to the database that records the sequence number of its last write. */
-  async #readMark(): Promise<{
+  async #readSequenceFile(): Promise<{
     readonly sequence: number;
     readonly boot: string;
     readonly clean: boolean;
   } | null> {
     let text: string;
     try {
-      text = await readFile(this.#markPath, "utf8");
+      text = await readFile(this.#sequenceFilePath, "utf8");
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
       throw this.#corruptionError(errorMessage(error), error);
     }
     const match = /^(\d{16}) (\S+) (open |clean)\n/.exec(text);
-    // A power loss has torn the file, so ignore it.
+    // The file is incomplete after a power loss, so ignore it.
     if (match === null) return null;
     return { sequence: Number(match[1]), boot: match[2] ?? "", clean: match[3] === "clean" };
   }
 
-  async #writeMark(clean: boolean): Promise<void> {
-    const text = `${String(this.#sequence).padStart(16, "0")} ${await bootId()} ${clean ? "clean" : "open "}\n`;
+  async #writeSequenceFile(isCleanShutdown: boolean): Promise<void> {
+    const text = `${String(this.#sequence).padStart(16, "0")} ${await bootId()} ${isCleanShutdown ? "clean" : "open "}\n`;
     // Overwrite the file in place with text of a fixed length. That needs no free space, so a full
     // disk cannot prevent a node from stopping.
-    this.#mark ??= await open(this.#markPath, constants.O_RDWR | constants.O_CREAT, 0o600);
-    await this.#mark.write(text, 0);
+    this.#sequenceFile ??= await open(
+      this.#sequenceFilePath,
+      constants.O_RDWR | constants.O_CREAT,
+      0o600,
+    );
+    await this.#sequenceFile.write(text, 0);
   }
 
   #corruptionError(reason: string, cause?: unknown): Error {
@@ -333,7 +343,7 @@ class LevelWorkerDb implements WorkerDb {
   }
 }
 
-function put(kind: Kind, id: string, value: unknown): Change {
+function createChange(kind: Kind, id: string, value: unknown): Change {
   return { key: `${kind}/${id}`, value };
 }
 
@@ -351,10 +361,10 @@ function xor(a: Buffer, b: Buffer): Buffer {
   return Buffer.from(a.map((byte, index) => byte ^ (b[index] ?? 0)));
 }
 
-let boot: string | null = null;
+let cachedBootId: string | null = null;
 
 /** Returns the kernel's ID for the current boot. */
 async function bootId(): Promise<string> {
-  boot ??= (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
-  return boot;
+  cachedBootId ??= (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
+  return cachedBootId;
 }

@@ -22,7 +22,7 @@ const tasksPerDecisionMax = 400;
  * The maximum JSON size of the rows written in one pass. They may all end up in one action group,
  * which must fit in one log entry (entryBytesMax in manager/limits.ts).
  */
-const decisionCharactersMax: number = 512 * 1024;
+const decisionJsonLengthMax: number = 512 * 1024;
 
 /**
  * The controller has a single key, because waiting tasks and services may share networks and must
@@ -38,8 +38,9 @@ export const allocatorController: Controller = {
 };
 
 /**
- * Returns whether the change needs an allocation, or frees an address or port or changes a network
- * while an allocation is waiting.
+ * Returns whether the allocator must run after the change. That is the case if the change needs an
+ * allocation. While an allocation is waiting, it is also the case if the change frees an address or
+ * port, or changes a network.
  */
 function isRelevantChange(change: Change, view: View): boolean {
   if (change.table === "tasks") {
@@ -63,7 +64,8 @@ function isRelevantChange(change: Change, view: View): boolean {
 }
 
 /**
- * Returns whether a task was already waiting for an address, and at most its reason has changed.
+ * Returns whether the task was already waiting for an address and its desired state is unchanged.
+ * Such a change only updates the reason for waiting.
  */
 function onlyReasonChanged(before: Task | null, after: Task): boolean {
   return before?.status.state === "new" && before.desired === after.desired;
@@ -85,17 +87,17 @@ function holdsAddress(task: Task | null): boolean {
 
 function decide(view: View, now: InstantMs): Decision {
   const addresses = new NetworkAddresses(view);
-  const bundles = new Bundles();
+  const bundles = new ActionBundles();
   const reasonUpdates: ActionGroup[] = [];
   const services = allocateEndpoints(view, addresses, bundles);
   let allocatedCount = 0;
-  let { characters } = services;
+  let { jsonLength: characters } = services;
   for (const task of view.table("tasks").by("state", "new")) {
     // A task that must stop before it is placed needs no address.
     if (!isBefore(task.desired, "complete")) continue;
-    if (allocatedCount === tasksPerDecisionMax || characters >= decisionCharactersMax) break;
+    if (allocatedCount === tasksPerDecisionMax || characters >= decisionJsonLengthMax) break;
     const service = view.table("services").get(task.serviceId);
-    const reason = services.waiting.get(task.serviceId);
+    const reason = services.waitReasons.get(task.serviceId);
     // The service's endpoint is being written. The task is handled after that write.
     if (reason === undefined && service !== undefined && needsEndpointAllocation(service)) continue;
     const result =
@@ -111,7 +113,7 @@ function decide(view: View, now: InstantMs): Decision {
     bundles.add(networkIds, markPending({ ...task, attachments: result.attachments }, now));
   }
   const reachedLimit =
-    allocatedCount === tasksPerDecisionMax || characters >= decisionCharactersMax;
+    allocatedCount === tasksPerDecisionMax || characters >= decisionJsonLengthMax;
   return {
     groups: [...reasonUpdates, ...bundles.groups(addresses)],
     requeueAt: reachedLimit ? now : null,
@@ -123,30 +125,30 @@ function decide(view: View, now: InstantMs): Decision {
  * written.
  */
 interface EndpointAllocation {
-  readonly waiting: ReadonlyMap<string, string>;
-  readonly characters: number;
+  readonly waitReasons: ReadonlyMap<string, string>;
+  readonly jsonLength: number;
 }
 
 function allocateEndpoints(
   view: View,
   addresses: NetworkAddresses,
-  bundles: Bundles,
+  bundles: ActionBundles,
 ): EndpointAllocation {
   const ports = new PublishedPorts(view);
   const waiting = new Map<string, string>();
-  let characters = 0;
+  let jsonLength = 0;
   for (const service of view.table("services").by("lacks-endpoint", "yes")) {
-    if (characters >= decisionCharactersMax) break;
+    if (jsonLength >= decisionJsonLengthMax) break;
     const result = allocateEndpoint(service, view, addresses, ports);
     if (result.kind === "waits") {
       waiting.set(service.id, result.reason);
       continue;
     }
     const { endpoint, networkIds } = result;
-    characters += JSON.stringify(service).length;
+    jsonLength += JSON.stringify(service).length;
     bundles.add(networkIds, updateRow("services", service, { endpoint }));
   }
-  return { waiting, characters };
+  return { waitReasons: waiting, jsonLength };
 }
 
 /**
@@ -193,7 +195,7 @@ interface Bundle {
  * Collects actions that must be written atomically. Actions that share a network, directly or
  * transitively, form one bundle. An action without networks forms its own.
  */
-class Bundles {
+class ActionBundles {
   readonly #withoutNetworks: Bundle[] = [];
   readonly #byNetwork = new Map<string, Bundle>();
 
@@ -202,11 +204,11 @@ class Bundles {
       this.#withoutNetworks.push({ networkIds: new Set(), actions: [action] });
       return;
     }
-    const touched = new Set(networkIds.flatMap((id) => this.#byNetwork.get(id) ?? []));
-    const [bundle = { networkIds: new Set<string>(), actions: [] }, ...others] = touched;
+    const overlappingBundles = new Set(networkIds.flatMap((id) => this.#byNetwork.get(id) ?? []));
+    const [bundle = { networkIds: new Set<string>(), actions: [] }, ...others] = overlappingBundles;
     for (const other of others) {
       for (const id of other.networkIds) bundle.networkIds.add(id);
-      for (const earlier of other.actions) bundle.actions.push(earlier);
+      for (const otherAction of other.actions) bundle.actions.push(otherAction);
     }
     for (const id of networkIds) bundle.networkIds.add(id);
     bundle.actions.push(action);
@@ -214,8 +216,8 @@ class Bundles {
   }
 
   /**
-   * Returns one action group per bundle. Each also writes its networks' rows, so that two leaders
-   * or two concurrent entries cannot allocate the same address.
+   * Returns one action group per bundle. Each group also writes the rows of its networks, so that
+   * two leaders or two concurrent entries cannot allocate the same address.
    */
   groups(addresses: NetworkAddresses): readonly ActionGroup[] {
     return [...this.#withoutNetworks, ...new Set(this.#byNetwork.values())].map(

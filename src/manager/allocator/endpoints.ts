@@ -24,7 +24,8 @@ export type EndpointResult =
  * The reason reported while a service with ingress ports waits for an ingress network to be
  * created.
  */
-export const noIngressNetwork = "service needs ingress network, but no ingress network is present";
+export const noIngressNetworkMessage =
+  "service needs ingress network, but no ingress network is present";
 
 /**
  * Allocates the endpoint that the service's spec requires. Existing allocations that are still
@@ -36,26 +37,26 @@ export function allocateEndpoint(
   addresses: NetworkAddresses,
   ports: PublishedPorts,
 ): EndpointResult {
-  const wanted = virtualNetworks(service.spec);
+  const requiredNetworkIds = virtualNetworks(service.spec);
   if (publishesIngress(service.spec)) {
     const ingress = ingressNetwork(view);
-    if (ingress === null) return { kind: "waits", reason: noIngressNetwork };
-    wanted.unshift(ingress.id);
+    if (ingress === null) return { kind: "waits", reason: noIngressNetworkMessage };
+    requiredNetworkIds.unshift(ingress.id);
   }
   const existing = (service.endpoint ?? noEndpoint).virtualAddresses;
   const isNew = (networkId: string): boolean =>
     !existing.some((vip) => vip.networkId === networkId);
-  const networkIds = wanted.filter(isNew);
+  const networkIds = requiredNetworkIds.filter(isNew);
   for (const networkId of networkIds) {
     const reason = addresses.unavailableReason(networkId);
     if (reason !== null) return { kind: "waits", reason };
   }
   const portsResult = ports.allocate(service);
   if (portsResult.kind === "waits") return portsResult;
-  const virtualAddresses = wanted.map((networkId): VirtualAddress => {
+  const virtualAddresses = requiredNetworkIds.map((networkId): VirtualAddress => {
     const kept = existing.find((vip) => vip.networkId === networkId);
     if (kept !== undefined) return kept;
-    const { address, prefixLength } = addresses.take(networkId);
+    const { address, prefixLength } = addresses.allocateNext(networkId);
     return { networkId, address: formatIpv4(address), prefixLength };
   });
   return { kind: "given", endpoint: { ports: portsResult.ports, virtualAddresses }, networkIds };

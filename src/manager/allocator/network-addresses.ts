@@ -32,33 +32,40 @@ export class NetworkAddresses {
 
   /** Allocates an address on each of these networks, or on none of them. */
   attach(specs: readonly NetworkAttachmentSpec[]): AttachResult {
-    const wanted = distinct(specs.filter(isClusterNetwork));
-    for (const { target } of wanted) {
+    const networkSpecs = uniqueByNetwork(specs.filter(isClusterNetwork));
+    for (const { target } of networkSpecs) {
       const reason = this.unavailableReason(target);
       if (reason !== null) return { kind: "waits", reason };
     }
-    const attachments = wanted.map(({ target, aliases }) => ({
-      ...this.#createAttachment(target, this.take(target)),
+    const attachments = networkSpecs.map(({ target, aliases }) => ({
+      ...this.#createAttachment(target, this.allocateNext(target)),
       aliases,
     }));
     return { kind: "given", attachments };
   }
 
   /**
-   * Allocates the requested address, or a free one if `wanted` is null. On failure, returns a
-   * reason for the user.
+   * Allocates the requested address, or a free one if `requestedAddress` is null. On failure,
+   * returns a reason for the user.
    */
-  attachOne(networkId: string, wanted: string | null): Attachment | { readonly reason: string } {
-    if (wanted === null) {
+  attachOne(
+    networkId: string,
+    requestedAddress: string | null,
+  ): Attachment | { readonly reason: string } {
+    if (requestedAddress === null) {
       const reason = this.unavailableReason(networkId);
-      return reason === null ? this.#createAttachment(networkId, this.take(networkId)) : { reason };
+      return reason === null
+        ? this.#createAttachment(networkId, this.allocateNext(networkId))
+        : { reason };
     }
     const network = this.#load(networkId);
     if (network === null) return { reason: `network ${networkId} does not exist` };
     const { row, subnet } = network;
-    const address = parseIpv4(wanted);
+    const address = parseIpv4(requestedAddress);
     if (address === null || !isHostAddress(subnet, address)) {
-      return { reason: `no configured subnet or ip-range contain the IP address ${wanted}` };
+      return {
+        reason: `no configured subnet or ip-range contain the IP address ${requestedAddress}`,
+      };
     }
     const reservedAddresses = [row.gateway, ...Object.values(row.spec.reservedAddresses)].map(
       parseIpv4,
@@ -82,7 +89,7 @@ export class NetworkAddresses {
   }
 
   /** Allocates the next free address. The network must have one. */
-  take(networkId: string): { readonly address: Ipv4; readonly prefixLength: number } {
+  allocateNext(networkId: string): { readonly address: Ipv4; readonly prefixLength: number } {
     const network = this.#load(networkId);
     const address = network?.pool.take() ?? null;
     assert(network !== null && address !== null, `network ${networkId} has a free address`);
@@ -138,7 +145,7 @@ function loadNetwork(row: Network, used: Iterable<Ipv4>): LoadedNetwork {
   const gateway = parseIpv4(row.gateway);
   assert(
     subnet !== undefined && gateway !== null,
-    `network ${row.id} has a subnet and a gateway, not ${row.subnet} and ${row.gateway}`,
+    `network ${row.id} has a valid subnet and gateway (found ${row.subnet} and ${row.gateway})`,
   );
   const range = row.spec.addressRange === null ? null : parseCidr(row.spec.addressRange);
   const reserved = Object.values(row.spec.reservedAddresses).flatMap(
@@ -157,13 +164,14 @@ function loadNetwork(row: Network, used: Iterable<Ipv4>): LoadedNetwork {
 export function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv4> {
   for (const task of view.table("tasks").by("network", id)) {
     if (isTerminal(task.status.state)) continue;
-    yield* addressesOn(id, task.attachments);
-    // A MAC address that a user chose also reserves the IP address from which it would be derived.
+    yield* addressesOnNetwork(id, task.attachments);
+    // MAC addresses are normally derived from IP addresses. If a user chose the MAC address, also
+    // reserve the IP address that would produce the same one.
     if (task.attached !== undefined)
       yield* task.attachments.flatMap(({ mac }) => addressForMac(mac) ?? []);
   }
   for (const { endpoint } of view.table("services").by("network", id)) {
-    yield* addressesOn(id, endpoint?.virtualAddresses ?? []);
+    yield* addressesOnNetwork(id, endpoint?.virtualAddresses ?? []);
   }
   if (!spec.ingress) return;
   for (const { ingressAddress } of view.table("nodes").by("has-ingress-address", "yes")) {
@@ -172,17 +180,19 @@ export function* usedAddresses(view: View, { id, spec }: Network): Generator<Ipv
   }
 }
 
-function* addressesOn(
+function* addressesOnNetwork(
   networkId: string,
-  held: readonly Pick<Task["attachments"][number], "networkId" | "address">[],
+  attachments: readonly Pick<Task["attachments"][number], "networkId" | "address">[],
 ): Generator<Ipv4> {
-  for (const attachment of held) {
+  for (const attachment of attachments) {
     const address = attachment.networkId === networkId ? parseIpv4(attachment.address) : null;
     if (address !== null) yield address;
   }
 }
 
 /** Removes duplicates, so that a network that is listed twice yields only one address. */
-function distinct(specs: readonly NetworkAttachmentSpec[]): readonly NetworkAttachmentSpec[] {
+function uniqueByNetwork(
+  specs: readonly NetworkAttachmentSpec[],
+): readonly NetworkAttachmentSpec[] {
   return [...new Map(specs.map((spec) => [spec.target, spec])).values()];
 }

@@ -30,15 +30,15 @@ export const nodeAddressController: Controller = {
   keysAtStart: () => [controllerKey],
   reconcile(_key, view, now) {
     const ingress = ingressNetwork(view);
-    const outdated = nodesToWrite(view, ingress);
+    const outdated = findOutdatedNodes(view, ingress);
     const batch = outdated.slice(0, nodesPerDecisionMax);
-    const written =
+    const actions =
       ingress === null
         ? batch.map((node) => updateRow("nodes", node, { ingressAddress: null }))
         : allocateAddresses(view, ingress, batch);
     // Poll while the network is full, because freeing an address does not trigger this controller.
-    const requeueAt = written.length < outdated.length ? after(now, retryMs) : null;
-    return { groups: written.length === 0 ? [] : [written], requeueAt };
+    const requeueAt = actions.length < outdated.length ? after(now, retryMs) : null;
+    return { groups: actions.length === 0 ? [] : [actions], requeueAt };
   },
 };
 
@@ -54,19 +54,19 @@ function isRelevantChange(change: Change): boolean {
  * Returns the nodes that lack a valid ingress address, or that still have one after the ingress
  * network was removed.
  */
-function nodesToWrite(view: View, ingress: Network | null): readonly Node[] {
+function findOutdatedNodes(view: View, ingress: Network | null): readonly Node[] {
   const nodes = view.table("nodes");
-  const found = [...nodes.by("has-ingress-address", "yes")].filter(
+  const outdated = [...nodes.by("has-ingress-address", "yes")].filter(
     ({ ingressAddress }) => ingress === null || !isValidAddress(ingressAddress ?? "", ingress),
   );
-  if (ingress === null) return found;
+  if (ingress === null) return outdated;
   for (const node of nodes.by("has-ingress-address", "no")) {
-    // This many nodes are enough to show that another pass is needed, even when the network's row
-    // is counted as a write.
-    if (found.length > nodesPerDecisionMax + 1) break;
-    found.push(node);
+    // Stop once there are more nodes than one pass can write, including its write to the network's
+    // row. The caller then knows that another pass is needed.
+    if (outdated.length > nodesPerDecisionMax + 1) break;
+    outdated.push(node);
   }
-  return found;
+  return outdated;
 }
 
 function isValidAddress(text: string, { subnet, gateway }: Network): boolean {
@@ -86,7 +86,7 @@ function allocateAddresses(view: View, ingress: Network, nodes: readonly Node[])
   const actions: Action[] = [];
   for (const node of nodes) {
     if (addresses.unavailableReason(ingress.id) !== null) break;
-    const ingressAddress = formatIpv4(addresses.take(ingress.id).address);
+    const ingressAddress = formatIpv4(addresses.allocateNext(ingress.id).address);
     actions.push(updateRow("nodes", node, { ingressAddress }));
   }
   return actions.length === 0 ? [] : [...actions, ...addresses.cursorUpdates([ingress.id])];

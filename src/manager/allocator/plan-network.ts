@@ -53,41 +53,42 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkAllocation | 
   if (gateway instanceof ShoalError) return gateway;
   const allocation = { vni, subnet: formatCidr(subnet), gateway };
   if (spec.ipv6 === undefined) return allocation;
-  const taken = new Map(
+  const usedSubnets = new Map(
     [...view.table("networks").all()].flatMap(({ ipv6, spec: { name } }) =>
       ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
     ),
   );
-  const free = overlayIpv6Subnet(vni);
-  const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, free, taken);
+  const freeSubnet = overlayIpv6Subnet(vni);
+  const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, freeSubnet, usedSubnets);
   return ipv6 instanceof ShoalError ? ipv6 : { ...allocation, ipv6 };
 }
 
 /**
- * Returns a removed network that still holds a subnet or VNI that the spec requests, or null. It
- * holds them until its last task has stopped.
+ * Returns a removed network that still holds a subnet or VNI that the spec requests, or null. A
+ * removed network holds its subnet and VNI until its last task has stopped.
  */
 export function findBlockingRemovedNetwork(view: View, spec: NetworkSpec): Network | null {
   const ipv4 = parseCidr(spec.subnet ?? "")?.block;
   const ipv6 = parseCidr6(spec.ipv6?.subnet ?? "")?.block;
   for (const network of view.table("networks").all()) {
     if (!network.removed) continue;
-    const held4 = parseCidr(network.subnet)?.block;
-    const held6 = parseCidr6(network.ipv6?.subnet ?? "")?.block;
-    if (ipv4 && held4 && overlaps(ipv4, held4)) return network;
-    if (ipv6 && held6 && overlaps6(ipv6, held6)) return network;
+    const networkIpv4 = parseCidr(network.subnet)?.block;
+    const networkIpv6 = parseCidr6(network.ipv6?.subnet ?? "")?.block;
+    if (ipv4 && networkIpv4 && overlaps(ipv4, networkIpv4)) return network;
+    if (ipv6 && networkIpv6 && overlaps6(ipv6, networkIpv6)) return network;
     if (spec.driverOptions[vniOption] === String(network.vni)) return network;
   }
   return null;
 }
 
 function chooseVni(view: View, spec: NetworkSpec): number | ShoalError {
-  const usedBy = new Map<number, string>();
-  for (const network of view.table("networks").all()) usedBy.set(network.vni, network.spec.name);
-  const wanted = spec.driverOptions[vniOption];
-  if (wanted !== undefined) return checkVni(wanted, usedBy, spec);
+  const networkNamesByVni = new Map<number, string>();
+  for (const network of view.table("networks").all())
+    networkNamesByVni.set(network.vni, network.spec.name);
+  const requestedVni = spec.driverOptions[vniOption];
+  if (requestedVni !== undefined) return checkVni(requestedVni, networkNamesByVni, spec);
   for (let vni = vniMin; vni <= vniMax; vni++) {
-    if (!usedBy.has(vni)) return vni;
+    if (!networkNamesByVni.has(vni)) return vni;
   }
   return failure(
     "unavailable",
@@ -97,7 +98,7 @@ function chooseVni(view: View, spec: NetworkSpec): number | ShoalError {
 
 function checkVni(
   text: string,
-  usedBy: ReadonlyMap<number, string>,
+  networkNamesByVni: ReadonlyMap<number, string>,
   spec: NetworkSpec,
 ): number | ShoalError {
   const vni = Number(text);
@@ -107,7 +108,7 @@ function checkVni(
       `network ${spec.name}: VNI "${text}" is not one number from ${vniMin} to ${vniMax}; change or leave out ${vniOption}`,
     );
   }
-  const networkName = usedBy.get(vni);
+  const networkName = networkNamesByVni.get(vni);
   if (networkName === undefined) return vni;
   return failure(
     "conflict",
@@ -116,24 +117,28 @@ function checkVni(
 }
 
 function chooseSubnet(view: View, spec: NetworkSpec): Cidr | ShoalError {
-  const taken = takenBlocks(view);
-  if (spec.subnet !== null) return checkSubnet(spec.name, spec.subnet, taken, prefixLengthMax);
+  const usedSubnets = listUsedSubnets(view);
+  if (spec.subnet !== null)
+    return checkSubnet(spec.name, spec.subnet, usedSubnets, prefixLengthMax);
   const [cluster] = view.table("clusters").all();
   const pools = cluster?.addressPools ?? [defaultAddressPool];
   const prefixLength = cluster?.subnetSize ?? defaultSubnetSize;
-  const free = firstFreeSubnet(
+  const freeSubnet = firstFreeSubnet(
     pools.flatMap((pool) => parseCidr(pool)?.block ?? []),
     prefixLength,
-    [...taken.map(({ block }) => block), ...nameServerBlocks(view)],
+    [...usedSubnets.map(({ block }) => block), ...nameServerBlocks(view)],
   );
-  if (free !== null) return free;
+  if (freeSubnet !== null) return freeSubnet;
   return failure(
     "unavailable",
     `network ${spec.name}: no free /${prefixLength} subnet is left in the address pools ${pools.join(", ")}; remove a network, or ask for a subnet elsewhere with --subnet`,
   );
 }
 
-/** Containers on a network that contains a name server's address could not reach that server. */
+/**
+ * Returns the addresses of the nodes' name servers. New subnets must avoid them, because containers
+ * could not reach a name server whose address is inside their own subnet.
+ */
 function nameServerBlocks(view: View): readonly Cidr[] {
   const servers = [...view.table("nodes").all()].flatMap(
     (node) => node.description?.nameServers ?? [],
@@ -145,12 +150,13 @@ function nameServerBlocks(view: View): readonly Cidr[] {
  * Returns the subnets of existing networks and the nodes' own routes. A new subnet that overlapped
  * a route would make its destinations unreachable.
  */
-function takenBlocks(view: View): readonly UsedSubnet[] {
-  const taken: UsedSubnet[] = [];
-  const add = (text: string, by: string): void => {
+function listUsedSubnets(view: View): readonly UsedSubnet[] {
+  const usedSubnets: UsedSubnet[] = [];
+  const add = (text: string, owner: string): void => {
     const parsed = parseCidr(text);
     // Ignore the default route, which would overlap every subnet.
-    if (parsed !== null && parsed.block.prefixLength > 0) taken.push({ block: parsed.block, by });
+    if (parsed !== null && parsed.block.prefixLength > 0)
+      usedSubnets.push({ block: parsed.block, by: owner });
   };
   for (const network of view.table("networks").all()) {
     add(network.subnet, `network ${network.spec.name}`);
@@ -161,5 +167,5 @@ function takenBlocks(view: View): readonly UsedSubnet[] {
     for (const route of description.routes) add(route, `a route of node ${name}`);
     add(`${description.dataPathAddress}/32`, `the address of node ${name}`);
   }
-  return taken;
+  return usedSubnets;
 }

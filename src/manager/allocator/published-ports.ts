@@ -8,8 +8,8 @@ import type { View } from "../../store/types.ts";
  * The range from which ports are chosen if a service does not specify one (swarmkit
  * allocator/portallocator.go).
  */
-const chosenPortMin = 30_000;
-const chosenPortMax = 32_767;
+const dynamicPortMin = 30_000;
+const dynamicPortMax = 32_767;
 
 export type PortsResult =
   | { readonly kind: "given"; readonly ports: readonly PublishedPort[] }
@@ -20,7 +20,7 @@ export type PortsResult =
 export class PublishedPorts {
   readonly #view: View;
   /** The ports that were allocated in this pass. */
-  readonly #taken = new Set<string>();
+  readonly #allocatedPorts = new Set<string>();
   #hostPorts: ReadonlySet<string> | null = null;
 
   /** The instance is valid only as long as `view` is. */
@@ -43,8 +43,8 @@ export class PublishedPorts {
     const previousPorts = portsByIdentity(service.endpoint?.ports ?? []);
     const findPreviousPort = (port: PublishedPort) => {
       const candidates = previousPorts.get(portIdentity(port)) ?? [];
-      for (let old = candidates.pop(); old !== undefined; old = candidates.pop()) {
-        if (isPortAllocated(port, old) && isFree(old)) return old;
+      for (let previous = candidates.pop(); previous !== undefined; previous = candidates.pop()) {
+        if (isPortAllocated(port, previous) && isFree(previous)) return previous;
       }
       return null;
     };
@@ -61,21 +61,24 @@ export class PublishedPorts {
     }
     const unallocated = ports.find(({ mode, published }) => mode === "ingress" && published === 0);
     if (unallocated !== undefined) {
-      const range = `${chosenPortMin} to ${chosenPortMax}`;
+      const range = `${dynamicPortMin} to ${dynamicPortMax}`;
       const reason = `no free ${unallocated.protocol} port is left from ${range} for target port ${unallocated.target}; name the published port`;
       return { kind: "waits", reason };
     }
-    for (const port of ports) if (port.mode === "ingress") this.#taken.add(portKey(port));
+    for (const port of ports) if (port.mode === "ingress") this.#allocatedPorts.add(portKey(port));
     return { kind: "given", ports };
   }
 
-  /** Returns a function that chooses the lowest free number. Each search continues after the previous one of its protocol. */
+  /**
+   * Returns a function that chooses the lowest free port number. For each protocol, a search
+   * continues where the previous search ended.
+   */
   #portChooser(
     isFree: (port: PublishedPort) => boolean,
   ): (port: PublishedPort) => PublishedPort | null {
-    const next = { tcp: chosenPortMin, udp: chosenPortMin, sctp: chosenPortMin };
+    const next = { tcp: dynamicPortMin, udp: dynamicPortMin, sctp: dynamicPortMin };
     return (port) => {
-      while (next[port.protocol] <= chosenPortMax) {
+      while (next[port.protocol] <= dynamicPortMax) {
         const chosen = { ...port, published: next[port.protocol]++ };
         if (isFree(chosen) && !this.#portsInHostMode().has(portKey(chosen))) return chosen;
       }
@@ -86,9 +89,9 @@ export class PublishedPorts {
   #conflictReason(port: PublishedPort, serviceId: string): string | null {
     const key = portKey(port);
     for (const other of this.#view.table("services").by("published", key)) {
-      if (other.id !== serviceId) return portInUse(port.published, other, "ingress");
+      if (other.id !== serviceId) return portInUseMessage(port.published, other, "ingress");
     }
-    return this.#taken.has(key) ? `port '${port.published}' is already in use` : null;
+    return this.#allocatedPorts.has(key) ? `port '${port.published}' is already in use` : null;
   }
 
   /** Returns the host-mode ports of all services, which are never chosen as ingress ports. */
@@ -119,7 +122,7 @@ function portsByIdentity(ports: readonly PublishedPort[]): ReadonlyMap<string, P
 }
 
 /** Returns Docker's message for a port conflict (swarmkit manager/controlapi/service.go). */
-export function portInUse(
+export function portInUseMessage(
   published: number,
   { id, spec }: Pick<Service, "id" | "spec">,
   mode: PublishedPort["mode"],

@@ -10,15 +10,17 @@ import type { Random } from "../../lib/random.ts";
  * them.
  */
 export const backdateMs: number = 3600 * 1000;
-const earliest = 0.5;
-const latest = 0.8;
-const steps = 10_000;
+const lifetimeFractionMin = 0.5;
+const lifetimeFractionMax = 0.8;
+const randomSteps = 10_000;
 
-/** Returns the renewal time for a certificate that is valid from `from` to `until`. */
-export function renewalAt(from: InstantMs, until: InstantMs, random: Random): InstantMs {
+/** Returns the renewal time for a certificate that is valid from `validFrom` to `validUntil`. */
+export function renewalAt(validFrom: InstantMs, validUntil: InstantMs, random: Random): InstantMs {
   // External CAs backdate less than Shoal does, so assume that at most half of the validity period
   // is backdated.
-  const issuedAt = after(from, Math.min(backdateMs, (until - from) / 2));
-  const fraction = earliest + ((latest - earliest) * random.below(steps)) / steps;
-  return after(issuedAt, Math.floor((until - issuedAt) * fraction));
+  const issuedAt = after(validFrom, Math.min(backdateMs, (validUntil - validFrom) / 2));
+  const fraction =
+    lifetimeFractionMin +
+    ((lifetimeFractionMax - lifetimeFractionMin) * random.below(randomSteps)) / randomSteps;
+  return after(issuedAt, Math.floor((validUntil - issuedAt) * fraction));
 }

@@ -1,8 +1,8 @@
 /**
- * Rotates the root certificate. The next root starts signing immediately, and each certificate
- * includes its bridge, which is the next root cross-signed by the current one. When every available
- * node has such a certificate, the next root replaces the current one. Unavailable nodes do not
- * block the rotation, because they are recognized by their key when they return.
+ * Rotates the root certificate. The next root starts signing immediately. Each new certificate
+ * includes a bridge certificate, which is the next root cross-signed by the current root. When
+ * every available node has a new certificate, the next root replaces the current one. Unavailable
+ * nodes do not block the rotation, because they are recognized by their key when they return.
  */
 
 import { present } from "../../lib/assert.ts";
@@ -48,12 +48,12 @@ export async function planRootChange(
     );
   }
   const { rootCa, nextRoot = null } = cluster;
-  const current = withUrls(rootCa, spec.externalCas, true);
+  const current = withExternalCaUrls(rootCa, spec.externalCas, true);
   const isForced = (spec.forceRotate ?? 0) !== (cluster.spec.forceRotate ?? 0);
   if (certificatePem === "" && !isForced) {
     await requireCanSign(current, "current", authority);
     if (nextRoot !== null)
-      await requireCanSign(withUrls(nextRoot, spec.externalCas), "next", authority);
+      await requireCanSign(withExternalCaUrls(nextRoot, spec.externalCas), "next", authority);
     return null;
   }
   const root =
@@ -69,7 +69,7 @@ export async function planRootChange(
     ),
   };
   const isCurrent = root.digest === rootCa.digest;
-  await requireCanSign(withUrls(root, spec.externalCas, isCurrent), "desired", authority);
+  await requireCanSign(withExternalCaUrls(root, spec.externalCas, isCurrent), "desired", authority);
   if (isCurrent) return { rootCa: { ...currentWithDigest, keyPem: root.keyPem }, nextRoot: null };
   if (keyDigest === currentWithDigest.keyDigest) {
     throw failure("invalid", "Cannot update to a cert with an identical key");
@@ -95,7 +95,7 @@ export async function planRootChange(
  */
 async function requireCanSign(
   root: Signer,
-  which: "current" | "desired" | "next",
+  rootLabel: "current" | "desired" | "next",
   authority: CertificateAuthority,
 ): Promise<void> {
   if (root.keyPem !== "") return;
@@ -104,14 +104,14 @@ async function requireCanSign(
   } catch (error) {
     throw failure(
       "invalid",
-      `there must be at least one valid, reachable external CA corresponding to the ${which} CA certificate: ${errorMessage(error)}`,
+      `there must be at least one valid, reachable external CA corresponding to the ${rootLabel} CA certificate: ${errorMessage(error)}`,
       error,
     );
   }
 }
 
 /** Returns the root with the URLs of the external CAs that sign for it. */
-function withUrls(
+function withExternalCaUrls(
   root: RootCa,
   externalCas: ClusterSpec["externalCas"],
   isCurrent = false,
@@ -131,13 +131,13 @@ function requireKeyDigest({ keyDigest }: RootCa): string {
 
 /** Throws if a node that is not down runs a release that does not support root rotation. */
 export function requireRotationSupport(view: View): void {
-  const old = [...view.table("nodes").all()].filter(
+  const outdatedNodes = [...view.table("nodes").all()].filter(
     (node) => node.state !== "down" && isBelowLevel(node, featureLevels.secrets),
   );
-  if (old.length === 0) return;
+  if (outdatedNodes.length === 0) return;
   throw failure(
     "failed-precondition",
-    `rotating the root certificate: ${formatNodeNames(old)} must be upgraded first, because the installed Shoal release does not support it`,
+    `rotating the root certificate: ${formatNodeNames(outdatedNodes)} must be upgraded first, because the installed Shoal release does not support it`,
   );
 }
 
@@ -153,18 +153,21 @@ export function currentIssuer({
   readonly root: Signer;
   readonly bridgesPem: string;
 } {
-  const earlier = (rootCa.earlier ?? []).map(({ bridgePem }) => bridgePem).join("");
+  const earlierBridgesPem = (rootCa.earlier ?? []).map(({ bridgePem }) => bridgePem).join("");
   if (nextRoot == null) {
-    return { root: withUrls(rootCa, spec.externalCas, true), bridgesPem: earlier };
+    return {
+      root: withExternalCaUrls(rootCa, spec.externalCas, true),
+      bridgesPem: earlierBridgesPem,
+    };
   }
   return {
-    root: withUrls(nextRoot, spec.externalCas),
-    bridgesPem: nextRoot.bridgePem + earlier,
+    root: withExternalCaUrls(nextRoot, spec.externalCas),
+    bridgesPem: nextRoot.bridgePem + earlierBridgesPem,
   };
 }
 
 /** Returns the nodes that the rotation is waiting for. */
-export function awaitedNodes(view: View, now: InstantMs): readonly Node[] {
+export function findPendingNodes(view: View, now: InstantMs): readonly Node[] {
   const issuerKey = findCluster(view)?.nextRoot?.keyDigest;
   if (issuerKey === undefined) return [];
   return [...view.table("nodes").all()].filter(({ state, description, meta }) => {
@@ -182,8 +185,8 @@ export function rotationWarnings(view: View, now: InstantMs): readonly string[] 
   const cluster = findCluster(view);
   if (cluster === null) return [];
   const issuerKey = currentIssuer(cluster).root.keyDigest;
-  const awaited = awaitedNodes(view, now);
-  const absent = [...view.table("nodes").all()].filter(
+  const pendingNodes = findPendingNodes(view, now);
+  const missedRotation = [...view.table("nodes").all()].filter(
     ({ state, description }) =>
       isUnavailable(state) &&
       issuerKey !== undefined &&
@@ -191,15 +194,15 @@ export function rotationWarnings(view: View, now: InstantMs): readonly string[] 
       description.certificate.issuerKey !== issuerKey,
   );
   return [
-    ...(awaited.length === 0
+    ...(pendingNodes.length === 0
       ? []
       : [
-          `WARNING: the rotation of the swarm's root certificate waits for ${formatNodeNames(awaited)}`,
+          `WARNING: the rotation of the swarm's root certificate waits for ${formatNodeNames(pendingNodes)}`,
         ]),
-    ...(absent.length === 0
+    ...(missedRotation.length === 0
       ? []
       : [
-          `WARNING: ${formatNodeNames(absent)} missed a rotation of the swarm's root certificate, and will catch up after reconnecting; use \`docker node rm\` to remove nodes that will not return`,
+          `WARNING: ${formatNodeNames(missedRotation)} missed a rotation of the swarm's root certificate, and will catch up after reconnecting; use \`docker node rm\` to remove nodes that will not return`,
         ]),
   ];
 }
@@ -219,20 +222,20 @@ export const rootRotationController: Controller = {
   reconcile(_key, view, now, random) {
     const cluster = findCluster(view);
     if (cluster?.nextRoot == null) return noChange;
-    const awaited = awaitedNodes(view, now);
-    if (awaited.length > 0) {
-      const awaitsOnlyNewNodes = awaited.every(({ description }) => description === null);
+    const pendingNodes = findPendingNodes(view, now);
+    if (pendingNodes.length > 0) {
+      const awaitsOnlyNewNodes = pendingNodes.every(({ description }) => description === null);
       return { groups: [], requeueAt: awaitsOnlyNewNodes ? after(now, 1_000) : null };
     }
     const { rootCa, nextRoot } = cluster;
     const { bridgePem, ...root } = nextRoot;
-    const last = {
+    const previousRoot = {
       certificatePem: rootCa.certificatePem,
       digest: rootCa.digest,
       keyDigest: rootCa.keyDigest ?? "",
       bridgePem,
     };
-    const earlier = [last, ...(rootCa.earlier ?? [])].slice(0, previousRootsMax);
+    const earlier = [previousRoot, ...(rootCa.earlier ?? [])].slice(0, previousRootsMax);
     const joinTokens = {
       worker: createToken(root.digest, random),
       manager: createToken(root.digest, random),

@@ -14,7 +14,7 @@ export function createUnlockKey(random: Random): string {
  * Validates and trims a key that a user entered. Throws ShoalError("invalid") with Docker's message
  * if it is malformed.
  */
-export function readUnlockKey(text: string): string {
+export function parseUnlockKey(text: string): string {
   const key = text.trim();
   if (!pattern.test(key)) throw failure("invalid", "invalid key string");
   return key;

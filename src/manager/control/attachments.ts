@@ -122,7 +122,10 @@ export function detachContainers(
   return { group: releasable.map((task) => removeRow("tasks", task)) };
 }
 
-/** VXLAN forwards by MAC address, so a duplicate would take the traffic of the endpoint that has it. */
+/**
+ * Returns whether another task has the MAC address. VXLAN forwards by MAC address, so a duplicate
+ * would receive the other task's traffic.
+ */
 function isMacInUse(
   view: View,
   networkId: string,

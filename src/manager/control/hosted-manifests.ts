@@ -62,19 +62,20 @@ export function removeManifest(view: View, repository: string, digest: string): 
 }
 
 /**
- * Returns the manifests whose images `nodeId` should fetch. These have too few copies, and this
- * node is the next ready manager after the first holder, in ID order.
+ * Returns the manifests whose images `nodeId` should fetch. An image is fetched if too few managers
+ * have a copy, and `nodeId` is the next ready manager, in ID order, after the first manager that
+ * has one.
  */
 export function manifestsToReplicate(view: View, nodeId: string): readonly HostedManifest[] {
   const managers = [...view.table("nodes").all()].filter(({ manager }) => manager !== null);
-  const ready = managers.filter(({ state }) => state === "ready").map(({ id }) => id);
-  if (!ready.includes(nodeId)) return [];
+  const readyManagerIds = managers.filter(({ state }) => state === "ready").map(({ id }) => id);
+  if (!readyManagerIds.includes(nodeId)) return [];
   const managerIds = new Set(managers.map(({ id }) => id));
   return [...view.table("hostedManifests").all()].filter(({ nodes }) => {
     const holders = nodes.filter((id) => managerIds.has(id));
     const [first] = holders;
     if (first === undefined || holders.length >= replicaCount) return false;
-    const candidates = ready.filter((id) => !holders.includes(id));
+    const candidates = readyManagerIds.filter((id) => !holders.includes(id));
     return (candidates.find((id) => id > first) ?? candidates[0]) === nodeId;
   });
 }

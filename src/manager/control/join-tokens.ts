@@ -54,14 +54,14 @@ export function createJoinToken(
 /** Removes a token, which is identified by its ID, an ID prefix or the token itself. */
 export function removeJoinToken(view: View, reference: string): { readonly group: ActionGroup } {
   const cluster = requireCluster(view);
-  const all = cluster.madeTokens ?? [];
-  const found = all.filter(
+  const tokens = cluster.madeTokens ?? [];
+  const matches = tokens.filter(
     ({ id, token }) => reference !== "" && (id.startsWith(reference) || token === reference),
   );
-  const [first, ...others] = found;
+  const [first, ...others] = matches;
   if (first === undefined) throw failure("not-found", `join token ${reference} not found`);
   if (others.length > 0) throw failure("invalid", `join token ${reference} is ambiguous`);
-  const madeTokens = all.filter((token) => token !== first);
+  const madeTokens = tokens.filter((token) => token !== first);
   return { group: [updateRow("clusters", cluster, { madeTokens })] };
 }
 
@@ -69,9 +69,9 @@ export function removeJoinToken(view: View, reference: string): { readonly group
  * Returns the action that counts one use. It fails if another node used the token concurrently, so
  * the limit is never exceeded.
  */
-export function useJoinToken(cluster: Cluster, used: JoinToken): ActionGroup {
+export function useJoinToken(cluster: Cluster, usedToken: JoinToken): ActionGroup {
   const madeTokens = (cluster.madeTokens ?? []).map((token) =>
-    token.id === used.id ? { ...token, uses: token.uses + 1 } : token,
+    token.id === usedToken.id ? { ...token, uses: token.uses + 1 } : token,
   );
   return [updateRow("clusters", cluster, { madeTokens })];
 }

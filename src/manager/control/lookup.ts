@@ -16,23 +16,23 @@ export function lookUp<T extends TableName>(view: View, table: T, reference: str
   if (exact !== undefined && !isRemoved(exact)) return exact;
   const { noun, name } = tableDefinitions[table];
   if (reference === "") throw failure("invalid", `${noun} ID or name must not be empty`);
-  const wanted = reference.toLowerCase();
+  const lowercaseName = reference.toLowerCase();
   // There can be very many tasks, so use the ID at the end of a task's name to narrow the search.
   const candidates =
     table === "tasks"
-      ? rows.withIdPrefix(wanted.slice(wanted.lastIndexOf(".") + 1) || ".")
+      ? rows.withIdPrefix(lowercaseName.slice(lowercaseName.lastIndexOf(".") + 1) || ".")
       : rows.all();
-  const named = [...candidates].filter(
-    (row) => !isRemoved(row) && name(row).toLowerCase() === wanted,
+  const nameMatches = [...candidates].filter(
+    (row) => !isRemoved(row) && name(row).toLowerCase() === lowercaseName,
   );
-  const prefixed = [...rows.withIdPrefix(reference)].filter((row) => !isRemoved(row));
-  for (const found of [named, prefixed]) {
-    const [only, another] = found;
-    if (only === undefined) continue;
-    if (another === undefined) return only;
+  const prefixMatches = [...rows.withIdPrefix(reference)].filter((row) => !isRemoved(row));
+  for (const matches of [nameMatches, prefixMatches]) {
+    const [firstMatch, secondMatch] = matches;
+    if (firstMatch === undefined) continue;
+    if (secondMatch === undefined) return firstMatch;
     throw failure(
       "invalid",
-      `${noun} ${reference} is ambiguous (${found.length} matches found): use the full ID`,
+      `${noun} ${reference} is ambiguous (${matches.length} matches found): use the full ID`,
     );
   }
   throw failure("not-found", `${noun} ${reference} not found`);

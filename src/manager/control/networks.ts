@@ -23,7 +23,7 @@ import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 
-const predefined = new Set(["bridge", "host", "none"]);
+const predefinedNames = new Set(["bridge", "host", "none"]);
 
 /**
  * Returns the actions that create a network. If two are planned from the same view, the store
@@ -35,7 +35,7 @@ export function createNetwork(
   random: Random,
 ): { readonly id: string; readonly group: ActionGroup } {
   validateNetworkSpec(spec);
-  if (predefined.has(spec.name)) {
+  if (predefinedNames.has(spec.name)) {
     throw failure("forbidden", `operation is not permitted on predefined ${spec.name} network`);
   }
   for (const _ of view.table("networks").by("name", spec.name.toLowerCase())) {
@@ -111,7 +111,8 @@ function requireEncryptionSupport(view: View, spec: NetworkSpec): void {
 }
 
 /**
- * Returns the MTU option, or the nodes' smallest MTU, minus the overhead of VXLAN and encryption.
+ * Returns the network's MTU. It starts from the MTU option, or else from the nodes' smallest MTU,
+ * and subtracts the overhead of VXLAN and encryption.
  */
 function computeMtu(view: View, spec: NetworkSpec): number {
   const option = spec.driverOptions[mtuOption];

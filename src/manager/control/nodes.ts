@@ -36,15 +36,15 @@ export function updateNode(
   }
   const checks: Action[] = [];
   if (node.spec.role === "manager" && spec.role === "worker") {
-    const other = [...view.table("nodes").all()].find(
+    const otherManager = [...view.table("nodes").all()].find(
       (candidate) => candidate.spec.role === "manager" && candidate.id !== node.id,
     );
-    if (other === undefined) {
+    if (otherManager === undefined) {
       throw rpcError("failed-precondition", "attempting to demote the last manager of the swarm");
     }
     // Check the other manager's row, so that two concurrent demotions cannot each rely on the other
     // node.
-    checks.push(checkRow("nodes", other));
+    checks.push(checkRow("nodes", otherManager));
     if (node.manager !== null && !keepsQuorum(view, node.manager.raftId, raft)) {
       throw rpcError(
         "failed-precondition",
@@ -60,15 +60,18 @@ export function updateNode(
 }
 
 /**
- * Returns whether the reachable managers still form a quorum without `leaving`. The leader uses
- * Raft's progress, and followers use the node states.
+ * Returns whether the reachable managers still form a quorum without the manager `leavingRaftId`.
+ * The leader uses Raft's progress, and followers use the node states.
  */
-function keepsQuorum(view: View, leaving: string, raft: RaftStatus): boolean {
-  if (raft.role === "leader") return quorumWithout(raft, leaving);
-  const rest = [...view.table("nodes").all()].filter(
-    ({ manager }) => manager !== null && manager.raftId !== leaving,
+function keepsQuorum(view: View, leavingRaftId: string, raft: RaftStatus): boolean {
+  if (raft.role === "leader") return quorumWithout(raft, leavingRaftId);
+  const remainingManagers = [...view.table("nodes").all()].filter(
+    ({ manager }) => manager !== null && manager.raftId !== leavingRaftId,
   );
-  return rest.filter(({ state }) => state === "ready").length >= Math.floor(rest.length / 2) + 1;
+  return (
+    remainingManagers.filter(({ state }) => state === "ready").length >=
+    Math.floor(remainingManagers.length / 2) + 1
+  );
 }
 
 /**

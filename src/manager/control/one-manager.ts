@@ -7,7 +7,7 @@ import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { nodeRow, requireCluster } from "./swarm.ts";
 
-export interface OnlyManager {
+export interface SurvivingManager {
   readonly nodeId: string;
   readonly raftId: string;
   /** The `host:port` at which the manager is reachable after the recovery. */
@@ -22,16 +22,16 @@ export function otherManagers(view: View, nodeId: string): readonly Node[] {
 }
 
 /**
- * Returns the actions that make `only` the sole manager and demote all others. A demoted node that
- * returns becomes a worker automatically and keeps its labels.
+ * Returns the actions that make `survivor` the sole manager and demote all others. A demoted node
+ * that returns becomes a worker automatically and keeps its labels.
  */
-export function withOneManager(view: View, only: OnlyManager): ActionGroup {
+export function makeSoleManager(view: View, survivor: SurvivingManager): ActionGroup {
   const cluster = requireCluster(view);
-  const removedNodes = cluster.removedNodes.filter((id) => id !== only.nodeId);
+  const removedNodes = cluster.removedNodes.filter((id) => id !== survivor.nodeId);
   return [
     updateRow("clusters", cluster, { removedNodes }),
-    writeManagerRow(view, only),
-    ...otherManagers(view, only.nodeId).map((node) =>
+    writeManagerRow(view, survivor),
+    ...otherManagers(view, survivor.nodeId).map((node) =>
       updateRow("nodes", node, {
         spec: { ...node.spec, role: "worker" },
         ...withoutManager(node),
@@ -41,7 +41,7 @@ export function withOneManager(view: View, only: OnlyManager): ActionGroup {
   ];
 }
 
-function writeManagerRow(view: View, { nodeId, raftId, clusterAddress }: OnlyManager): Action {
+function writeManagerRow(view: View, { nodeId, raftId, clusterAddress }: SurvivingManager): Action {
   const address = clusterAddress.replace(/:\d+$/, "");
   const manager = { raftId, address: clusterAddress };
   const node = view.table("nodes").get(nodeId);

@@ -1,6 +1,6 @@
 /**
- * Resolves an image tag from the digests that services have pinned, for when no registry can
- * resolve it.
+ * Resolves an image tag from the digests that services have pinned. This is the fallback when no
+ * registry can resolve the tag.
  */
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";

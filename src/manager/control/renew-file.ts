@@ -36,20 +36,22 @@ export function renewFile(
   const id = random.id();
   const { name } = row.spec;
   const retiredName = `${name.slice(0, keptNameLengthMax)}.${row.id.slice(0, idPartLength)}`;
-  const retired = [...view.table(table).all()].filter(({ contentOf }) => contentOf === name);
-  const oldIds = new Set([row.id, ...retired.map((retiredRow) => retiredRow.id)]);
+  const retiredRows = [...view.table(table).all()].filter(({ contentOf }) => contentOf === name);
+  const oldIds = new Set([row.id, ...retiredRows.map((retiredRow) => retiredRow.id)]);
   const affectedServices = [...view.table("services").all()].filter(({ spec: { task } }) =>
     task.container[table].some((reference) => oldIds.has(reference.id)),
   );
-  const renewed = (reference: FileReference): FileReference =>
+  const toNewReference = (reference: FileReference): FileReference =>
     oldIds.has(reference.id) ? { ...reference, id, name } : reference;
-  const renamed = (reference: FileReference): FileReference =>
+  const toRetiredReference = (reference: FileReference): FileReference =>
     reference.id === row.id ? { ...reference, name: retiredName } : reference;
   return [
     updateRow(table, row, { spec: { ...row.spec, name: retiredName }, contentOf: name }),
     insertRow(table, { id, spec }),
-    ...affectedServices.map((service) => updateServiceFiles(service, table, renewed, renamed, now)),
-    ...retired
+    ...affectedServices.map((service) =>
+      updateServiceFiles(service, table, toNewReference, toRetiredReference, now),
+    ),
+    ...retiredRows
       .filter((retiredRow) => !isStillNeeded(view, table, retiredRow.id, affectedServices))
       .map((retiredRow) => removeRow(table, retiredRow)),
   ];
@@ -58,24 +60,24 @@ export function renewFile(
 function updateServiceFiles(
   service: Service,
   table: FileTable,
-  renewed: (reference: FileReference) => FileReference,
-  renamed: (reference: FileReference) => FileReference,
+  toNewReference: (reference: FileReference) => FileReference,
+  toRetiredReference: (reference: FileReference) => FileReference,
   now: InstantMs,
 ): Action {
   const { spec } = service;
-  const next = { ...spec, task: withFiles(spec.task, table, renewed) };
+  const nextSpec = { ...spec, task: mapFileReferences(spec.task, table, toNewReference) };
   return updateRow("services", service, {
-    spec: next,
+    spec: nextSpec,
     specVersion: specVersionOfThisWrite,
-    previousSpec: { ...spec, task: withFiles(spec.task, table, renamed) },
+    previousSpec: { ...spec, task: mapFileReferences(spec.task, table, toRetiredReference) },
     previousSpecVersion: service.specVersion,
     updateStatus: null,
     renewedAt: now,
-    ...nextRun(next, service, now),
+    ...nextRun(nextSpec, service, now),
   });
 }
 
-function withFiles(
+function mapFileReferences(
   task: TaskSpec,
   table: FileTable,
   change: (reference: FileReference) => FileReference,

@@ -53,14 +53,14 @@ export function updateFile(
   const row = lookUp(view, table, reference);
   if (row.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   const { name, data, templating } = row.spec;
-  const isRenewed = spec.data !== "" && spec.data !== data;
-  if (spec.name === name && isRenewed && readLabel(shoalLabels.renew, spec.labels) === "auto") {
+  const hasNewContent = spec.data !== "" && spec.data !== data;
+  if (spec.name === name && hasNewContent && readLabel(shoalLabels.renew, spec.labels) === "auto") {
     validateFileSpec(nouns[table], spec);
     return { group: renewFile(view, table, row, spec, random, now) };
   }
   if (
     spec.name !== name ||
-    isRenewed ||
+    hasNewContent ||
     (spec.templating !== null && spec.templating !== templating)
   ) {
     throw rpcError(

@@ -5,8 +5,8 @@ import { nodeNetworks, noEndpoint, publishesIngress } from "../../model/endpoint
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Endpoint, Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { noIngressNetwork } from "../allocator/endpoints.ts";
-import { PublishedPorts, portInUse } from "../allocator/published-ports.ts";
+import { noIngressNetworkMessage } from "../allocator/endpoints.ts";
+import { PublishedPorts, portInUseMessage } from "../allocator/published-ports.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { rpcError } from "./commit.ts";
 
@@ -28,7 +28,7 @@ export function planEndpoint(
   checkConflicts(view, service);
   checkEgress(view, spec);
   if (publishesIngress(spec) && ingressNetwork(view) === null) {
-    throw rpcError("failed-precondition", noIngressNetwork);
+    throw rpcError("failed-precondition", noIngressNetworkMessage);
   }
   const portsResult = new PublishedPorts(view).allocate(service);
   if (portsResult.kind === "waits") throw rpcError("unavailable", portsResult.reason);
@@ -59,7 +59,10 @@ function checkPorts({ endpointMode, ports }: ServiceSpec): void {
   }
 }
 
-/** A task in the host's network namespace binds its ports directly, so they cannot be remapped. */
+/**
+ * Validates a service on the host network. Its tasks bind their ports directly on the node, so the
+ * ports cannot be remapped.
+ */
 function checkNodeNetworks({ task, ports }: ServiceSpec): void {
   const targets = task.networks.map(({ target }) => target);
   if (!targets.includes(nodeNetworks[0])) return;
@@ -80,8 +83,8 @@ function checkNodeNetworks({ task, ports }: ServiceSpec): void {
 }
 
 /**
- * Preserving client addresses requires an egress route for the replies, which internal networks do
- * not provide.
+ * Rejects a service that preserves client addresses but has only internal networks. Its replies
+ * would need an egress route, which internal networks do not provide.
  */
 function checkEgress(view: View, spec: ServiceSpec): void {
   const targets = spec.task.networks.map(({ target }) => target);
@@ -95,8 +98,8 @@ function checkEgress(view: View, spec: ServiceSpec): void {
 }
 
 /**
- * An ingress port belongs to one service. A host-mode port can be shared by services that run on
- * different nodes.
+ * Rejects ports that conflict with another service. An ingress port belongs to one service. A
+ * host-mode port can be shared by services that run on different nodes.
  */
 function checkConflicts(view: View, { id, spec }: Pick<Service, "id" | "spec">): void {
   const modes = new Map(
@@ -110,6 +113,7 @@ function checkConflicts(view: View, { id, spec }: Pick<Service, "id" | "spec">):
   for (const other of view.table("services").all()) {
     if (other.id === id) continue;
     const port = [...other.spec.ports, ...(other.endpoint?.ports ?? [])].find(conflicts);
-    if (port !== undefined) throw rpcError("invalid", portInUse(port.published, other, port.mode));
+    if (port !== undefined)
+      throw rpcError("invalid", portInUseMessage(port.published, other, port.mode));
   }
 }

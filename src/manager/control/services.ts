@@ -29,7 +29,7 @@ import { planEndpoint } from "./service-ports.ts";
  * A service update within this time after a secret or config renewal counts as part of the same
  * stack deployment, in ms.
  */
-const deployMsMax = 60_000;
+const sameDeploymentMsMax = 60_000;
 
 /**
  * Returns the actions that create a service. Throws for an invalid spec, a name that is taken or an
@@ -92,7 +92,7 @@ export function updateService(
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
-  const changed = {
+  const changes = {
     spec: resolved,
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
@@ -101,7 +101,7 @@ export function updateService(
     renewedAt: null,
     ...nextRun(spec, service, now),
   };
-  return { service, group: [updateRow("services", service, changed), ...checks, ...fileChecks] };
+  return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }
 
 /**
@@ -112,7 +112,7 @@ function rollbackTarget(
   { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null }: Service,
   now: InstantMs,
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
-  const isSameDeployment = renewedAt !== null && after(renewedAt, deployMsMax) > now;
+  const isSameDeployment = renewedAt !== null && after(renewedAt, sameDeploymentMsMax) > now;
   return isSameDeployment && previousSpec !== null
     ? { previousSpec, previousSpecVersion }
     : { previousSpec: spec, previousSpecVersion: specVersion };
@@ -132,16 +132,17 @@ function checkDependencies(view: View, spec: ServiceSpec): void {
 }
 
 /**
- * A spec without credentials keeps the service's existing ones (moby daemon/cluster/services.go).
+ * Returns the spec with the service's existing registry credentials if it has none of its own (moby
+ * daemon/cluster/services.go).
  */
 function withRegistryAuth(
   spec: ServiceSpec,
   service: Service,
-  from: "spec" | "previous-spec",
+  authSource: "spec" | "previous-spec",
 ): ServiceSpec {
   const { task } = spec;
   if (task.container.registryAuth !== null) return spec;
-  const source = from === "spec" ? service.spec : service.previousSpec;
+  const source = authSource === "spec" ? service.spec : service.previousSpec;
   if (source === null) throw failure("invalid", "service does not have a previous spec");
   const { registryAuth } = source.task.container;
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } };
@@ -164,7 +165,7 @@ export function rollBackService(
   }
   const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
-  const changed = {
+  const changes = {
     spec: service.previousSpec,
     endpoint: planEndpoint(view, { ...service, spec: service.previousSpec }),
     specVersion: specVersionOfThisWrite,
@@ -174,7 +175,7 @@ export function rollBackService(
     renewedAt: null,
     ...nextRun(service.previousSpec, service, now),
   };
-  return { service, group: [updateRow("services", service, changed), ...checks, ...fileChecks] };
+  return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }
 
 function rollbackStarted(view: View, now: InstantMs): UpdateStatus {
@@ -211,8 +212,8 @@ function requireVersion({ meta, specVersion, updateStatus }: Service, version: n
  * Resolves the spec's networks to IDs. The row of each newly used network is rewritten unchanged,
  * so that this write conflicts with a concurrent removal in either order.
  */
-function resolveNetworks(view: View, spec: ServiceSpec, before: ServiceSpec | null) {
-  const previousNetworkIds = new Set(before?.task.networks.map(({ target }) => target));
+function resolveNetworks(view: View, spec: ServiceSpec, currentSpec: ServiceSpec | null) {
+  const previousNetworkIds = new Set(currentSpec?.task.networks.map(({ target }) => target));
   const networks: NetworkAttachmentSpec[] = [];
   const checks: ActionGroup[number][] = [];
   for (const attachment of spec.task.networks) {

@@ -45,7 +45,7 @@ export interface NewCluster {
  */
 export function createCluster(
   cluster: NewCluster,
-  first: JoiningNode,
+  firstNode: JoiningNode,
   random: Random,
 ): ActionGroup {
   validateClusterSpec(cluster.spec);
@@ -88,7 +88,7 @@ export function createCluster(
   };
   return [
     insertRow("clusters", row),
-    insertRow("nodes", nodeRow(first, 0)),
+    insertRow("nodes", nodeRow(firstNode, 0)),
     insertRow("networks", ingress),
   ];
 }
@@ -163,7 +163,7 @@ export function updateCluster(
     readonly unlockKey: boolean;
   },
   random: Random,
-  root: RootChange | null,
+  rootChange: RootChange | null,
 ): ActionGroup {
   const cluster = requireCluster(view);
   if (cluster.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
@@ -178,8 +178,8 @@ export function updateCluster(
     manager: rotate.managerToken ? createToken(digest, random) : manager,
   };
   const unlockKey = nextUnlockKey(cluster, spec, rotate.unlockKey, random);
-  if (root?.nextRoot != null) requireRotationSupport(view);
-  return [updateRow("clusters", cluster, { spec, joinTokens, unlockKey, ...root })];
+  if (rootChange?.nextRoot != null) requireRotationSupport(view);
+  return [updateRow("clusters", cluster, { spec, joinTokens, unlockKey, ...rootChange })];
 }
 
 /**
@@ -192,6 +192,6 @@ function nextUnlockKey(
   random: Random,
 ): string | null {
   if (!spec.autoLockManagers) return null;
-  const before = cluster.unlockKey ?? null;
-  return before === null || rotate ? createUnlockKey(random) : before;
+  const currentKey = cluster.unlockKey ?? null;
+  return currentKey === null || rotate ? createUnlockKey(random) : currentKey;
 }

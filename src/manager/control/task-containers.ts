@@ -24,23 +24,25 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
   if (inSlot.length > 0) return currentTask(inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;
-  const [only, another] = tasks.filter((task) => task.status.containerId?.startsWith(name));
-  if (another !== undefined) {
+  const [firstMatch, secondMatch] = tasks.filter((task) =>
+    task.status.containerId?.startsWith(name),
+  );
+  if (secondMatch !== undefined) {
     throw failure("invalid", `Multiple IDs found with provided prefix: ${name}`);
   }
-  return only ?? null;
+  return firstMatch ?? null;
 }
 
 function currentTask(tasks: readonly Task[], name: string): Task | null {
   const live = tasks.filter(
     ({ status }) => status.containerId !== null && !isTerminal(status.state),
   );
-  const [only, another] = live;
-  if (another !== undefined) {
+  const [firstMatch, secondMatch] = live;
+  if (secondMatch !== undefined) {
     throw failure(
       "invalid",
       `${name} matches several containers; specify one of ${live.map(taskName).join(", ")}`,
     );
   }
-  return only ?? [...tasks].sort((a, b) => compareCreation(b, a))[0] ?? null;
+  return firstMatch ?? [...tasks].sort((a, b) => compareCreation(b, a))[0] ?? null;
 }

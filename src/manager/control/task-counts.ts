@@ -24,7 +24,7 @@ export function* countTasksInSteps(
 function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
   const service = view.table("services").get(serviceId);
   let running = 0;
-  let wanted = 0;
+  let desiredTaskCount = 0;
   const completed = new Set<string>();
   yield* eachInSteps(view.table("tasks").by("service", serviceId), (task) => {
     // For a job, only the current run counts.
@@ -34,13 +34,13 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
       return;
     }
     const node = task.nodeId === null ? undefined : view.table("nodes").get(task.nodeId);
-    if (task.desired === "running" || task.desired === "ready") wanted += 1;
+    if (task.desired === "running" || task.desired === "ready") desiredTaskCount += 1;
     if (task.status.state === "running" && task.desired === "running" && node?.state !== "down")
       running += 1;
   });
   return {
     running,
-    desired: desiredCount(service?.spec.mode) ?? wanted,
+    desired: desiredCount(service?.spec.mode) ?? desiredTaskCount,
     completed: completed.size,
   };
 }

@@ -45,11 +45,11 @@ export class AbsentNodes {
 
   /** Waits for every node that was up under the previous leader. */
   expectAll(): void {
-    const until = this.#deadline(leaderGraceMs);
+    const deadline = this.#deadline(leaderGraceMs);
     for (const { id, state } of this.#store.view().table("nodes").all()) {
       if (state !== "ready" && state !== "disconnected") continue;
       this.#notYetConnected.add(id);
-      this.#wait(id, until);
+      this.#wait(id, deadline);
     }
   }
 
@@ -62,7 +62,7 @@ export class AbsentNodes {
     this.forget(nodeId);
     this.#wait(
       nodeId,
-      this.#deadline(this.#isLarge() || lostRelay ? leaderGraceMs : reconnectGraceMs),
+      this.#deadline(this.#isLargeCluster() || lostRelay ? leaderGraceMs : reconnectGraceMs),
     );
   }
 
@@ -70,7 +70,7 @@ export class AbsentNodes {
    * Reports the node as overdue. It counts as absent until its row is marked down, because task
    * shutdowns wait for absent nodes.
    */
-  giveUp(nodeId: string): void {
+  markOverdue(nodeId: string): void {
     this.#timers.set(nodeId, () => {});
     this.#onOverdue(nodeId);
   }
@@ -79,8 +79,8 @@ export class AbsentNodes {
    * Records that the node has a session. In a large cluster, other nodes may be queued behind its
    * handshake, so their grace period is extended.
    */
-  arrived(nodeId: string): void {
-    if (this.#notYetConnected.has(nodeId) && this.#isLarge()) {
+  markConnected(nodeId: string): void {
+    if (this.#notYetConnected.has(nodeId) && this.#isLargeCluster()) {
       this.#graceExtendedUntil = this.#deadline(leaderGraceMs);
     }
     this.forget(nodeId);
@@ -100,7 +100,7 @@ export class AbsentNodes {
     for (const id of this.ids()) this.forget(id);
   }
 
-  #isLarge(): boolean {
+  #isLargeCluster(): boolean {
     return heartbeatScale(this.#store.view(), this.#timeouts.minimumFactor) > 1;
   }
 
@@ -112,24 +112,24 @@ export class AbsentNodes {
   }
 
   /**
-   * Waits until `until`, plus any time for which this process was stalled and the extension from
-   * the node's timeout multiplier.
+   * Waits until `deadline`. The wait is extended by the node's timeout multiplier, and by any time
+   * for which this process was stalled.
    */
-  #wait(nodeId: string, until: InstantMs): void {
-    const since = this.#clock.now();
+  #wait(nodeId: string, deadline: InstantMs): void {
+    const startedAt = this.#clock.now();
     const stalledMs = this.#timeouts.stalledMs;
     const check = (): void => {
-      const allowedMs = this.#heartbeats.allowedMs(nodeId, until - since);
-      const end = after(since, allowedMs + this.#timeouts.stalledMs - stalledMs);
+      const allowedMs = this.#heartbeats.allowedMs(nodeId, deadline - startedAt);
+      const extendedDeadline = after(startedAt, allowedMs + this.#timeouts.stalledMs - stalledMs);
       const now = this.#clock.now();
-      if (this.#graceExtendedUntil > until) this.#wait(nodeId, this.#graceExtendedUntil);
-      else if (end <= now) this.giveUp(nodeId);
+      if (this.#graceExtendedUntil > deadline) this.#wait(nodeId, this.#graceExtendedUntil);
+      else if (extendedDeadline <= now) this.markOverdue(nodeId);
       else {
-        const next = after(now, Math.min(end - now, reconnectGraceMs));
+        const next = after(now, Math.min(extendedDeadline - now, reconnectGraceMs));
         this.#timers.set(nodeId, this.#clock.wakeAt(next, check));
       }
     };
-    const cancel = this.#clock.wakeAt(until, check);
+    const cancel = this.#clock.wakeAt(deadline, check);
     this.#timers.set(nodeId, cancel);
   }
 }

@@ -23,7 +23,7 @@ export interface ArrivalsOptions {
 export class Arrivals {
   readonly #options: ArrivalsOptions;
   /** The function that cancels each pending connection's timer. */
-  readonly #waiting = new Map<AgentChannel, () => void>();
+  readonly #pending = new Map<AgentChannel, () => void>();
 
   constructor(options: ArrivalsOptions) {
     this.#options = options;
@@ -36,13 +36,13 @@ export class Arrivals {
 
   /** Stops tracking a connection. Returns true if it was pending. */
   remove(channel: AgentChannel): boolean {
-    this.#waiting.get(channel)?.();
-    return this.#waiting.delete(channel);
+    this.#pending.get(channel)?.();
+    return this.#pending.delete(channel);
   }
 
   /** Stops tracking all pending connections and returns them. */
   removeAll(): readonly AgentChannel[] {
-    const channels = [...this.#waiting.keys()];
+    const channels = [...this.#pending.keys()];
     for (const channel of channels) this.remove(channel);
     return channels;
   }
@@ -60,16 +60,16 @@ export class Arrivals {
 
   /**
    * Opens the session immediately, unless another process has a session for the same node. In that
-   * case, it waits for a message from that process. A killed daemon sends none, but the original of
-   * a cloned host does and keeps its session.
+   * case, it waits for a message on the existing session. If none arrives, the old daemon is gone
+   * and the new session is opened. If one arrives, the new host is a clone and is rejected.
    */
-  admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, open: () => void): void {
+  admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, openSession: () => void): void {
     const { log, getSession: getSession, refuseDuplicate } = this.#options;
     const existing = getSession(peer.nodeId);
     if (existing === undefined || existing.instance === hello.instance) {
       const isOutdated = (hello.attempt ?? 0) < (existing?.attempt ?? 0);
       if (isOutdated) channel.close("the agent has opened a newer session");
-      else open();
+      else openSession();
       return;
     }
     // The next regular heartbeat would arrive too late, so request one now.
@@ -78,7 +78,7 @@ export class Arrivals {
     this.#wait(channel, duplicateCheckMs, () => {
       const isAlive = getSession(peer.nodeId) === existing && existing.lastMessageAt > messageAt;
       if (!isAlive) {
-        open();
+        openSession();
         return;
       }
       log.warn({ nodeId: peer.nodeId, address: peer.address }, "two hosts have the same node ID");
@@ -89,9 +89,9 @@ export class Arrivals {
   #wait(channel: AgentChannel, ms: number, onTimeout: () => void): void {
     const { clock } = this.#options;
     const cancel = clock.wakeAt(after(clock.now(), ms), () => {
-      this.#waiting.delete(channel);
+      this.#pending.delete(channel);
       onTimeout();
     });
-    this.#waiting.set(channel, cancel);
+    this.#pending.set(channel, cancel);
   }
 }

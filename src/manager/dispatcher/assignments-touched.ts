@@ -15,7 +15,7 @@ import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers
  * The endpoints of one row that may have changed. They affect every node on one of their networks.
  */
 export interface TouchedEndpoints {
-  readonly of: Exclude<keyof Stale, "own">;
+  readonly table: Exclude<keyof Stale, "own">;
   readonly id: string;
   readonly networkIds: readonly string[];
 }
@@ -49,12 +49,13 @@ export function touchedBy(change: Change, view: View): Touched {
 
 function touchedByTask(before: Task | null, after: Task | null): Touched {
   const nodes = new Set<string>();
-  if (!isSameForItsNode(before, after)) {
+  if (!isUnchangedForAssignedNode(before, after)) {
     if (before?.nodeId) nodes.add(before.nodeId);
     if (after?.nodeId) nodes.add(after.nodeId);
   }
   const task = after ?? before;
-  if (task === null || isSameForPeers(before, after)) return { ...untouched, nodes: [...nodes] };
+  if (task === null || isUnchangedForPeers(before, after))
+    return { ...untouched, nodes: [...nodes] };
   const attachments = [...(before?.attachments ?? []), ...(after?.attachments ?? [])];
   return {
     ...untouched,
@@ -77,7 +78,7 @@ function touchedByNode(before: Node | null, after: Node | null, view: View): Tou
   }
   const ingress = ingressNetwork(view);
   if (ingress !== null && (addressChanged || before.ingressAddress !== after.ingressAddress)) {
-    endpoints.push({ of: "nodes", id: node.id, networkIds: [ingress.id] });
+    endpoints.push({ table: "nodes", id: node.id, networkIds: [ingress.id] });
   }
   return { ...untouched, endpoints };
 }
@@ -104,12 +105,12 @@ function touchedByNetwork(before: Network | null, after: Network | null): Touche
 }
 
 function touchedEndpoints(
-  table: TouchedEndpoints["of"],
+  table: TouchedEndpoints["table"],
   id: string,
   addresses: readonly { readonly networkId: string }[],
 ): readonly TouchedEndpoints[] {
   const networkIds = [...new Set(addresses.map(({ networkId }) => networkId))];
-  return networkIds.length === 0 ? [] : [{ of: table, id, networkIds }];
+  return networkIds.length === 0 ? [] : [{ table: table, id, networkIds }];
 }
 
 /**
@@ -123,7 +124,7 @@ function peerPhase(task: Task): number {
   return isServing(task) ? 2 : 1;
 }
 
-function isSameForPeers(before: Task | null, after: Task | null): boolean {
+function isUnchangedForPeers(before: Task | null, after: Task | null): boolean {
   if (before === null || after === null) return before === after;
   return (
     before.nodeId === after.nodeId &&
@@ -132,7 +133,7 @@ function isSameForPeers(before: Task | null, after: Task | null): boolean {
   );
 }
 
-function isSameForItsNode(before: Task | null, after: Task | null): boolean {
+function isUnchangedForAssignedNode(before: Task | null, after: Task | null): boolean {
   if (before === null || after === null) return before === after;
   return (
     before.nodeId === after.nodeId &&

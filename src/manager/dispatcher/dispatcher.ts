@@ -224,7 +224,7 @@ class LeaderDispatcher implements Dispatcher {
     }
     const previous = this.#sessions.get(node.id);
     if (previous !== undefined) this.#closeSession(previous, "superseded");
-    this.#absent.arrived(node.id);
+    this.#absent.markConnected(node.id);
 
     this.#holdNodeTasks(node.id, view);
     const session: Session = {
@@ -319,7 +319,7 @@ class LeaderDispatcher implements Dispatcher {
     log.warn({ nodeId: session.nodeId, silentMs }, "heartbeats missed");
     this.#drop(session);
     session.channel.close("heartbeats missed");
-    this.#absent.giveUp(session.nodeId);
+    this.#absent.markOverdue(session.nodeId);
   }
 
   // Statuses.
@@ -358,7 +358,7 @@ class LeaderDispatcher implements Dispatcher {
       for (const networkId of touched.networks) {
         for (const session of this.#byNetwork.get(networkId) ?? []) this.#markStale(session);
       }
-      for (const { of, id, networkIds } of touched.endpoints) {
+      for (const { table: of, id, networkIds } of touched.endpoints) {
         for (const networkId of networkIds) {
           for (const session of this.#byNetwork.get(networkId) ?? []) {
             session.stale[of].add(id);

@@ -13,8 +13,8 @@ import type { Clock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
-import { certifyNode } from "../../manager/admission.ts";
-import { withOneManager } from "../../manager/control/one-manager.ts";
+import { issueNodeCertificate } from "../../manager/admission.ts";
+import { makeSoleManager } from "../../manager/control/one-manager.ts";
 import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
@@ -78,7 +78,7 @@ export async function initializeAsOnlyManager(
     const [result] = store.apply(store.view().index + 1, body).results;
     assert(result?.ok === true, "rows that were just read have not changed");
   };
-  write(withOneManager(store.view(), state));
+  write(makeSoleManager(store.view(), state));
   const { meta, spec: before } = requireCluster(store.view());
   const noRotation = { workerToken: false, managerToken: false, unlockKey: false };
   write(
@@ -91,7 +91,7 @@ export async function initializeAsOnlyManager(
   const authority = createManagerAuthority(() =>
     present(saved?.identity, "this node's certificate"),
   );
-  const certificatePem = await certifyNode(
+  const certificatePem = await issueNodeCertificate(
     ...([cluster, state.nodeId, "manager", csrPem, authority, clock] as const),
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });

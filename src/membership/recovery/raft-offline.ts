@@ -8,7 +8,7 @@ import { type OpenLogDisk, openLogDisk } from "../../io/raft-log/log-disk.ts";
 import { type CheckResult, checkLog, type LogReport } from "../../io/raft-log/offline/check.ts";
 import { planRepair, type RepairStep, repairLog } from "../../io/raft-log/offline/repair.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { readUnlockKey } from "../../manager/ca/unlock-key.ts";
+import { parseUnlockKey } from "../../manager/ca/unlock-key.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
 
 export type {
@@ -69,7 +69,7 @@ async function withCheckedLog<T>(
   const keyPath = files.keyFile ?? join(dirname(directory), "certificates", "swarm-node.pem");
   if (files.keyFile !== null) await requirePathType(files.keyFile, "isFile");
   const keyFile = createNodeKeyFile(resolve(keyPath));
-  if (files.unlockKey !== null && !(await keyFile.unlock(readUnlockKey(files.unlockKey)))) {
+  if (files.unlockKey !== null && !(await keyFile.unlock(parseUnlockKey(files.unlockKey)))) {
     throw failure("unauthorized", `reading ${keyFile.path}: it is locked with another unlock key`);
   }
   if (await keyFile.isLocked()) {

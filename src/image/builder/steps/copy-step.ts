@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { NativeCore } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
-import { archiveKey, rewriteArchive } from "../../../io/tar/tar-entries.ts";
+import { computeArchiveDigest, rewriteArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
@@ -54,7 +54,11 @@ export async function computeSourceKeys(
     const isIncluded = (path: string) => !isIgnored(path);
     const key =
       (await keyFromDigests(source, isIncluded, slices)) ??
-      (await archiveKey(await archiveSource(native, source), source.keepsOwner, isIncluded));
+      (await computeArchiveDigest(
+        await archiveSource(native, source),
+        source.keepsOwner,
+        isIncluded,
+      ));
     keys.push(`${source.isDirectory ? "" : source.name} ${key}`);
   }
   return keys;

@@ -38,11 +38,11 @@ export async function findLogStart(
 ): Promise<LogPosition> {
   const tailStart = tail < 0 ? { file: 0, offset: 0 } : await startOfTail(search, tail);
   if (sinceNs === null) return tailStart;
-  const since = await startOfTime(search, sinceNs);
+  const sinceStart = await startOfTime(search, sinceNs);
   const isLater =
-    since.file > tailStart.file ||
-    (since.file === tailStart.file && since.offset > tailStart.offset);
-  return isLater ? since : tailStart;
+    sinceStart.file > tailStart.file ||
+    (sinceStart.file === tailStart.file && sinceStart.offset > tailStart.offset);
+  return isLater ? sinceStart : tailStart;
 }
 
 async function startOfTail({ files, open }: LogSearch, tail: number): Promise<LogPosition> {

@@ -26,7 +26,7 @@ import {
   snapshotName,
   usedBytes,
 } from "../recovery.ts";
-import { openSnapshot, snapshotFrame } from "../snapshot.ts";
+import { openSnapshot, parseSnapshotFrame } from "../snapshot.ts";
 
 /** An inclusive range of numbers. */
 export interface Range {
@@ -157,12 +157,12 @@ function findRecoverableProblems(
 ): LogProblem[] {
   const problems: LogProblem[] = [];
   const last = recovered.segments.at(-1);
-  if (recovered.cutBytes > 0 && last !== undefined) {
+  if (recovered.tornTailBytes > 0 && last !== undefined) {
     problems.push({
       file: `${disk.path}/${last.name}`,
-      offset: recovered.writeAt,
+      offset: recovered.writeOffset,
       kind: "torn",
-      why: `${recovered.cutBytes} bytes are not a complete record: the last write was interrupted`,
+      why: `${recovered.tornTailBytes} bytes are not a complete record: the last write was interrupted`,
       remedy: "The next start truncates it; so does `shoal raft repair`, which keeps a copy.",
       loss:
         scanner.tornRecordDescription ??
@@ -310,7 +310,7 @@ class LogScanner {
     if (name.endsWith(".tmp")) return;
     const bytes = await this.#read(name);
     if (bytes === null) return;
-    const frame = snapshotFrame(bytes);
+    const frame = parseSnapshotFrame(bytes);
     if (frame === null || snapshotName(frame) !== name) {
       this.addProblem(name, 0, "damage", "the snapshot's checksum does not match");
       return;

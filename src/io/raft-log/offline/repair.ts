@@ -50,13 +50,16 @@ export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promis
   if (planRepair(checkResult).length === 0) return;
   assert(found !== null, "a log that can be repaired can be read");
   const last = found.segments.at(-1);
-  if (found.cutBytes > 0 && last !== undefined) {
-    const bytes = (await disk.read(last.name)).slice(found.writeAt, found.writeAt + found.cutBytes);
-    await disk.create(tailBackupName(last.name, found.writeAt), bytes, bytes.length);
+  if (found.tornTailBytes > 0 && last !== undefined) {
+    const bytes = (await disk.read(last.name)).slice(
+      found.writeOffset,
+      found.writeOffset + found.tornTailBytes,
+    );
+    await disk.create(tailBackupName(last.name, found.writeOffset), bytes, bytes.length);
     await disk.syncDirectory();
     const file = await disk.open(last.name);
     try {
-      file.write(new Uint8Array(found.cutBytes), found.writeAt);
+      file.write(new Uint8Array(found.tornTailBytes), found.writeOffset);
       await file.sync();
     } finally {
       await file.close();
@@ -70,7 +73,7 @@ export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promis
 function toRepairStep(problem: LogProblem, { recovered: found, report }: CheckResult): RepairStep {
   const name = problem.file.slice(report.directory.length + 1);
   if (problem.kind === "torn") {
-    const what = `cut ${name} at byte ${problem.offset}: ${found?.cutBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
+    const what = `cut ${name} at byte ${problem.offset}: ${found?.tornTailBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
     return { what, loses: problem.loss };
   }
   return { what: `remove ${name}: ${problem.why}`, loses: problem.loss };

@@ -8,13 +8,13 @@ export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
  * The combined effect of several saves. None of them has been acknowledged yet, so only the result
  * must be durable.
  */
-export interface Group {
+export interface MergedSaves {
   readonly hardState: HardState;
   /** The entries, without those that a later save in the group replaced. */
   readonly entries: readonly Entry[];
   /** The index of the log's last entry after the saves. */
   readonly lastIndex: number;
-  /** True if the term or vote changed. Peers may be informed of that, so it must be written. */
+  /** True if the term or vote changed. Such a change must be durable before peers learn of it. */
   readonly termOrVoteChanged: boolean;
 }
 
@@ -26,7 +26,7 @@ export function mergeSaves(
   changes: readonly SaveChange[],
   hardState: HardState,
   lastIndex: number,
-): Group {
+): MergedSaves {
   let current = hardState;
   let last = lastIndex;
   let termOrVoteChanged = false;
@@ -53,12 +53,13 @@ export function estimateSaveBytes(change: SaveChange): number {
 }
 
 function mergeEntries(
-  before: readonly Entry[],
+  existing: readonly Entry[],
   entries: readonly Entry[],
   firstIndex: number,
 ): readonly Entry[] {
-  const start = before[0]?.index;
+  const start = existing[0]?.index;
   if (start === undefined || firstIndex <= start) return entries;
-  const kept = firstIndex - start === before.length ? before : before.slice(0, firstIndex - start);
+  const kept =
+    firstIndex - start === existing.length ? existing : existing.slice(0, firstIndex - start);
   return [...kept, ...entries];
 }

@@ -4,7 +4,7 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { backoffFactor, createSyncPace, quickRunMin, quickSyncMs } from "./sync-pace.ts";
+import { backoffFactor, consecutiveFastSyncsMin, createSyncPace, fastSyncMs } from "./sync-pace.ts";
 
 /** Simulates a clock, and syncs of a given duration that run where the pacer decides. */
 function device() {
@@ -23,22 +23,22 @@ function device() {
       nowMs += ms;
     },
     warm: () => {
-      for (let n = 0; n < quickRunMin; n += 1) sync(0.1);
+      for (let n = 0; n < consecutiveFastSyncsMin; n += 1) sync(0.1);
     },
   };
 }
 
 test("a device is trusted after a run of fast syncs, and one slow sync resets the run", () => {
   const { sync } = device();
-  for (let n = 1; n < quickRunMin; n += 1) expect(sync(0.1)).toBe("thread");
-  expect(sync(quickSyncMs)).toBe("thread");
-  for (let n = 0; n < quickRunMin; n += 1) expect(sync(0.1)).toBe("thread");
+  for (let n = 1; n < consecutiveFastSyncsMin; n += 1) expect(sync(0.1)).toBe("thread");
+  expect(sync(fastSyncMs)).toBe("thread");
+  for (let n = 0; n < consecutiveFastSyncsMin; n += 1) expect(sync(0.1)).toBe("thread");
   expect(sync(0.1)).toBe("loop");
 });
 
 test("a consistently slow device is never trusted", () => {
   const { sync } = device();
-  for (let n = 0; n < 10_000; n += 1) expect(sync(quickSyncMs * 1.5)).toBe("thread");
+  for (let n = 0; n < 10_000; n += 1) expect(sync(fastSyncMs * 1.5)).toBe("thread");
 });
 
 test("a stall blocks the event loop once, and then the thread takes over for ten times as long", () => {
@@ -49,7 +49,7 @@ test("a stall blocks the event loop once, and then the thread takes over for ten
   for (let n = 0; n < 5; n += 1) expect(sync(stallMs)).toBe("thread");
   // The device is fast again, but the backoff has not expired yet.
   wait((backoffFactor - 5) * stallMs - 100);
-  for (let n = 0; n < 2 * quickRunMin; n += 1) expect(sync(0.1)).toBe("thread");
+  for (let n = 0; n < 2 * consecutiveFastSyncsMin; n += 1) expect(sync(0.1)).toBe("thread");
   wait(100);
   expect(sync(0.1)).toBe("loop");
 });
@@ -80,7 +80,7 @@ test("slow syncs never block the event loop for more than an eleventh of the tim
           // Use the duration that the clock measured, because rounding can make 1 ms slightly
           // shorter.
           const measuredMs = nowMs - beganMs;
-          if (onLoop && measuredMs >= quickSyncMs) {
+          if (onLoop && measuredMs >= fastSyncMs) {
             blockedMs += measuredMs;
             lastMs = measuredMs;
           }

@@ -92,22 +92,22 @@ test.each([false, true])(
 
 test("a consistently fast device is synced on the event loop, unless another sync is in flight", async () => {
   const { thread, fd } = await threadAndFile();
-  expect(thread.isQuick(), "of a device that nothing is known of").toBe(false);
+  expect(thread.canSyncInline(), "of a device that nothing is known of").toBe(false);
   // While the host is busy, there may be no run of fast syncs yet.
   await vi.waitFor(
     async () => {
       await thread.sync(fd, true);
-      expect(thread.isQuick()).toBe(true);
+      expect(thread.canSyncInline()).toBe(true);
     },
     { timeout: 30_000, interval: 0 },
   );
   const done = thread.sync(fd);
-  expect(thread.isQuick()).toBe(false);
+  expect(thread.canSyncInline()).toBe(false);
   await done;
   thread.syncNow(fd);
   expect(() => thread.syncNow(1_000_000)).toThrow("EBADF");
   await thread.close();
-  expect(thread.isQuick()).toBe(false);
+  expect(thread.canSyncInline()).toBe(false);
 });
 
 test("blocking times out quickly on a slow device, and is not tried again while it stays slow", async () => {

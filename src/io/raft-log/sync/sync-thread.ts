@@ -26,7 +26,7 @@ export interface SyncThread {
    * Returns true if `syncNow` may be called: no sync is in flight, and the device has been
    * consistently fast (see sync-pace.ts).
    */
-  isQuick(): boolean;
+  canSyncInline(): boolean;
   /** Syncs on the caller's thread. Throws the system's error. */
   syncNow(fd: number): void;
   /** Stops the thread. No method may be called afterwards. */
@@ -43,7 +43,7 @@ export const syncCells = { requested: 0, completed: 1, fd: 2, errno: 3 } as cons
  * compiled bundle. The thread sleeps until a new sync is requested. Any error other than a system
  * error is thrown and terminates it.
  */
-const program = `
+const threadSource = `
 const { workerData: shared } = require("node:worker_threads");
 const { fdatasyncSync } = require("node:fs");
 const { requested, completed, fd, errno } = ${JSON.stringify(syncCells)};
@@ -89,15 +89,15 @@ class FdatasyncThread implements SyncThread {
   /** The pending syncs in request order. The thread is working on the first one. */
   readonly #pending: SyncRequest[] = [];
   readonly #pace = createSyncPace();
-  #count = 0;
+  #requestCount = 0;
   #exitError: Error | null = null;
   #requestedAt = 0;
   /** The duration of the last sync. */
-  #lastMs = Number.POSITIVE_INFINITY;
+  #lastDurationMs = Number.POSITIVE_INFINITY;
 
   constructor(shared: Int32Array) {
     this.#shared = shared;
-    this.#worker = new Worker(program, {
+    this.#worker = new Worker(threadSource, {
       eval: true,
       stdout: false,
       workerData: shared,
@@ -116,7 +116,7 @@ class FdatasyncThread implements SyncThread {
 
   sync(fd: number, mayBlock = false): Promise<void> {
     if (this.#exitError !== null) return Promise.reject(this.#exitError);
-    const shouldBlock = mayBlock && this.#pending.length === 0 && this.#lastMs < blockMsMax;
+    const shouldBlock = mayBlock && this.#pending.length === 0 && this.#lastDurationMs < blockMsMax;
     if (shouldBlock && this.#requestAndBlock(fd)) {
       const error = this.#takeResult();
       return error === null ? Promise.resolve() : Promise.reject(error);
@@ -129,7 +129,7 @@ class FdatasyncThread implements SyncThread {
     });
   }
 
-  isQuick(): boolean {
+  canSyncInline(): boolean {
     return (
       this.#exitError === null &&
       this.#pending.length === 0 &&
@@ -142,11 +142,11 @@ class FdatasyncThread implements SyncThread {
       this.#exitError === null && this.#pending.length === 0,
       "a synchronous sync runs only when no other is in flight",
     );
-    const beganMs = performance.now();
+    const startMs = performance.now();
     try {
       fdatasyncSync(fd);
     } finally {
-      this.#recordDuration(beganMs, true);
+      this.#recordDuration(startMs, true);
     }
   }
 
@@ -156,14 +156,14 @@ class FdatasyncThread implements SyncThread {
 
   #wakeThread(fd: number): void {
     this.#requestedAt = performance.now();
-    this.#count = (this.#count + 1) | 0;
+    this.#requestCount = (this.#requestCount + 1) | 0;
     Atomics.store(this.#shared, syncCells.fd, fd);
-    Atomics.store(this.#shared, syncCells.requested, this.#count);
+    Atomics.store(this.#shared, syncCells.requested, this.#requestCount);
     Atomics.notify(this.#shared, syncCells.requested);
   }
 
   #isCompleted(): boolean {
-    return Atomics.load(this.#shared, syncCells.completed) === this.#count;
+    return Atomics.load(this.#shared, syncCells.completed) === this.#requestCount;
   }
 
   /**
@@ -171,7 +171,11 @@ class FdatasyncThread implements SyncThread {
    * completed.
    */
   #waitAsync(): boolean {
-    const result = Atomics.waitAsync(this.#shared, syncCells.completed, (this.#count - 1) | 0);
+    const result = Atomics.waitAsync(
+      this.#shared,
+      syncCells.completed,
+      (this.#requestCount - 1) | 0,
+    );
     if (result.async) void result.value.then(() => this.#onWakeUp());
     return result.async;
   }
@@ -197,10 +201,10 @@ class FdatasyncThread implements SyncThread {
    */
   #requestAndBlock(fd: number): boolean {
     this.#wakeThread(fd);
-    const before = (this.#count - 1) | 0;
+    const previousCount = (this.#requestCount - 1) | 0;
     let remainingMs = blockMsMax;
     while (remainingMs > 0) {
-      Atomics.wait(this.#shared, syncCells.completed, before, remainingMs);
+      Atomics.wait(this.#shared, syncCells.completed, previousCount, remainingMs);
       if (this.#isCompleted()) return true;
       remainingMs = blockMsMax - (performance.now() - this.#requestedAt);
     }
@@ -214,10 +218,10 @@ class FdatasyncThread implements SyncThread {
     return errno === 0 ? null : systemError(errno);
   }
 
-  #recordDuration(beganMs: number, onLoop: boolean): void {
+  #recordDuration(startMs: number, onLoop: boolean): void {
     const now = performance.now();
-    this.#lastMs = now - beganMs;
-    this.#pace.recordSync(beganMs, now, onLoop);
+    this.#lastDurationMs = now - startMs;
+    this.#pace.recordSync(startMs, now, onLoop);
   }
 
   #completeRequest(): void {
