@@ -36,7 +36,7 @@ export interface RaftNodeOptions {
   readonly core: RaftCore;
   /** The snapshot that the core started from, if any. It is loaded into the store. */
   readonly snapshot: Snapshot | null;
-  readonly storage: Storage & { roomFor?(bytes: number): Promise<boolean> };
+  readonly storage: Storage & { hasSpaceFor?(bytes: number): Promise<boolean> };
   readonly transport: Transport;
   readonly store: Store;
   readonly clock: Clock;
@@ -347,8 +347,8 @@ class StoreRaftNode implements RaftNode {
    */
   #checkDisk(): void {
     const { storage, clock, log } = this.#options;
-    if (!this.#driver.running || storage.roomFor === undefined) return;
-    storage.roomFor(diskReserveBytes).then(
+    if (!this.#driver.running || storage.hasSpaceFor === undefined) return;
+    storage.hasSpaceFor(diskReserveBytes).then(
       (room) => {
         if (room === this.#diskFull) {
           log.warn(
