@@ -52,7 +52,7 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
     signal,
     manager: () => managerAccess(swarm),
     sources: (digest, requestSignal) => findPeers(peers, digest, requestSignal),
-    serves: config.registry !== null,
+    servesClients: config.registry !== null,
   });
   const follow = (manager: Manager | null) => {
     if (manager === null || signal.aborted) return;

@@ -223,7 +223,7 @@ async function openImages(
     machine: host.architecture,
     downloadsMax: config.maxConcurrentDownloads,
     uploadsMax: config.maxConcurrentUploads,
-    neededElsewhere: (digest) => repositories.needs(digest),
+    neededElsewhere: (digest) => repositories.isReferenced(digest),
   });
 }
 

@@ -106,9 +106,9 @@ test.each(local)(
   async (origin) => {
     for (behavior of [401, 404, 429, "silent"] as const) expect(await resolve(origin)).toBe(old);
     expect(timer.ms).toBe(3_000);
-    const requests = registry.asked.length;
+    const requests = registry.requests.length;
     expect(await resolve(origin)).toBe(old);
-    expect(registry.asked).toHaveLength(requests);
+    expect(registry.requests).toHaveLength(requests);
     expect(warnings).toEqual([]);
   },
 );

@@ -59,11 +59,11 @@ export async function resolveBaseImage(
   const isOtherPlatform =
     request.client !== null && platformName(requestedPlatform) !== platformName(nodePlatform);
   let pulledReference = name;
-  const withoutName = (id: string) => {
+  const onUntaggedImage = (id: string) => {
     pulledReference = id;
   };
   const lines = pull({
-    ...(isOtherPlatform && { withoutName }),
+    ...(isOtherPlatform && { withoutName: onUntaggedImage }),
     name: familiarName(reference),
     tag: reference.digest ?? reference.tag,
     platform,

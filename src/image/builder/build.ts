@@ -129,7 +129,12 @@ export class Build {
     let directoryCount = 0;
     const newDirectory = () => join(work.directory, `files-${directoryCount++}`);
     const { native, downloader } = options;
-    this.#sourceDependencies = { native, downloader, place: newDirectory, report: this.#report };
+    this.#sourceDependencies = {
+      native,
+      downloader,
+      newDirectory: newDirectory,
+      report: this.#report,
+    };
     this.#workspace = work;
     this.#cache = new StepRecorder(cache);
     this.#cacheMounts = cacheMounts;

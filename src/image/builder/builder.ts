@@ -31,7 +31,7 @@ export async function openBuilder(options: BuilderOptions): Promise<BuildBackend
       return await read({
         native: options.native,
         downloader: options.downloader,
-        place: () => join(workspace.directory, "files"),
+        newDirectory: () => join(workspace.directory, "files"),
         report: new BuildReport(emit, () => options.clock.now()),
       });
     } finally {

@@ -24,10 +24,10 @@ export function createBuiltImage(
     readonly native: NativeCore;
     readonly images: ImageStore;
     readonly work: ImageWorkspace;
-    readonly place: () => string;
+    readonly newDirectory: () => string;
   },
 ): BuiltImage {
-  const { native, images, work, place: newDirectory } = dependencies;
+  const { native, images, work, newDirectory: newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
     await work.createImage(file, { parentId, isTemporary: false });

@@ -182,7 +182,7 @@ test("a manager's copy of a registry's tag is checked against the registry", asy
   peers = [{ digest, source: { blob, manifest: async () => manifest } }];
   named.set(image, { id: digest, createdAt: 1, isOwn: false });
   await fetch(image);
-  expect(registry.asked.at(-1)?.path).toBe("/v2/a/manifests/1");
+  expect(registry.requests.at(-1)?.path).toBe("/v2/a/manifests/1");
 });
 
 test("rejects an unknown image with the registry's error", async () => {
@@ -217,7 +217,7 @@ test("fetches a pinned image from another node, and tries the next node on failu
   ];
   await fetch(`mine:1@${digest}`);
   expect(pulls).toEqual([`mine@${digest}`, `mine@${digest}`]);
-  expect(registry.asked).toEqual([]);
+  expect(registry.requests).toEqual([]);
 });
 
 test("fetches a name without a digest from a manager, and replaces a local image only with a newer one", async () => {
@@ -238,7 +238,7 @@ test("fetches a name without a digest from a manager, and replaces a local image
   named.set(nameOf("old"), { id: digest, createdAt: 3 });
   named.set(nameOf("fresh"), { id: digest, createdAt: 2 });
   await fetch(nameOf("missing"));
-  expect(registry.asked).toEqual([]);
+  expect(registry.requests).toEqual([]);
   expect(asked).toEqual([digest]);
   await fetch(nameOf("old"));
   expect(asked).toEqual([digest, digest]);

@@ -44,7 +44,7 @@ export function createIgnoreMatcher(patterns: readonly string[]): IgnoreMatcher 
     const names = path.split("/").filter((name) => name !== "");
     const splitPath = { names, chars: names.map((name) => [...name]), budget: pathBudget(path) };
     let ignored = false;
-    for (const { names: pattern, isException: isException } of rules) {
+    for (const { names: pattern, isException } of rules) {
       if (isException === ignored && matchesPathOrParent(pattern, splitPath))
         ignored = !isException;
     }

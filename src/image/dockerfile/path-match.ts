@@ -27,7 +27,7 @@ export function parseNamePattern(text: string): readonly PatternToken[] {
       tokens.push(literal(next));
     } else if (char === "[") {
       const charClass = readClass(chars, index + 1, text);
-      tokens.push({ kind: "one", fits: charClass.fits, steps: charClass.steps });
+      tokens.push({ kind: "one", matches: charClass.fits, steps: charClass.steps });
       index = charClass.end;
     } else tokens.push(literal(char));
   }

@@ -10,14 +10,14 @@ import type { WorkBudget } from "../../lib/work-budget.ts";
  */
 export type PatternToken =
   | { readonly kind: "run" }
-  | { readonly kind: "one"; readonly fits: (char: string) => boolean; readonly steps?: number };
+  | { readonly kind: "one"; readonly matches: (char: string) => boolean; readonly steps?: number };
 
 export const anySequence: PatternToken = { kind: "run" };
-export const anyCharacter: PatternToken = { kind: "one", fits: () => true };
+export const anyCharacter: PatternToken = { kind: "one", matches: () => true };
 
 /** Returns a token that matches only `char`. */
 export function literal(char: string): PatternToken {
-  return { kind: "one", fits: (other) => other === char };
+  return { kind: "one", matches: (other) => other === char };
 }
 
 /**
@@ -50,7 +50,7 @@ export function matchEnds(
       const token = pattern[patternIndex];
       if (!reached[patternIndex] || token?.kind !== "one") continue;
       reached[patternIndex] = false;
-      if (token.fits(char)) reached[patternIndex + 1] = true;
+      if (token.matches(char)) reached[patternIndex + 1] = true;
     }
     if (isUnanchored) reached[0] = true;
   }
@@ -71,7 +71,7 @@ export function matchesWhole(
     if (token?.kind === "run") {
       retryPatternIndex = ++patternIndex;
       retryTextIndex = textIndex;
-    } else if (token?.fits(chars[textIndex] ?? "")) {
+    } else if (token?.matches(chars[textIndex] ?? "")) {
       patternIndex += 1;
       textIndex += 1;
     } else if (retryPatternIndex < 0) return false;

@@ -210,10 +210,10 @@ test("requests a token once, sends the password only to the token server, and re
   const source = repository(`${host}/a/b:1`, ana);
   await source.manifest("1", signal);
   await textOf(await source.blob(layerDescriptor, 0, signal));
-  const [asked, ...more] = servers[0]?.asked ?? [];
+  const [asked, ...more] = servers[0]?.requests ?? [];
   expect(more).toEqual([]);
   expect(asked?.path).toBe("/token?service=reg&scope=repository%3Aa%2Fb%3Apull&account=ana");
-  expect(servers[1]?.asked.map(({ headers }) => headers.authorization)).toEqual([
+  expect(servers[1]?.requests.map(({ headers }) => headers.authorization)).toEqual([
     undefined,
     "Bearer T",
     "Bearer T",
@@ -234,7 +234,7 @@ test("exchanges an identity token for an access token", async () => {
     else sendJson(response, 401, {}, { "www-authenticate": realm });
   });
   await repository(`${host}/a/b:1`, { ...ana, identityToken: "I" }).manifest("1", signal);
-  expect(servers[0]?.asked).toMatchObject([
+  expect(servers[0]?.requests).toMatchObject([
     {
       method: "POST",
       body: "grant_type=refresh_token&service=reg&client_id=docker&scope=repository%3Aa%2Fb%3Apull&refresh_token=I",
@@ -251,7 +251,7 @@ test("does not send the password to a redirect target on another host", async ()
   });
   const bytes = await repository(`${host}/a`, ana).blob(layerDescriptor, 0, signal);
   expect(await textOf(bytes)).toBe("0123456789");
-  expect(servers[0]?.asked.map(({ headers }) => headers.authorization)).toEqual([undefined]);
+  expect(servers[0]?.requests.map(({ headers }) => headers.authorization)).toEqual([undefined]);
 });
 
 test("stops a redirect loop", async () => {
@@ -302,7 +302,7 @@ test("tries a mirror without credentials before Docker Hub, and falls back when 
   open({ registryMirrors: [`http://${bad}/`, `http://${good}/prefix/`] });
   const found = await repository("busybox", ana).manifest("1", signal);
   expect(found.descriptor.digest).toBe(digestOf(manifest));
-  expect(servers.map(({ asked }) => asked.map(({ path }) => path))).toEqual([
+  expect(servers.map(({ requests: asked }) => asked.map(({ path }) => path))).toEqual([
     ["/prefix/v2/library/busybox/manifests/1"],
     ["/v2/library/busybox/manifests/1"],
   ]);

@@ -128,7 +128,7 @@ export class RegistryClient {
         });
         if (protocol === "https:") this.#tlsHosts.add(host);
         if (response.status < 400 || !endpoint.isMirror) return { response, endpoint };
-        response.drop();
+        response.discardBody();
         lastError = failure("unavailable", `${endpoint.base}: HTTP status ${response.status}`);
         this.#logSkipped(
           endpoint,
@@ -159,8 +159,8 @@ export class RegistryClient {
     const endpoints = (await this.endpoints(domain)).filter(({ isMirror }) => !isMirror);
     const access = { credentials, scope: "" };
     const request = { method: "GET", path: "/v2/", signal } as const;
-    const { response: response, endpoint } = await this.send(endpoints, request, access);
-    response.drop();
+    const { response, endpoint } = await this.send(endpoints, request, access);
+    response.discardBody();
     if (response.status >= 400) {
       throw failure(
         response.status >= 500 ? "unavailable" : "unauthorized",
@@ -188,7 +188,7 @@ export class RegistryClient {
       const isBusy = response.status === 429 || response.status === 503;
       const waitMs = isBusy ? retryAfterMs(response.header("retry-after"), clock.now()) : null;
       if (waitMs === null || attempt === attemptsMax) return response;
-      response.drop();
+      response.discardBody();
       await sleep(clock, waitMs + random.below(retryJitterMs), request.signal);
     }
   }
@@ -209,7 +209,7 @@ export class RegistryClient {
         return response;
       const challenge = await this.#findChallenge(response, access, request.signal);
       if (challenge === null) return response;
-      response.drop();
+      response.discardBody();
       challengedOrigins.add(response.origin);
       await this.#authorizations.authorize(access, challenge, request.signal);
     }
@@ -250,7 +250,7 @@ export class RegistryClient {
     try {
       const request = { method: "GET", url: `${base}/v2/`, headers: {}, signal } as const;
       const response = await this.#transport.send(request, tls);
-      response.drop();
+      response.discardBody();
       return response;
     } catch (error) {
       if (signal.aborted || !(error instanceof ShoalError)) throw error;

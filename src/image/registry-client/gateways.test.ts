@@ -81,7 +81,7 @@ function redirect(response: ServerResponse, { host }: TestServer, path: string):
 
 const pull = (name: string, credentials: RegistryCredentials | null) =>
   new Repository(client, parseReference(name), credentials).manifest("1", signal);
-const authorizationsAt = ({ asked }: TestServer, prefix = "/") =>
+const authorizationsAt = ({ requests: asked }: TestServer, prefix = "/") =>
   asked.filter(({ path }) => path.startsWith(prefix)).map(({ headers }) => headers.authorization);
 
 test.each([
@@ -145,5 +145,5 @@ test("sends a mirror its own credentials, and logs why a mirror without them is 
   writeFileSync(join(directory, locked.host, "credentials"), "node:a:b\n");
   await pull("busybox", ana);
   expect(authorizationsAt(locked)).toEqual([undefined, undefined, basic("node:a:b")]);
-  expect(open.asked).toHaveLength(1);
+  expect(open.requests).toHaveLength(1);
 });

@@ -56,8 +56,8 @@ export class PushTarget implements ImageTarget {
 
   async has(digest: string, signal: AbortSignal): Promise<boolean> {
     const path = `/v2/${this.#path}/blobs/${digest}`;
-    const { response: response } = await this.#request({ method: "HEAD", path, signal });
-    response.drop();
+    const { response } = await this.#request({ method: "HEAD", path, signal });
+    response.discardBody();
     if (response.status === 404) return false;
     // A HEAD response has no body, so treat any error as a missing blob and let the upload report
     // the reason.
@@ -72,17 +72,17 @@ export class PushTarget implements ImageTarget {
       const query = new URLSearchParams({ mount: digest, from });
       result = await post(`${uploads}?${query}`);
       if (result.response.status === 201) {
-        result.response.drop();
+        result.response.discardBody();
         return null;
       }
       if (result.response.status >= 400) {
         // A user who cannot read the source repository can still upload the blob.
-        result.response.drop();
+        result.response.discardBody();
         result = null;
       }
     }
     const started = await requireSuccess(result ?? (await post(uploads)));
-    started.response.drop();
+    started.response.discardBody();
     const state = { place: await this.#resolveLocation(started), attempts: 0 };
     return {
       send: (blob, open, onProgress, sendSignal) =>
@@ -102,13 +102,10 @@ export class PushTarget implements ImageTarget {
       body: { length: bytes.byteLength, open: async () => oneChunk(bytes) },
       signal,
     });
-    (await requireSuccess(result)).response.drop();
+    (await requireSuccess(result)).response.discardBody();
   }
 
-  async #send(
-    upload: UploadState,
-    { blob, open, onProgress: onProgress, signal }: SendOptions,
-  ): Promise<void> {
+  async #send(upload: UploadState, { blob, open, onProgress, signal }: SendOptions): Promise<void> {
     const offset = upload.attempts > 0 ? await this.#resumeOffset(upload, blob, signal) : 0;
     upload.attempts += 1;
     const { endpoint, path } = upload.place;
@@ -128,7 +125,7 @@ export class PushTarget implements ImageTarget {
       waitMs: this.#client.blobWaitMs(upload.attempts),
       signal,
     } as const;
-    (await requireSuccess(await this.#request(request, endpoint))).response.drop();
+    (await requireSuccess(await this.#request(request, endpoint))).response.discardBody();
   }
 
   /**
@@ -138,19 +135,19 @@ export class PushTarget implements ImageTarget {
   async #resumeOffset(upload: UploadState, blob: Descriptor, signal: AbortSignal): Promise<number> {
     const { endpoint, path } = upload.place;
     const result = await this.#request({ method: "GET", path, signal }, endpoint);
-    const { response: response } = result;
-    response.drop();
-    const last = Number(/^(?:bytes=)?0-(\d+)$/.exec(response.header("range") ?? "")?.[1] ?? 0);
+    const { response } = result;
+    response.discardBody();
+    const lastByte = Number(/^(?:bytes=)?0-(\d+)$/.exec(response.header("range") ?? "")?.[1] ?? 0);
     // The range 0-0 is ambiguous: it can mean zero bytes or one byte.
-    if (response.status < 300 && last > 0 && last < blob.size) {
+    if (response.status < 300 && lastByte > 0 && lastByte < blob.size) {
       if (response.header("location") !== null) upload.place = await this.#resolveLocation(result);
-      return last + 1;
+      return lastByte + 1;
     }
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
     const started = await requireSuccess(
       await this.#request({ method: "POST", path: uploads, signal }),
     );
-    started.response.drop();
+    started.response.discardBody();
     upload.place = await this.#resolveLocation(started);
     return 0;
   }
@@ -180,10 +177,7 @@ export class PushTarget implements ImageTarget {
    * Resolves the Location header of a response. A URL on the registry's own host uses the current
    * endpoint, whatever its scheme.
    */
-  async #resolveLocation({
-    response: response,
-    endpoint,
-  }: EndpointResponse): Promise<UploadLocation> {
+  async #resolveLocation({ response, endpoint }: EndpointResponse): Promise<UploadLocation> {
     const location = response.header("location");
     if (location === null || !URL.canParse(location, endpoint.base)) {
       throw failure(
@@ -194,9 +188,9 @@ export class PushTarget implements ImageTarget {
     const url = new URL(location, endpoint.base);
     const path = `${url.pathname}${url.search}`;
     if (url.host === new URL(endpoint.base).host) return { endpoint, path };
-    const others = await this.#client.endpoints(url.host);
-    const other = others.find(({ base }) => base === url.origin);
-    if (other !== undefined) return { endpoint: other, path };
+    const hostEndpoints = await this.#client.endpoints(url.host);
+    const matchingEndpoint = hostEndpoints.find(({ base }) => base === url.origin);
+    if (matchingEndpoint !== undefined) return { endpoint: matchingEndpoint, path };
     throw failure(
       "invalid",
       `${endpoint.base} redirects the upload to ${url.origin}: refusing to upload over plain HTTP`,
@@ -206,7 +200,7 @@ export class PushTarget implements ImageTarget {
 
 /** Returns a successful response, or rejects with the registry's error. */
 async function requireSuccess(result: EndpointResponse): Promise<EndpointResponse> {
-  const { response: response, endpoint } = result;
+  const { response, endpoint } = result;
   if (response.status < 400) return result;
   const text = await readErrorBody(response, endpoint);
   throw toPushError(response.status, text, parseChallenges(response.headers("www-authenticate")));

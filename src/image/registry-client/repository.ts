@@ -54,7 +54,7 @@ export class Repository implements BlobSource {
     const path = `manifests/${reference}`;
     const cached = isDigest(reference) ? null : await this.#cachedManifest(path, headers, signal);
     if (cached !== null) return cached;
-    const { response: response, endpoint } = await this.#requestOrThrow({
+    const { response, endpoint } = await this.#requestOrThrow({
       method: "GET",
       path,
       headers,
@@ -90,8 +90,8 @@ export class Repository implements BlobSource {
     signal: AbortSignal,
   ): Promise<Manifest | null> {
     if (this.#localBlobs === null) return null;
-    const { response: response } = await this.#request({ method: "HEAD", path, headers, signal });
-    response.drop();
+    const { response } = await this.#request({ method: "HEAD", path, headers, signal });
+    response.discardBody();
     const digest = response.header("docker-content-digest") ?? "";
     // Fall back to GET after an error too, because only a GET response includes the reason.
     if (response.status !== 200 || !isDigest(digest) || !this.#localBlobs.holds(digest))
@@ -119,12 +119,12 @@ export class Repository implements BlobSource {
     let result = await this.#request(offset === 0 ? fullRequest : rangeRequest);
     // If the server rejects the range, request the whole blob.
     if (result.response.status === 416) {
-      result.response.drop();
+      result.response.discardBody();
       result = await this.#request(fullRequest);
     }
-    const { response: response, endpoint } = await this.#requireSuccess(result, path);
+    const { response, endpoint } = await this.#requireSuccess(result, path);
     const isPartial = response.status === 206 && parseRangeStart(response) === offset;
-    return readFrom(response, isPartial ? 0 : offset, this.#buildUrl(endpoint, path));
+    return streamBody(response, isPartial ? 0 : offset, this.#buildUrl(endpoint, path));
   }
 
   /** Lists all tags in the registry's order. */
@@ -132,7 +132,7 @@ export class Repository implements BlobSource {
     const tags: string[] = [];
     let path: string | null = "tags/list?n=1000";
     while (path !== null) {
-      const { response: response, endpoint } = await this.#requestOrThrow({
+      const { response, endpoint } = await this.#requestOrThrow({
         method: "GET",
         path,
         signal,
@@ -145,10 +145,10 @@ export class Repository implements BlobSource {
       if (tags.length > tagsMax) {
         throw failure("invalid", `${familiarName(this.#reference)} has more than ${tagsMax} tags`);
       }
-      const next = /<[^<>]{0,2048}\/tags\/(list\?[^<>]{0,2048})>\s*;\s*rel="?next/.exec(
+      const nextLink = /<[^<>]{0,2048}\/tags\/(list\?[^<>]{0,2048})>\s*;\s*rel="?next/.exec(
         response.header("link") ?? "",
       );
-      path = next === null ? null : `tags/${next[1]}`;
+      path = nextLink === null ? null : `tags/${nextLink[1]}`;
     }
     return tags;
   }
@@ -169,11 +169,11 @@ export class Repository implements BlobSource {
 
   /** Returns a successful response, or rejects with the registry's error. */
   async #requireSuccess(result: EndpointResponse, path: string): Promise<EndpointResponse> {
-    const { response: response, endpoint } = result;
+    const { response, endpoint } = result;
     if (response.status < 400) return result;
     const text = await readText(response.body, responseBytesMax, this.#buildUrl(endpoint, path));
     const tag = /^manifests\/(.*)$/.exec(path)?.[1] ?? null;
-    const refusal = toPullError(
+    const pullError = toPullError(
       response.status,
       text,
       parseChallenges(response.headers("www-authenticate")),
@@ -187,9 +187,9 @@ export class Repository implements BlobSource {
     // private, so for them 401 means not found.
     const isOfficial = !familiarName(this.#reference).includes("/");
     const isUnknown = response.status === 404 || (response.status === 401 && isOfficial);
-    throw tag !== null && isUnknown && refusal.code === "not-found"
-      ? new UnknownImage(refusal.message)
-      : refusal;
+    throw tag !== null && isUnknown && pullError.code === "not-found"
+      ? new UnknownImage(pullError.message)
+      : pullError;
   }
 
   async #readBody(
@@ -199,7 +199,7 @@ export class Repository implements BlobSource {
     bytesMax: number,
   ): Promise<Uint8Array> {
     const url = this.#buildUrl(endpoint, path);
-    return await readBytes(readFrom(response, 0, url), bytesMax, url);
+    return await readBytes(streamBody(response, 0, url), bytesMax, url);
   }
 
   #buildUrl(endpoint: Endpoint, path: string): string {
@@ -208,7 +208,7 @@ export class Repository implements BlobSource {
 }
 
 /** Streams the body, skipping the first `skip` bytes. A dropped connection throws "unavailable". */
-async function* readFrom(
+async function* streamBody(
   response: HttpResponse,
   skip: number,
   url: string,

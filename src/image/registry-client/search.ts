@@ -35,7 +35,7 @@ export async function searchRegistry(
     : `/v2/_catalog?n=${catalogNamesMax}`;
   const scope = isHub ? "" : "registry:catalog:*";
   const request = { method: "GET", path, signal } as const;
-  const { response: response, endpoint } = await client.send(endpoints, request, {
+  const { response, endpoint } = await client.send(endpoints, request, {
     credentials,
     scope,
   });

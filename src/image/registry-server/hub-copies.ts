@@ -17,7 +17,7 @@ import {
   withManifest,
 } from "../format/repository.ts";
 import { computeDigest } from "../store/content/content-store.ts";
-import { hubFreshMs, hubTimeoutMs, lastUsedResolutionMs } from "./limits.ts";
+import { hubLookupCacheMs, hubTimeoutMs, lastUsedResolutionMs } from "./limits.ts";
 import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
 import type { Upstream } from "./registry.ts";
 
@@ -46,14 +46,14 @@ export class HubCopies implements Upstream {
 
   manifest(name: string, reference: string): Promise<StoredManifest | null> {
     const now = this.#options.clock.now();
-    for (const [key, { until }] of this.#recentLookups)
-      if (until <= now) this.#recentLookups.delete(key);
+    for (const [key, { until: expiresAt }] of this.#recentLookups)
+      if (expiresAt <= now) this.#recentLookups.delete(key);
     const key = `${name} ${reference}`;
     const cached = this.#recentLookups.get(key);
     if (cached !== undefined) return cached.found;
-    const found = this.#fetchManifest(name, reference);
-    this.#recentLookups.set(key, { until: after(now, hubFreshMs), found });
-    return found;
+    const manifest = this.#fetchManifest(name, reference);
+    this.#recentLookups.set(key, { until: after(now, hubLookupCacheMs), found: manifest });
+    return manifest;
   }
 
   blob(repository: HostedRepository, digest: Digest): Promise<StoredBlob | null> {
@@ -71,13 +71,13 @@ export class HubCopies implements Upstream {
       const size = bytes.byteLength;
       const stored = { ...info, digest: sha256, sha256, size, usedMs: clock.now(), swarm: null };
       const tags = isRegistryDigest(reference) ? [] : [reference];
-      await repositories.hold(sha256, async () => {
+      await repositories.retainDuring(sha256, async () => {
         await blobs.put(bytes);
         const change = (current: HostedRepository) => {
-          const before = current.manifests.get(sha256);
-          const isSame = tags.every((tag) => current.tags.get(tag) === sha256);
-          const isRecent = (before?.usedMs ?? 0) > stored.usedMs - lastUsedResolutionMs;
-          return isSame && isRecent ? current : withManifest(current, stored, tags);
+          const existing = current.manifests.get(sha256);
+          const hasSameTags = tags.every((tag) => current.tags.get(tag) === sha256);
+          const isRecent = (existing?.usedMs ?? 0) > stored.usedMs - lastUsedResolutionMs;
+          return hasSameTags && isRecent ? current : withManifest(current, stored, tags);
         };
         await repositories.change(name, change, true);
       });

@@ -13,10 +13,10 @@ export const cleanupIntervalMs = 3_600_000;
 /** The timeout for fetching a manifest from Docker Hub. */
 export const hubTimeoutMs = 15_000;
 /** How long the result of a Docker Hub manifest lookup is cached. */
-export const hubFreshMs = 10_000;
+export const hubLookupCacheMs = 10_000;
 /**
- * A Docker Hub copy is retained for `copyRetentionMs` after its last use. The time of that use is
- * updated at most once per `lastUsedResolutionMs`.
+ * A cached copy of a Docker Hub manifest is retained for `copyRetentionMs` after its last use. The
+ * time of that use is updated at most once per `lastUsedResolutionMs`.
  */
 export const copyRetentionMs: number = 7 * 24 * 3_600_000;
 export const lastUsedResolutionMs: number = 24 * 3_600_000;

@@ -48,7 +48,7 @@ export class Passwords {
   }
 
   /** Returns true if a Basic Authorization header has a valid user name and password. */
-  async allows(authorization: string | undefined): Promise<boolean> {
+  async authenticate(authorization: string | undefined): Promise<boolean> {
     await this.open();
     const [, encoded = ""] = /^basic +(\S+)$/i.exec(authorization ?? "") ?? [];
     const [, user = "", password = ""] =

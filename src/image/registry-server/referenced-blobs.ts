@@ -34,8 +34,8 @@ async function findBlobSize(
   { manifests }: HostedRepository,
   digest: Digest,
 ): Promise<number | null> {
-  for (const { blobs: needed, sha256, mediaType } of manifests.values()) {
-    if (!needed.includes(digest)) continue;
+  for (const { blobs: referencedDigests, sha256, mediaType } of manifests.values()) {
+    if (!referencedDigests.includes(digest)) continue;
     return readManifest(await blobs.get(sha256), mediaType).sizes.get(digest) ?? null;
   }
   return null;

@@ -71,11 +71,13 @@ export class HostedRegistry {
 
   /** Returns the manifest for a tag or digest. */
   async manifest(name: string, reference: string): Promise<StoredManifest> {
-    const { repositories, origin } = this.#dependencies;
+    const { repositories, origin: upstream } = this.#dependencies;
     const repository = repositories.get(name);
-    if (origin !== null && (repository === null || repository.isCopy)) {
-      const known = isRegistryDigest(reference) ? repository?.manifests.get(reference) : undefined;
-      const found = known ?? (await origin.manifest(name, reference));
+    if (upstream !== null && (repository === null || repository.isCopy)) {
+      const cachedManifest = isRegistryDigest(reference)
+        ? repository?.manifests.get(reference)
+        : undefined;
+      const found = cachedManifest ?? (await upstream.manifest(name, reference));
       if (found !== null) return found;
     }
     const digest = repository?.tags.get(reference) ?? reference;
@@ -85,11 +87,11 @@ export class HostedRegistry {
   }
 
   async blob(name: string, digest: Digest): Promise<StoredBlob> {
-    const { repositories, origin, swarm } = this.#dependencies;
+    const { repositories, origin: upstream, swarm } = this.#dependencies;
     const repository = repositories.get(name);
     const blob = repository?.blobs.get(digest);
     if (blob !== undefined) return blob;
-    const remote = repository?.isCopy ? origin : swarm;
+    const remote = repository?.isCopy ? upstream : swarm;
     const found = repository && (await remote?.blob(repository, digest));
     if (found) return found;
     throw new RegistryError("BLOB_UNKNOWN", `${name} has no blob ${digest}`);
@@ -111,20 +113,20 @@ export class HostedRegistry {
     const info = parseManifestInfo(bytes, type);
     const sha256 = computeDigest(bytes);
     const byDigest = isRegistryDigest(reference);
-    const found = reference.startsWith("sha512:") ? sha512Digest(bytes) : sha256;
-    if (byDigest && found !== reference) {
+    const computedDigest = reference.startsWith("sha512:") ? sha512Digest(bytes) : sha256;
+    if (byDigest && computedDigest !== reference) {
       throw new RegistryError(
         "DIGEST_INVALID",
-        `the manifest has the digest ${found}, not ${reference}`,
+        `the manifest has the digest ${computedDigest}, not ${reference}`,
       );
     }
     const allTags = byDigest ? tags : [reference, ...tags];
-    let digest = found;
+    let digest = computedDigest;
     const { mediaType, subject, artifactType, annotations } = info;
     const fields = { mediaType, subject, artifactType, annotations, blobs: info.blobs };
     const size = bytes.byteLength;
     const usedMs = clock.now();
-    await repositories.hold(sha256, async () => {
+    await repositories.retainDuring(sha256, async () => {
       await blobs.put(bytes);
       await repositories.change(name, (repository) => {
         requireReferences(repository, info);
@@ -133,14 +135,14 @@ export class HostedRegistry {
         const existing = [...repository.manifests.values()].find(
           (manifest) => manifest.sha256 === sha256,
         );
-        if (!byDigest) digest = existing?.digest ?? found;
+        if (!byDigest) digest = existing?.digest ?? computedDigest;
         const stored = { ...fields, digest, sha256, size, usedMs, swarm: existing?.swarm ?? null };
         return withManifest(repository, stored, allTags);
       });
     });
-    const kept = await this.manifest(name, digest);
-    await swarm.publish(name, kept, allTags);
-    return kept;
+    const storedManifest = await this.manifest(name, digest);
+    await swarm.publish(name, storedManifest, allTags);
+    return storedManifest;
   }
 
   /** Removes a tag, or a manifest with all its tags. */
@@ -171,7 +173,7 @@ export class HostedRegistry {
       if (referencing === null) return withoutBlobs(repository, [digest]);
       throw new RegistryError(
         "DENIED",
-        `manifest ${referencing.digest} needs this blob; delete it first`,
+        `manifest ${referencing.digest} needs this blob; delete the manifest first`,
       );
     });
     await blobs.deleteUnused([blob.sha256]);
@@ -210,11 +212,11 @@ export class HostedRegistry {
   }
 
   /** Deletes expired uploads and unreferenced blobs. */
-  async clean(): Promise<void> {
+  async removeExpired(): Promise<void> {
     const { uploads, repositories, blobs, clock } = this.#dependencies;
     const beforeMs = clock.now() - retentionMs;
-    await uploads.clean(beforeMs);
-    await repositories.clean(blobs, beforeMs, clock.now());
+    await uploads.removeIdle(beforeMs);
+    await repositories.removeExpired(blobs, beforeMs, clock.now());
   }
 
   /**
@@ -222,8 +224,8 @@ export class HostedRegistry {
    * this registry would get the pushed image.
    */
   #requireWritable(name: string): void {
-    const { repositories, origin } = this.#dependencies;
-    const isOfficialImage = origin !== null && name.startsWith("library/");
+    const { repositories, origin: upstream } = this.#dependencies;
+    const isOfficialImage = upstream !== null && name.startsWith("library/");
     if (!isOfficialImage && repositories.get(name)?.isCopy !== true) return;
     throw new RegistryError(
       "DENIED",

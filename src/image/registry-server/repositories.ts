@@ -50,7 +50,7 @@ export class Repositories {
   }
 
   /** Returns true if a repository needs the blob, in which case the image store keeps it. */
-  needs(digest: Digest): boolean {
+  isReferenced(digest: Digest): boolean {
     return this.#referenceCounts.has(digest);
   }
 
@@ -87,12 +87,12 @@ export class Repositories {
     this.#queues.set(name, queue);
     return await queue.run(async () => {
       const before = this.#repositories.get(name) ?? emptyRepository(name, isCopy);
-      const next = change(before);
-      if (next === before) return before;
-      if (next.manifests.size + next.blobs.size === 0) await removeDurably(this.#path(name));
-      else await writeChecked(this.#path(name), toRecord(next));
-      this.#set(next);
-      return next;
+      const updated = change(before);
+      if (updated === before) return before;
+      if (updated.manifests.size + updated.blobs.size === 0) await removeDurably(this.#path(name));
+      else await writeChecked(this.#path(name), toRecord(updated));
+      this.#set(updated);
+      return updated;
     });
   }
 
@@ -103,14 +103,14 @@ export class Repositories {
     store: () => Promise<unknown>,
     isCopy = false,
   ): Promise<void> {
-    await this.hold(blob.sha256, async () => {
+    await this.retainDuring(blob.sha256, async () => {
       await store();
       await this.change(name, (repository) => withBlob(repository, blob), isCopy);
     });
   }
 
   /** Protects the blob from removal while `work` runs. */
-  async hold<T>(sha256: Digest, work: () => Promise<T>): Promise<T> {
+  async retainDuring<T>(sha256: Digest, work: () => Promise<T>): Promise<T> {
     this.#adjustCount(sha256, 1);
     try {
       return await work();
@@ -123,35 +123,37 @@ export class Repositories {
    * Removes unused Docker Hub copies and unreferenced blobs last used before `beforeMs`, and frees
    * their disk space.
    */
-  async clean(blobs: SharedBlobs, beforeMs: number, nowMs: number): Promise<void> {
-    const dropped: Digest[] = [];
+  async removeExpired(blobs: SharedBlobs, beforeMs: number, nowMs: number): Promise<void> {
+    const removedDigests: Digest[] = [];
     for (const { name, isCopy } of [...this.#repositories.values()]) {
       const before = this.#repositories.get(name);
-      const next = await this.change(name, (repository) => {
+      const updated = await this.change(name, (repository) => {
         const remaining = isCopy
           ? withoutStaleManifests(repository, nowMs - copyRetentionMs, nowMs)
           : repository;
         const expired = unneededBlobs(remaining, beforeMs);
         return expired.length === 0 ? remaining : withoutBlobs(remaining, expired);
       });
-      if (before === undefined || next === before) continue;
-      const kept = new Set(storedDigests(next));
-      dropped.push(...[...storedDigests(before)].filter((digest) => !kept.has(digest)));
+      if (before === undefined || updated === before) continue;
+      const keptDigests = new Set(storedDigests(updated));
+      removedDigests.push(
+        ...[...storedDigests(before)].filter((digest) => !keptDigests.has(digest)),
+      );
     }
-    if (dropped.length > 0) await blobs.deleteUnused(dropped);
+    if (removedDigests.length > 0) await blobs.deleteUnused(removedDigests);
   }
 
   #path(name: string): string {
     return join(this.#root, `${createHash("sha256").update(name).digest("hex")}.json`);
   }
 
-  #set(next: HostedRepository): void {
-    const before = this.#repositories.get(next.name);
-    for (const digest of storedDigests(next)) this.#adjustCount(digest, 1);
+  #set(updated: HostedRepository): void {
+    const before = this.#repositories.get(updated.name);
+    for (const digest of storedDigests(updated)) this.#adjustCount(digest, 1);
     if (before !== undefined)
       for (const digest of storedDigests(before)) this.#adjustCount(digest, -1);
-    if (next.manifests.size + next.blobs.size === 0) this.#repositories.delete(next.name);
-    else this.#repositories.set(next.name, next);
+    if (updated.manifests.size + updated.blobs.size === 0) this.#repositories.delete(updated.name);
+    else this.#repositories.set(updated.name, updated);
   }
 
   #adjustCount(digest: Digest, delta: 1 | -1): void {

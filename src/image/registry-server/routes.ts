@@ -19,7 +19,7 @@ interface RouteContext {
   /** The repository name. */
   readonly name: string;
   /** The last path segment: a tag, a digest or an upload ID. */
-  readonly item: string;
+  readonly reference: string;
 }
 type Handler = (context: RouteContext) => Promise<void> | void;
 interface Route {
@@ -80,15 +80,19 @@ export class RegistryRoutes {
     const url = new URL(request.url ?? "/", "http://registry");
     const method = request.method ?? "GET";
     for (const { path, methods } of this.#routes) {
-      const [match, name = "", item = ""] = path.exec(url.pathname) ?? [];
+      const [match, name = "", reference = ""] = path.exec(url.pathname) ?? [];
       if (match === undefined) continue;
       const handle = methods[method];
-      if (handle === undefined) throw new RegistryError("UNSUPPORTED", `${method} ${url.pathname}`);
+      if (handle === undefined)
+        throw new RegistryError(
+          "UNSUPPORTED",
+          `the method ${method} is not supported for ${url.pathname}`,
+        );
       if (name !== "" && !isRepositoryPath(name)) {
         throw new RegistryError("NAME_INVALID", `"${name}" is not a valid repository name`);
       }
       const query = url.searchParams;
-      return await handle({ request, response, query, name, item: decodeSegment(item) });
+      return await handle({ request, response, query, name, reference: decodeSegment(reference) });
     }
     throw new RegistryError("NAME_UNKNOWN", `no such route: ${url.pathname}`);
   }
@@ -104,7 +108,7 @@ export class RegistryRoutes {
     sendJson(response, { name, tags: names }, link);
   }
 
-  async #getManifest({ request, response, name, item }: RouteContext): Promise<void> {
+  async #getManifest({ request, response, name, reference: item }: RouteContext): Promise<void> {
     requireReference(item);
     const { digest, sha256, mediaType, size } = await this.#registry.manifest(name, item);
     const etag = `"${digest}"`;
@@ -117,7 +121,13 @@ export class RegistryRoutes {
     response.end(request.method === "HEAD" ? undefined : await this.#blobs.get(sha256));
   }
 
-  async #putManifest({ request, response, query, name, item }: RouteContext): Promise<void> {
+  async #putManifest({
+    request,
+    response,
+    query,
+    name,
+    reference: item,
+  }: RouteContext): Promise<void> {
     requireReference(item);
     const tags = query.getAll("tag");
     for (const tag of tags) requireTag(tag);
@@ -130,17 +140,17 @@ export class RegistryRoutes {
     });
   }
 
-  async #deleteManifest({ response, name, item }: RouteContext): Promise<void> {
+  async #deleteManifest({ response, name, reference: item }: RouteContext): Promise<void> {
     requireReference(item);
     await this.#registry.deleteManifest(name, item);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
-  #listReferrers({ response, query, name, item }: RouteContext): void {
+  #listReferrers({ response, query, name, reference: item }: RouteContext): void {
     requireDigest(item);
     const type = query.get("artifactType");
-    const all = this.#registry.referrers(name, item);
-    const manifests = all
+    const referrers = this.#registry.referrers(name, item);
+    const manifests = referrers
       .filter(({ artifactType }) => type === null || artifactType === type)
       .map(toReferrerDescriptor);
     const filters = type === null ? {} : { "oci-filters-applied": "artifactType" };
@@ -148,7 +158,7 @@ export class RegistryRoutes {
     sendJson(response, index, { ...filters, "content-type": ociIndex });
   }
 
-  async #getBlob({ request, response, name, item }: RouteContext): Promise<void> {
+  async #getBlob({ request, response, name, reference: item }: RouteContext): Promise<void> {
     requireDigest(item);
     const { digest, sha256, size } = await this.#registry.blob(name, item);
     const range = parseRange(request.headers.range, size);
@@ -165,7 +175,7 @@ export class RegistryRoutes {
     else await pipeline(await this.#blobs.open(sha256, start, end), response);
   }
 
-  async #deleteBlob({ response, name, item }: RouteContext): Promise<void> {
+  async #deleteBlob({ response, name, reference: item }: RouteContext): Promise<void> {
     requireDigest(item);
     await this.#registry.deleteBlob(name, item);
     response.writeHead(202, { "content-length": 0 }).end();
@@ -176,19 +186,19 @@ export class RegistryRoutes {
    */
   async #startUpload(context: RouteContext): Promise<void> {
     const { response, query, name } = context;
-    const mount = query.get("mount");
+    const mountDigest = query.get("mount");
     const digest = query.get("digest");
-    if (mount !== null) {
-      requireDigest(mount);
-      if (await this.#registry.mount(name, mount, query.get("from"))) {
-        sendCreated(response, `/v2/${name}/blobs/${mount}`, mount);
+    if (mountDigest !== null) {
+      requireDigest(mountDigest);
+      if (await this.#registry.mount(name, mountDigest, query.get("from"))) {
+        sendCreated(response, `/v2/${name}/blobs/${mountDigest}`, mountDigest);
         return;
       }
     }
     if (digest !== null) requireDigest(digest);
-    const item = await this.#registry.beginUpload(name);
-    if (digest === null) return await this.#sendUploadStatus({ ...context, item }, 202);
-    await this.#finishUpload({ ...context, item });
+    const reference = await this.#registry.beginUpload(name);
+    if (digest === null) return await this.#sendUploadStatus({ ...context, reference }, 202);
+    await this.#finishUpload({ ...context, reference });
   }
 
   async #uploadChunk(context: RouteContext): Promise<void> {
@@ -197,7 +207,7 @@ export class RegistryRoutes {
   }
 
   async #finishUpload(context: RouteContext): Promise<void> {
-    const { query, name, item, response } = context;
+    const { query, name, reference: item, response } = context;
     const digest = query.get("digest") ?? "";
     requireDigest(digest);
     await this.#writeChunk(context);
@@ -205,17 +215,20 @@ export class RegistryRoutes {
     sendCreated(response, `/v2/${name}/blobs/${digest}`, digest);
   }
 
-  async #cancelUpload({ response, item }: RouteContext): Promise<void> {
+  async #cancelUpload({ response, reference: item }: RouteContext): Promise<void> {
     await this.#uploads.cancel(item);
     response.writeHead(204).end();
   }
 
-  async #sendUploadStatus({ response, name, item }: RouteContext, status: number): Promise<void> {
+  async #sendUploadStatus(
+    { response, name, reference: item }: RouteContext,
+    status: number,
+  ): Promise<void> {
     const headers = uploadStatusHeaders(name, item, await this.#uploads.size(item));
     response.writeHead(status, { ...headers, "content-length": 0 }).end();
   }
 
-  async #writeChunk({ request, name, item }: RouteContext): Promise<void> {
+  async #writeChunk({ request, name, reference: item }: RouteContext): Promise<void> {
     const range = /^(?:bytes[ =])?(\d+)-(\d+)(?:\/.*)?$/.exec(
       request.headers["content-range"] ?? "",
     );
@@ -283,7 +296,7 @@ function sendJson(
 
 /** Returns one page of names and the Link header for the next page. */
 function selectPage(
-  all: Iterable<string>,
+  allNames: Iterable<string>,
   query: URLSearchParams,
   path: string,
 ): { readonly names: readonly string[]; readonly link: Readonly<Record<string, string>> } {
@@ -295,7 +308,7 @@ function selectPage(
     );
   }
   const count = Math.min(Number(requestedSize ?? pageSizeMax), pageSizeMax);
-  const { names, more } = paginate(all, query.get("last") ?? "", count);
+  const { names, more } = paginate(allNames, query.get("last") ?? "", count);
   if (!more) return { names, link: {} };
   const next = new URLSearchParams({ n: String(count), last: names.at(-1) ?? "" });
   return { names, link: { link: `<${path}?${next}>; rel="next"` } };

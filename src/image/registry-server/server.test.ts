@@ -84,7 +84,7 @@ async function open(
     clock,
     log,
     machine: "x86_64",
-    neededElsewhere: (digest) => repositories.needs(digest),
+    neededElsewhere: (digest) => repositories.isReferenced(digest),
   });
   const parts = { repositories, blobs: images.blobs, clock };
   const uploads = new Uploads(dataRoot);
@@ -156,14 +156,14 @@ test("keeps blobs for a day after their manifest is deleted, then frees their sp
   await push("team/app", "1");
   await images.prune({ danglingOnly: false, fits: () => true });
   nowMs += 2 * retentionMs;
-  await registry.clean();
+  await registry.removeExpired();
   expect(await kept()).toHaveLength(3);
 
   expect((await ask("DELETE", `team/app/manifests/${sum(manifest)}`)).status).toBe(202);
-  await registry.clean();
+  await registry.removeExpired();
   expect(await kept()).toHaveLength(2);
   nowMs += retentionMs + 1;
-  await registry.clean();
+  await registry.removeExpired();
   expect(await kept()).toEqual([]);
   expect((await ask("GET", "team/app/tags/list")).status).toBe(404);
 });
@@ -298,7 +298,7 @@ test("serves the current certificate on each connection, and closes connections 
     const { signal } = new AbortController();
     const url = `https://${host}:${port}/v2/`;
     const answer = await transport.send({ method: "GET", url, headers: {}, signal }, tls);
-    answer.drop();
+    answer.discardBody();
     return answer.status;
   };
   expect(await send({ ...known, swarmRoot: root.certificatePem })).toBe(200);

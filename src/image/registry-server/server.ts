@@ -32,8 +32,8 @@ export interface RegistryServerOptions {
   readonly port: number;
   /**
    * Returns the current certificate, or null if there is none yet. It is called for each
-   * connection, so a renewal takes effect immediately. If the option is null, the server uses plain
-   * HTTP.
+   * connection, so a renewal takes effect immediately. If this field is null instead of a function,
+   * the server uses plain HTTP.
    */
   readonly certificate: (() => ServerCertificate | null) | null;
   /** The password file. If null, any client that can reach the port may push and pull. */
@@ -65,13 +65,13 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   limit.countRequests(server);
   await listen(listener, host, port, log);
   let cancelCleanup = () => {};
-  const clean = () => {
-    inFaultScope("registry", log, () => registry.clean()).catch((error: unknown) => {
+  const runCleanup = () => {
+    inFaultScope("registry", log, () => registry.removeExpired()).catch((error: unknown) => {
       log.warn({ error: errorMessage(error) }, "cleaning the registry failed");
     });
-    cancelCleanup = clock.wakeAt(after(clock.now(), cleanupIntervalMs), clean);
+    cancelCleanup = clock.wakeAt(after(clock.now(), cleanupIntervalMs), runCleanup);
   };
-  clean();
+  runCleanup();
   return {
     async close() {
       cancelCleanup();
@@ -89,7 +89,7 @@ async function handleRequest(
 ): Promise<void> {
   response.setHeader("docker-distribution-api-version", "registry/2.0");
   response.setHeader("x-content-type-options", "nosniff");
-  if (passwords !== null && !(await passwords.allows(request.headers.authorization))) {
+  if (passwords !== null && !(await passwords.authenticate(request.headers.authorization))) {
     throw new RegistryError("UNAUTHORIZED", "this registry requires a user name and password", {
       "www-authenticate": 'Basic realm="Shoal registry"',
     });
@@ -135,11 +135,11 @@ function withTls(server: Server, certificate: () => ServerCertificate | null, lo
     }
     sockets.add(socket);
     socket.once("close", () => sockets.delete(socket));
-    const secure = new TLSSocket(socket, { isServer: true, secureContext: cached.context });
-    secure.on("error", (error) =>
+    const tlsSocket = new TLSSocket(socket, { isServer: true, secureContext: cached.context });
+    tlsSocket.on("error", (error) =>
       log.debug({ error: error.message }, "a registry connection failed"),
     );
-    server.emit("connection", secure);
+    server.emit("connection", tlsSocket);
   });
   const close = listener.close.bind(listener);
   listener.close = (done) => {

@@ -80,13 +80,13 @@ async function openNode(id: string): Promise<TestNode> {
     clock,
     log,
     machine: "x86_64",
-    neededElsewhere: (digest) => repositories.needs(digest),
+    neededElsewhere: (digest) => repositories.isReferenced(digest),
   });
   const parts = { repositories, blobs, clock };
   const copies = new SwarmCopies({
     ...parts,
     log,
-    serves: true,
+    servesClients: true,
     signal: new AbortController().signal,
     manager: () =>
       nodes.get(id)?.isManager === false

@@ -34,7 +34,7 @@ export interface ManagerAccess {
   /** Returns the committed state. The view must be read before the next `await`. */
   view(): Promise<View>;
   /** Computes actions from the current state and commits them. */
-  change(decide: (view: View) => ActionGroup): Promise<void>;
+  change(computeActions: (view: View) => ActionGroup): Promise<void>;
 }
 export interface SwarmCopiesOptions extends BlobDependencies {
   /** Returns null while this node is not a manager. */
@@ -48,7 +48,7 @@ export interface SwarmCopiesOptions extends BlobDependencies {
    * True if this node serves registry clients. It then stores every manifest, including those whose
    * blobs are on other managers.
    */
-  readonly serves: boolean;
+  readonly servesClients: boolean;
   readonly log: Log;
   readonly signal: AbortSignal;
 }
@@ -129,17 +129,18 @@ export class SwarmCopies {
   }
 
   async #syncRows(manager: ManagerAccess): Promise<void> {
-    const { repositories, serves } = this.#options;
+    const { repositories, servesClients: serves } = this.#options;
     const { swarmId, nodeId } = manager;
     const view = await manager.view();
     // Read the view now, because it is stale after the next `await`.
-    const wanted = manifestsToReplicate(view, nodeId);
+    const rowsToReplicate = manifestsToReplicate(view, nodeId);
     const rows = new Map([...view.table("hostedManifests").all()].map((row) => [row.id, row]));
     for (const repository of repositories.all()) {
       if (!repository.isCopy) await this.#reconcileRepository(repository, rows, swarmId);
     }
-    for (const row of serves ? rows.values() : wanted) await this.#fetchManifest(row, swarmId);
-    for (const row of wanted) {
+    for (const row of serves ? rows.values() : rowsToReplicate)
+      await this.#fetchManifest(row, swarmId);
+    for (const row of rowsToReplicate) {
       await this.#fetchBlobs(row);
       await manager.change((current) => {
         const stillExists = current.table("hostedManifests").get(row.id) !== undefined;
@@ -173,7 +174,8 @@ export class SwarmCopies {
       const unlisted = [...current.manifests.values()].filter(
         ({ digest, swarm }) => swarm === swarmId && !rows.has(hostedManifestId(name, digest)),
       );
-      // Skip manifests that were published just now, because they are not in these rows yet.
+      // Skip manifests that this call has just published, because `rows` was read before they were
+      // added.
       const deleted = unlisted.filter(({ digest }) => manifests.get(digest)?.swarm === swarmId);
       const remaining = deleted.reduce(
         (result, manifest) => withoutManifest(result, manifest.digest, clock.now()),
@@ -192,7 +194,7 @@ export class SwarmCopies {
       const { manifests: _, sizes: __, ...info } = readManifest(bytes, "");
       const size = bytes.byteLength;
       const stored = { ...info, digest, sha256: digest, size, usedMs: clock.now(), swarm: swarmId };
-      await repositories.hold(digest, async () => {
+      await repositories.retainDuring(digest, async () => {
         await blobs.put(bytes);
         await repositories.change(name, (current) => withManifest(current, stored, tags));
       });
@@ -241,16 +243,17 @@ function withSwarmTags(
   rows: ReadonlyMap<string, HostedManifest>,
 ): HostedRepository {
   const { name, tags, manifests } = repository;
-  const next = new Map<string, Digest>();
+  const updatedTags = new Map<string, Digest>();
   for (const [tag, digest] of tags) {
-    // Keep the local tags of manifests that only this node knows.
-    if (!rows.has(hostedManifestId(name, digest))) next.set(tag, digest);
+    // Keep the local tags of manifests that are not recorded in the swarm.
+    if (!rows.has(hostedManifestId(name, digest))) updatedTags.set(tag, digest);
   }
   for (const row of rows.values()) {
     if (row.repository !== name || !manifests.has(row.digest)) continue;
-    for (const tag of row.tags) next.set(tag, row.digest);
+    for (const tag of row.tags) updatedTags.set(tag, row.digest);
   }
   const isSame =
-    next.size === tags.size && [...next].every(([tag, digest]) => tags.get(tag) === digest);
-  return isSame ? repository : { ...repository, tags: next };
+    updatedTags.size === tags.size &&
+    [...updatedTags].every(([tag, digest]) => tags.get(tag) === digest);
+  return isSame ? repository : { ...repository, tags: updatedTags };
 }

@@ -64,8 +64,8 @@ export class Uploads {
    */
   async write(id: string, body: UploadChunk): Promise<number> {
     const upload = await this.#find(id);
-    // A client that sends again has lost its previous connection, which the server may not have
-    // noticed yet.
+    // If another request is still writing, the client has lost that connection and the server has
+    // not noticed yet. Abort the old request.
     while (upload.writer !== null) {
       upload.writer.stop();
       await upload.writer.ended;
@@ -103,10 +103,13 @@ export class Uploads {
     const { hash, size } = await this.#find(id);
     const file = this.#path(id);
     const sha256 = `sha256:${hash.copy().digest("hex")}`;
-    const found = digest.startsWith("sha512:") ? await sha512FileDigest(file) : sha256;
-    if (found !== digest) {
+    const actualDigest = digest.startsWith("sha512:") ? await sha512FileDigest(file) : sha256;
+    if (actualDigest !== digest) {
       await this.cancel(id);
-      throw new RegistryError("DIGEST_INVALID", `the uploaded content has the digest ${found}`);
+      throw new RegistryError(
+        "DIGEST_INVALID",
+        `the uploaded content has the digest ${actualDigest}`,
+      );
     }
     this.#uploads.delete(id);
     return { file, sha256, size };
@@ -119,7 +122,7 @@ export class Uploads {
   }
 
   /** Removes uploads that have been idle since `beforeMs`. */
-  async clean(beforeMs: number): Promise<void> {
+  async removeIdle(beforeMs: number): Promise<void> {
     for (const id of await listManagedEntries(this.#root, "images/uploads")) {
       const { mtimeMs } = await stat(this.#path(id));
       if (mtimeMs >= beforeMs || this.#uploads.get(id)?.writer) continue;
@@ -152,9 +155,9 @@ export class Uploads {
       throw error;
     }
     // Another request may have loaded the upload in the meantime.
-    const other = this.#uploads.get(id);
-    if (other === undefined) this.#uploads.set(id, upload);
-    return other ?? upload;
+    const concurrentUpload = this.#uploads.get(id);
+    if (concurrentUpload === undefined) this.#uploads.set(id, upload);
+    return concurrentUpload ?? upload;
   }
 }
 
@@ -163,14 +166,14 @@ async function append(file: FileHandle, upload: Upload, chunk: Uint8Array): Prom
     throw new RegistryError("SIZE_INVALID", `the blob exceeds the limit of ${blobBytesMax} bytes`);
   }
   // Loop, because a nearly full disk causes a short write before it causes an error.
-  for (let done = 0; done < chunk.byteLength; ) {
+  for (let offset = 0; offset < chunk.byteLength; ) {
     const { bytesWritten } = await file.write(
       chunk,
-      done,
-      chunk.byteLength - done,
-      upload.size + done,
+      offset,
+      chunk.byteLength - offset,
+      upload.size + offset,
     );
-    done += bytesWritten;
+    offset += bytesWritten;
   }
   upload.hash.update(chunk);
   upload.size += chunk.byteLength;

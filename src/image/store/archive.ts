@@ -61,29 +61,29 @@ export async function readArchive(
 
 /**
  * Returns the images in `archive` for the requested platforms. A tag can name only one image, so it
- * goes to the first platform that has it. Throws ShoalError("not-found") if the archive has no
- * image for a platform.
+ * is assigned to the image of the first platform that has it. Throws ShoalError("not-found") if the
+ * archive has no image for a platform.
  */
 export async function readArchiveFor(
   archive: SpooledArchive,
   platforms: readonly Platform[],
 ): Promise<readonly ArchivedCandidate[]> {
-  const chosen: ArchivedCandidate[] = [];
+  const selected: ArchivedCandidate[] = [];
   for (const platform of platforms) {
-    const all = await readArchive(archive, platform);
-    const matching = all.filter(({ config }) => platformRank(platform, config) !== null);
+    const candidates = await readArchive(archive, platform);
+    const matching = candidates.filter(({ config }) => platformRank(platform, config) !== null);
     if (matching.length === 0) {
       throw failure(
         "not-found",
         `the archive has no image for the platform ${platformName(platform)}`,
       );
     }
-    const taken = new Set(chosen.flatMap(({ tags }) => tags));
+    const assignedTags = new Set(selected.flatMap(({ tags }) => tags));
     for (const candidate of matching) {
-      chosen.push({ ...candidate, tags: candidate.tags.filter((tag) => !taken.has(tag)) });
+      selected.push({ ...candidate, tags: candidate.tags.filter((tag) => !assignedTags.has(tag)) });
     }
   }
-  return chosen;
+  return selected;
 }
 
 async function readDockerArchive(archive: SpooledArchive): Promise<readonly ArchivedCandidate[]> {
@@ -193,13 +193,13 @@ async function readOciImage(
   if (parentIndexes.length >= indexDepthMax) {
     throw failure("invalid", `index ${entry.digest} is nested too deep`);
   }
-  const inner = parseIndex(bytes, `index ${entry.digest}`).filter(
+  const nestedEntries = parseIndex(bytes, `index ${entry.digest}`).filter(
     // A multi-platform index may include the blobs of only one platform.
     (item) => !isAttachment(item) && archive.get(blobPath(item.digest)) !== null,
   );
-  const chosen = bestPlatformMatch(platform, inner) ?? inner[0];
-  if (chosen === undefined) return null;
-  const image = await readOciImage(archive, chosen, platform, manifests);
+  const selected = bestPlatformMatch(platform, nestedEntries) ?? nestedEntries[0];
+  if (selected === undefined) return null;
+  const image = await readOciImage(archive, selected, platform, manifests);
   const name = findReferenceAnnotation(entry) ?? image?.name ?? null;
   return image && withName(image, name);
 }

@@ -74,7 +74,7 @@ export class ImageCatalog {
     { readonly record: ImageRecord; readonly config: ConfigFile }
   >();
   readonly #neededElsewhere: (digest: Digest) => boolean;
-  #uses: (imageId: string) => readonly ImageUse[] = () => [];
+  #findUses: (imageId: string) => readonly ImageUse[] = () => [];
   #cleanupCoveredUntil = 0;
   /**
    * Serializes changes, so that a removal cannot delete a layer that a concurrent load has just
@@ -124,9 +124,9 @@ export class ImageCatalog {
   /** Removes the expired blobs of interrupted pulls. */
   async #removeExpired(): Promise<void> {
     const beforeMs = this.#clock.now() - partialRetentionMs;
-    await this.fetcher.clean(beforeMs);
+    await this.fetcher.removeExpired(beforeMs);
     await this.content.removeUnused(this.#usedBlobs(), beforeMs);
-    await this.dropUnused([]);
+    await this.removeUnused([]);
   }
 
   /** Schedules a cleanup in one day. Call this after an interrupted pull. */
@@ -144,13 +144,13 @@ export class ImageCatalog {
     });
   }
 
-  /** Unpacks layers that are missing from the layer cache again from their blobs. */
+  /** Restores the layers that are missing from the layer cache by unpacking their blobs. */
   async #rebuildLayers(): Promise<void> {
     for (const { record } of this.#images.values()) {
       for (const { diffId, blob } of record.layers) {
         if (this.layers.bytes(diffId) !== null || !blob || !this.content.has(blob.digest)) continue;
         const archive = this.content.path(blob.digest);
-        await this.layers.ensure(diffId, archive, blob.digest).catch((error: unknown) => {
+        await this.layers.ensureUnpacked(diffId, archive, blob.digest).catch((error: unknown) => {
           const fields = { image: record.id, layer: diffId, error: errorMessage(error) };
           this.#log.error(
             fields,
@@ -181,16 +181,18 @@ export class ImageCatalog {
 
   find(reference: string): Image | null {
     const parsed = referenceOrNull(reference);
-    const named = parsed === null ? undefined : this.lookUp(parsed);
-    if (named !== undefined) return this.image(named);
+    const namedId = parsed === null ? undefined : this.lookUp(parsed);
+    if (namedId !== undefined) return this.image(namedId);
     const hex = reference.startsWith("sha256:") ? digestHex(reference) : reference;
     if (hex.length < idPrefixMin || !/^[0-9a-f]+$/.test(hex)) return null;
-    const [found, other] = [...this.#images.keys()].filter((id) => digestHex(id).startsWith(hex));
-    return found !== undefined && other === undefined ? this.image(found) : null;
+    const [matchingId, secondMatch] = [...this.#images.keys()].filter((id) =>
+      digestHex(id).startsWith(hex),
+    );
+    return matchingId !== undefined && secondMatch === undefined ? this.image(matchingId) : null;
   }
 
   /** Returns the total unpacked size of all layers, counting each layer once. */
-  layersBytes(): number {
+  totalLayerBytes(): number {
     let sum = 0;
     for (const { bytes } of this.#layerUses().values()) sum += bytes;
     return sum;
@@ -208,7 +210,7 @@ export class ImageCatalog {
       const shared = record.layers.filter(({ diffId }) => (layers.get(diffId)?.images ?? 0) > 1);
       usage.set(id, {
         sharedBytes: shared.reduce((sum, layer) => sum + displayBytes(layer), 0),
-        containers: this.#uses(id).length,
+        containers: this.#findUses(id).length,
         children: children.get(id) ?? 0,
       });
     }
@@ -219,8 +221,8 @@ export class ImageCatalog {
    * Sets the function that lists the containers using an image. It is called before an image is
    * removed.
    */
-  setUses(uses: (imageId: string) => readonly ImageUse[]): void {
-    this.#uses = uses;
+  setUsageLookup(uses: (imageId: string) => readonly ImageUse[]): void {
+    this.#findUses = uses;
   }
 
   /** Runs `change` after all earlier changes have finished. */
@@ -234,15 +236,15 @@ export class ImageCatalog {
     return {
       ...config,
       id,
-      ...this.names.of(id),
+      ...this.names.getNames(id),
       sizeBytes,
       ...(record.parent && { parentId: record.parent }),
     };
   }
 
   lookUp(reference: Reference): Digest | undefined {
-    const named = this.names.lookUp(reference);
-    if (named !== undefined || reference.digest === null) return named;
+    const namedId = this.names.lookUp(reference);
+    if (namedId !== undefined || reference.digest === null) return namedId;
     // A digest reference also matches the image whose ID is that digest.
     return this.#images.has(reference.digest) ? reference.digest : undefined;
   }
@@ -250,7 +252,7 @@ export class ImageCatalog {
   get relations(): ImageRelations {
     return {
       names: (id) => {
-        const { tags, digests } = this.names.of(id);
+        const { tags, digests } = this.names.getNames(id);
         return [...tags, ...digests];
       },
       parent: (id) => this.#images.get(id)?.record.parent ?? null,
@@ -258,31 +260,41 @@ export class ImageCatalog {
         [...this.#images.values()].flatMap(({ record }) =>
           record.parent === id ? [record.id] : [],
         ),
-      uses: (id) => this.#uses(id),
+      uses: (id) => this.#findUses(id),
     };
   }
 
   /** Stores an image whose layers are already unpacked, and returns its ID. */
-  async keep(configBytes: Uint8Array, config: ConfigFile, origin: ImageOrigin): Promise<Digest> {
+  async storeImage(
+    configBytes: Uint8Array,
+    config: ConfigFile,
+    origin: ImageOrigin,
+  ): Promise<Digest> {
     const id = await this.content.put(configBytes);
-    const before = this.#images.get(id)?.record;
+    const existingRecord = this.#images.get(id)?.record;
     const isStored = (blob: Descriptor | null) => blob !== null && this.content.has(blob.digest);
     // Keep the existing blobs if they are stored locally and some of the new ones are not.
-    const keepOld =
-      before?.layers.some(({ blob }) => isStored(blob)) && !origin.blobs.every(isStored);
+    const keepsExistingBlobs =
+      existingRecord?.layers.some(({ blob }) => isStored(blob)) && !origin.blobs.every(isStored);
     const layers = config.diffIds.map((diffId, index) => {
       const size = this.layers.size(diffId);
       if (size === null) {
         throw failure("conflict", `layer ${diffId} was removed meanwhile; try again`);
       }
-      const blob = (keepOld ? before?.layers[index]?.blob : origin.blobs[index]) ?? null;
+      const blob =
+        (keepsExistingBlobs ? existingRecord?.layers[index]?.blob : origin.blobs[index]) ?? null;
       return { diffId, ...size, blob };
     });
-    const manifests = keepOld ? (before?.manifests ?? []) : origin.manifests;
-    const record = { id, layers, manifests, parent: origin.parent ?? before?.parent ?? null };
+    const manifests = keepsExistingBlobs ? (existingRecord?.manifests ?? []) : origin.manifests;
+    const record = {
+      id,
+      layers,
+      manifests,
+      parent: origin.parent ?? existingRecord?.parent ?? null,
+    };
     await this.#records.write(record);
     this.#images.set(id, { record, config });
-    if (before !== undefined) await this.dropUnused([...referencedBlobs(before)]);
+    if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);
     return id;
   }
 
@@ -294,21 +306,21 @@ export class ImageCatalog {
     if (entry === undefined) return [];
     this.#images.delete(id);
     await this.#records.remove(id);
-    await this.dropUnused([...referencedBlobs(entry.record)]);
+    await this.removeUnused([...referencedBlobs(entry.record)]);
     const others = [...this.#images.values()].map(({ config }) => config.diffIds);
     return unsharedChainIds(entry.config.diffIds, others);
   }
 
   /** Removes unpacked layers that no image uses, and any of `blobs` that are no longer needed. */
-  async dropUnused(blobs: readonly Digest[]): Promise<void> {
-    const used = this.#usedBlobs();
-    for (const digest of blobs) if (!used(digest)) await this.content.remove(digest);
-    await this.fetcher.discard(blobs.filter((digest) => !used(digest)));
+  async removeUnused(blobs: readonly Digest[]): Promise<void> {
+    const isUsed = this.#usedBlobs();
+    for (const digest of blobs) if (!isUsed(digest)) await this.content.remove(digest);
+    await this.fetcher.discard(blobs.filter((digest) => !isUsed(digest)));
     const layers = new Set<Digest>();
     for (const { config } of this.#images.values()) {
       for (const diffId of config.diffIds) layers.add(diffId);
     }
-    await this.layers.clean((diffId) => layers.has(diffId) || this.holds.has(diffId));
+    await this.layers.removeUnused((diffId) => layers.has(diffId) || this.holds.has(diffId));
   }
 
   #requireEntry(id: Digest): { readonly record: ImageRecord; readonly config: ConfigFile } {

@@ -69,7 +69,7 @@ export class CatalogWorkspace implements ImageWorkspace {
       // The parent may have been removed in the meantime.
       const parent = parentId !== null && catalog.has(parentId) ? parentId : null;
       const origin = { blobs, manifests: [], parent };
-      const id = await catalog.keep(writeNewConfig(config), config, origin);
+      const id = await catalog.storeImage(writeNewConfig(config), config, origin);
       const isNew = !existingIds.has(id) || this.#temporaryImages.has(id);
       if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
       if (!isTemporary) this.#temporaryImages.delete(id);
@@ -87,7 +87,7 @@ export class CatalogWorkspace implements ImageWorkspace {
           await catalog.deleteImage(id);
       }
       this.#hold.release();
-      await catalog.dropUnused(this.#hold.digests());
+      await catalog.removeUnused(this.#hold.digests());
     });
     await removeRecursively(this.directory);
   }

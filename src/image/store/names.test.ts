@@ -35,10 +35,10 @@ test.each([
   const names = await open(steps);
   for (const step of steps.split(" ")) names.set(reference, id, digest, step === "load");
   await names.save();
-  expect(isFromRegistry((await open(steps)).of(id), reference)).toBe(expected);
+  expect(isFromRegistry((await open(steps)).getNames(id), reference)).toBe(expected);
 });
 
 test.each([true, false])("reads a file from an earlier release, local: %s", async (looksLocal) => {
   await writeChecked(join(directory, "old"), { tags: [], digests: [[`team/app@${digest}`, id]] });
-  expect(isFromRegistry((await open("old", looksLocal)).of(id), reference)).toBe(!looksLocal);
+  expect(isFromRegistry((await open("old", looksLocal)).getNames(id), reference)).toBe(!looksLocal);
 });

@@ -22,7 +22,7 @@ export class ImageNames {
   /** Maps `name@sha256:…` to an image ID. */
   #digests = new Map<string, Digest>();
   /** The keys of `#digests` that no registry has confirmed. */
-  #local = new Set<string>();
+  #localDigests = new Set<string>();
 
   constructor(path: string) {
     this.#path = path;
@@ -42,14 +42,14 @@ export class ImageNames {
     this.#digests = new Map(names.digests.filter(([, id]) => imageExists(id)));
     const local =
       names.local ?? [...this.#digests].flatMap(([name, id]) => (looksLocal(id) ? [name] : []));
-    this.#local = new Set(local.filter((name) => this.#digests.has(name)));
+    this.#localDigests = new Set(local.filter((name) => this.#digests.has(name)));
   }
 
   async save(): Promise<void> {
     await writeChecked(this.#path, {
       tags: [...this.#tags],
       digests: [...this.#digests],
-      local: [...this.#local],
+      local: [...this.#localDigests],
     });
   }
 
@@ -68,14 +68,14 @@ export class ImageNames {
       this.#tags.set(familiarReference({ ...reference, digest: null }), id);
     if (digest === null) return;
     const name = digestName(reference, digest);
-    if (!isLocal) this.#local.delete(name);
-    else if (!this.#digests.has(name)) this.#local.add(name);
+    if (!isLocal) this.#localDigests.delete(name);
+    else if (!this.#digests.has(name)) this.#localDigests.add(name);
     this.#digests.set(name, id);
   }
 
   /** Removes a name. Returns true if it existed. */
   delete(name: string): boolean {
-    this.#local.delete(name);
+    this.#localDigests.delete(name);
     return this.#tags.delete(name) || this.#digests.delete(name);
   }
 
@@ -87,11 +87,11 @@ export class ImageNames {
       .sort();
   }
 
-  of(id: Digest): Pick<Image, "tags" | "digests" | "localDigests"> {
+  getNames(id: Digest): Pick<Image, "tags" | "digests" | "localDigests"> {
     const matchingNames = (names: ReadonlyMap<string, Digest>) =>
       [...names].flatMap(([name, imageId]) => (imageId === id ? [name] : [])).sort();
     const digests = matchingNames(this.#digests);
-    const localDigests = digests.filter((name) => this.#local.has(name));
+    const localDigests = digests.filter((name) => this.#localDigests.has(name));
     return {
       tags: matchingNames(this.#tags),
       digests,

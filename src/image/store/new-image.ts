@@ -54,14 +54,14 @@ interface TopLayer extends LayerSize {
 export async function createImage(context: CreateImageContext, spec: NewImage): Promise<Digest> {
   const { catalog, clock } = context;
   const { parent, platform, author, comment, createdBy } = spec;
-  const top = spec.layer === null ? null : await prepareTopLayer(context, spec.layer);
-  const diffIds = [...(parent?.diffIds ?? []), ...(top === null ? [] : [top.diffId])];
+  const topLayer = spec.layer === null ? null : await prepareTopLayer(context, spec.layer);
+  const diffIds = [...(parent?.diffIds ?? []), ...(topLayer === null ? [] : [topLayer.diffId])];
   if (diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
   return await catalog.runExclusive(async () => {
     const parentLayers = parent === null ? [] : catalog.record(parent.id)?.layers;
     if (parentLayers === undefined) throw failure("not-found", `No such image: ${parent?.id}`);
     const now = clock.now();
-    const step = { createdAt: now, createdBy, comment, emptyLayer: top === null };
+    const step = { createdAt: now, createdBy, comment, emptyLayer: topLayer === null };
     const config: ConfigFile = {
       createdAt: now,
       author,
@@ -73,11 +73,12 @@ export async function createImage(context: CreateImageContext, spec: NewImage): 
       history: [...(parent?.history ?? []), step],
     };
     const bytes = writeNewConfig(config);
-    if (top !== null) await catalog.layers.adopt(top.unpacked, top.diffId, top);
-    const blob = top === null ? null : layerBlob(top.file);
-    if (top !== null && blob !== null) await catalog.content.adopt(top.file.path, blob.digest);
-    const id = await catalog.keep(bytes, config, {
-      blobs: [...parentLayers.map((layer) => layer.blob), ...(top === null ? [] : [blob])],
+    if (topLayer !== null) await catalog.layers.adopt(topLayer.unpacked, topLayer.diffId, topLayer);
+    const blob = topLayer === null ? null : layerBlob(topLayer.file);
+    if (topLayer !== null && blob !== null)
+      await catalog.content.adopt(topLayer.file.path, blob.digest);
+    const id = await catalog.storeImage(bytes, config, {
+      blobs: [...parentLayers.map((layer) => layer.blob), ...(topLayer === null ? [] : [blob])],
       manifests: [],
       parent: parent?.id ?? null,
     });

@@ -29,7 +29,7 @@ interface SavedLayer {
  */
 const chunkBytes = 1024 * 1024;
 
-const types = {
+const mediaTypes = {
   index: "application/vnd.oci.image.index.v1+json",
   manifest: "application/vnd.oci.image.manifest.v1+json",
   config: "application/vnd.oci.image.config.v1+json",
@@ -43,29 +43,29 @@ export async function* saveImages(
 ): AsyncGenerator<Uint8Array> {
   const written = new Set<Digest>();
   const manifests: object[] = [];
-  const archived: object[] = [];
+  const dockerManifests: object[] = [];
   const repositories: Record<string, Record<string, string>> = {};
   async function* writeBlob(
     { descriptor, open }: SavedLayer,
-    atMs: number,
+    modifiedAtMs: number,
   ): AsyncGenerator<Uint8Array> {
     if (written.has(descriptor.digest)) return;
     written.add(descriptor.digest);
-    yield* tarFile(blobPath(descriptor.digest), descriptor.size, await open(), atMs);
+    yield* tarFile(blobPath(descriptor.digest), descriptor.size, await open(), modifiedAtMs);
   }
   for (const { record, tags, createdAtMs } of images) {
     const layers: SavedLayer[] = [];
     for (const layer of record.layers) layers.push(await savedLayer(content, layer));
-    const config = inMemory(types.config, await content.get(record.id));
+    const config = blobFromBytes(mediaTypes.config, await content.get(record.id));
     const manifest = {
       schemaVersion: 2,
-      mediaType: types.manifest,
+      mediaType: mediaTypes.manifest,
       config: config.descriptor,
       layers: layers.map(({ descriptor }) => descriptor),
     };
-    const manifestBlob = inMemory(types.manifest, encodeJson(manifest));
+    const manifestBlob = blobFromBytes(mediaTypes.manifest, encodeJson(manifest));
     for (const item of [...layers, config, manifestBlob]) yield* writeBlob(item, createdAtMs);
-    const top = layers.at(-1)?.descriptor.digest;
+    const topLayerDigest = layers.at(-1)?.descriptor.digest;
     for (const tag of tags) {
       const reference = parseReference(tag);
       const name = reference.tag ?? "";
@@ -77,11 +77,14 @@ export async function* saveImages(
         },
       });
       const repository = familiarName(reference);
-      if (top !== undefined)
-        repositories[repository] = { ...repositories[repository], [name]: digestHex(top) };
+      if (topLayerDigest !== undefined)
+        repositories[repository] = {
+          ...repositories[repository],
+          [name]: digestHex(topLayerDigest),
+        };
     }
     if (tags.length === 0) manifests.push(manifestBlob.descriptor);
-    archived.push({
+    dockerManifests.push({
       Config: blobPath(record.id),
       RepoTags: tags.length === 0 ? null : tags,
       Layers: layers.map(({ descriptor }) => blobPath(descriptor.digest)),
@@ -91,8 +94,8 @@ export async function* saveImages(
     });
   }
   const files = {
-    "index.json": { schemaVersion: 2, mediaType: types.index, manifests },
-    "manifest.json": archived,
+    "index.json": { schemaVersion: 2, mediaType: mediaTypes.index, manifests },
+    "manifest.json": dockerManifests,
     "oci-layout": { imageLayoutVersion: "1.0.0" },
     ...(Object.keys(repositories).length > 0 && { repositories }),
   };
@@ -110,7 +113,7 @@ export async function* saveImages(
 async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<SavedLayer> {
   const { diffId, bytes, blob } = layer;
   const { digest, size } = blob ?? { digest: diffId, size: bytes };
-  const uncompressed = { mediaType: types.layer, digest: diffId, size: bytes };
+  const uncompressed = { mediaType: mediaTypes.layer, digest: diffId, size: bytes };
   const open = () => content.open(digest, 0);
   const compression = detectCompression(await readHead(await open()));
   if (compression === "none") return { descriptor: uncompressed, open };
@@ -125,7 +128,7 @@ async function savedLayer(content: ContentStore, layer: LayerRecord): Promise<Sa
       },
     };
   }
-  return { descriptor: { mediaType: `${types.layer}+${compression}`, digest, size }, open };
+  return { descriptor: { mediaType: `${mediaTypes.layer}+${compression}`, digest, size }, open };
 }
 
 /** Returns the first bytes of a stream, for detecting its compression. */
@@ -134,7 +137,7 @@ export async function readHead(bytes: AsyncIterable<Uint8Array>): Promise<Uint8A
   return new Uint8Array();
 }
 
-function inMemory(mediaType: string, bytes: Uint8Array): SavedLayer {
+function blobFromBytes(mediaType: string, bytes: Uint8Array): SavedLayer {
   const descriptor = { mediaType, digest: computeDigest(bytes), size: bytes.byteLength };
   return {
     descriptor,

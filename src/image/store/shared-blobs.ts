@@ -12,6 +12,6 @@ export function sharedBlobs(catalog: ImageCatalog): SharedBlobs {
     put: (bytes) => content.put(bytes),
     adopt: (file, digest) => content.adopt(file, digest),
     fetch: (descriptor, source, signal) => fetcher.fetch(descriptor, source, signal, () => {}),
-    deleteUnused: (digests) => catalog.runExclusive(() => catalog.dropUnused(digests)),
+    deleteUnused: (digests) => catalog.runExclusive(() => catalog.removeUnused(digests)),
   };
 }

@@ -103,7 +103,7 @@ class DiskImageStore implements ImageStore {
    * Cached files, keyed by image ID and path. Images are immutable, so entries never go stale. Null
    * means that the file does not exist.
    */
-  readonly #files = new Map<string, Promise<Uint8Array | null>>();
+  readonly #fileCache = new Map<string, Promise<Uint8Array | null>>();
   #listener: (event: ImageEvent) => void = () => {};
   #pruning = false;
 
@@ -121,8 +121,8 @@ class DiskImageStore implements ImageStore {
 
   async get(reference: string, platform: string | null = null): Promise<Image> {
     const image = this.#catalog.get(reference);
-    const wanted = platform && parsePlatform(platform, this.#platform);
-    const problem = wanted && platformProblem(image, reference, wanted);
+    const requestedPlatform = platform && parsePlatform(platform, this.#platform);
+    const problem = requestedPlatform && platformProblem(image, reference, requestedPlatform);
     if (problem) throw failure("not-found", problem);
     return image;
   }
@@ -142,24 +142,24 @@ class DiskImageStore implements ImageStore {
 
   async readFile(image: Image, path: string): Promise<Uint8Array | null> {
     const key = `${image.id} ${path}`;
-    const cached = this.#files.get(key);
+    const cached = this.#fileCache.get(key);
     if (cached !== undefined) return await cached;
     // Cache the promise, because the tasks of a service request the file at the same time.
     const reading = readLayeredFile(this.layerDirectories(image), path);
-    if (this.#files.size >= cachedFilesMax) this.#files.clear();
-    this.#files.set(key, reading);
+    if (this.#fileCache.size >= cachedFilesMax) this.#fileCache.clear();
+    this.#fileCache.set(key, reading);
     try {
       const file = await reading;
-      if ((file?.byteLength ?? 0) > cachedFileBytesMax) this.#files.delete(key);
+      if ((file?.byteLength ?? 0) > cachedFileBytesMax) this.#fileCache.delete(key);
       return file;
     } catch (error) {
-      this.#files.delete(key);
+      this.#fileCache.delete(key);
       throw error;
     }
   }
 
   totalLayerBytes(): number {
-    return this.#catalog.layersBytes();
+    return this.#catalog.totalLayerBytes();
   }
 
   async usage(): Promise<ReadonlyMap<string, ImageUsage>> {
@@ -208,7 +208,7 @@ class DiskImageStore implements ImageStore {
   }
 
   setUsageLookup(uses: (imageId: string) => readonly ImageUse[]): void {
-    this.#catalog.setUses(uses);
+    this.#catalog.setUsageLookup(uses);
   }
 
   setListener(listener: (event: ImageEvent) => void): void {
@@ -218,7 +218,13 @@ class DiskImageStore implements ImageStore {
   async *pull(
     text: string,
     source: BlobSource,
-    { platform, signal, isOwn = false, verifiesDigest = false, withoutName }: PullOptions,
+    {
+      platform,
+      signal,
+      isOwn: isSwarmLocal = false,
+      verifiesDigest = false,
+      withoutName: onUntaggedImage,
+    }: PullOptions,
   ): AsyncGenerator<PullProgress> {
     const catalog = this.#catalog;
     const reference = withDefaultTag(parseReference(text));
@@ -229,49 +235,53 @@ class DiskImageStore implements ImageStore {
       yield { ...statusLine, status: `Status: Image is up to date for ${name}` };
       return;
     }
-    const wanted = parsePlatform(platform ?? "", this.#platform);
+    const requestedPlatform = parsePlatform(platform ?? "", this.#platform);
     const hold = catalog.holds.begin();
-    let unwanted: readonly Digest[] = [];
-    let done = false;
+    let digestsToDelete: readonly Digest[] = [];
+    let isComplete = false;
     try {
       const { clock } = this.#options;
       const context = { catalog, clock, hold };
       const pulled = yield* pullImage(context, reference, source, {
-        platform: wanted,
+        platform: requestedPlatform,
         signal,
         verifiesDigest,
       });
       const { configBytes, config, blobs, digest, manifests } = pulled;
       const { id, newer } = await catalog.runExclusive(async () => {
-        const before = catalog.lookUp(reference);
-        const image = await catalog.keep(configBytes, config, { blobs, manifests, parent: null });
-        withoutName?.(image);
-        if (withoutName !== undefined) return { id: image, newer: true };
+        const previousId = catalog.lookUp(reference);
+        const image = await catalog.storeImage(configBytes, config, {
+          blobs,
+          manifests,
+          parent: null,
+        });
+        onUntaggedImage?.(image);
+        if (onUntaggedImage !== undefined) return { id: image, newer: true };
         // As in Docker, pulling by digest does not create a tag.
         const tag = reference.digest === null ? reference.tag : null;
         catalog.names.set(
           { ...reference, tag },
           image,
-          isOwn && tag !== null ? null : digest,
-          isOwn,
+          isSwarmLocal && tag !== null ? null : digest,
+          isSwarmLocal,
         );
         await catalog.names.save();
-        return { id: image, newer: before !== image };
+        return { id: image, newer: previousId !== image };
       });
-      done = true;
+      isComplete = true;
       this.#listener({ action: "pull", imageId: id, name });
       yield { ...statusLine, status: `Digest: ${digest}` };
       const outcome = newer ? "Downloaded newer image" : "Image is up to date";
       yield { ...statusLine, status: `Status: ${outcome} for ${name}` };
-      const problem = platform && platformProblem(config, name, wanted);
+      const problem = platform && platformProblem(config, name, requestedPlatform);
       if (problem) yield { ...statusLine, status: `WARNING: ${problem}` };
     } catch (error) {
-      if (isDiskFull(error)) unwanted = hold.digests();
+      if (isDiskFull(error)) digestsToDelete = hold.digests();
       throw toDiskFullError(error, `pulling ${name}`);
     } finally {
       hold.release();
-      if (!done) {
-        await catalog.runExclusive(() => catalog.dropUnused(unwanted));
+      if (!isComplete) {
+        await catalog.runExclusive(() => catalog.removeUnused(digestsToDelete));
         catalog.scheduleCleanup();
       }
     }
@@ -341,8 +351,8 @@ class DiskImageStore implements ImageStore {
     platform: string | null,
     names?: readonly string[],
   ): AsyncGenerator<Uint8Array> {
-    const wanted = new Map<Digest, Set<string>>();
-    const found = new Map<string, Image>();
+    const tagsByImageId = new Map<Digest, Set<string>>();
+    const imagesByReference = new Map<string, Image>();
     for (const reference of references) {
       const parsed = referenceOrNull(reference);
       const isRepository = parsed !== null && parsed.tag === null && parsed.digest === null;
@@ -353,18 +363,18 @@ class DiskImageStore implements ImageStore {
       for (const tag of tags.length > 0 ? tags : [reference]) {
         const image = await this.get(tag);
         const { id } = image;
-        found.set(tag, image);
-        const names = wanted.get(id) ?? new Set();
-        wanted.set(id, names);
+        imagesByReference.set(tag, image);
+        const names = tagsByImageId.get(id) ?? new Set();
+        tagsByImageId.set(id, names);
         if (tags.length > 0) names.add(tag);
       }
     }
-    requirePlatforms(found, parsePlatforms(platform, this.#platform));
+    requirePlatforms(imagesByReference, parsePlatforms(platform, this.#platform));
     const hold = this.#catalog.holds.begin();
     const directory = await this.#temporaryDirectory();
     try {
       const images: SavedImage[] = [];
-      for (const [id, tags] of wanted) {
+      for (const [id, tags] of tagsByImageId) {
         const createdAtMs = this.#catalog.image(id).createdAt ?? 0;
         const record = await ensureLayerBlobs(
           this.#catalog,
@@ -466,8 +476,11 @@ class DiskImageStore implements ImageStore {
       const parsed = referenceOrNull(reference);
       const byName = parsed !== null && catalog.names.lookUp(parsed) === id;
       // If the reference has a digest, its tag is ignored.
-      const exact = parsed?.digest ? { ...parsed, tag: null } : parsed;
-      const name = byName && exact !== null ? familiarReference(withDefaultTag(exact)) : null;
+      const effectiveReference = parsed?.digest ? { ...parsed, tag: null } : parsed;
+      const name =
+        byName && effectiveReference !== null
+          ? familiarReference(withDefaultTag(effectiveReference))
+          : null;
       const removed: RemovedImage[] = [];
       for (const step of planRemoval(catalog.relations, { id, name, reference, ...options })) {
         if ("untag" in step) {
@@ -490,7 +503,7 @@ class DiskImageStore implements ImageStore {
     if (this.#pruning) throw failure("conflict", "a prune operation is already running");
     this.#pruning = true;
     try {
-      const before = this.totalLayerBytes();
+      const bytesBefore = this.totalLayerBytes();
       const removed: RemovedImage[] = [];
       for (const image of this.#catalog.list()) {
         const { id, tags } = image;
@@ -505,7 +518,7 @@ class DiskImageStore implements ImageStore {
           }
         }
       }
-      return { removed, reclaimedBytes: before - this.totalLayerBytes() };
+      return { removed, reclaimedBytes: bytesBefore - this.totalLayerBytes() };
     } finally {
       this.#pruning = false;
     }
@@ -517,7 +530,7 @@ class DiskImageStore implements ImageStore {
     hold.release();
     const { log } = this.#options;
     this.#catalog
-      .runExclusive(() => this.#catalog.dropUnused(digests))
+      .runExclusive(() => this.#catalog.removeUnused(digests))
       .catch((error: unknown) => log.warn({ error: errorMessage(error) }, "removing blobs failed"));
   }
 
@@ -569,7 +582,7 @@ class DiskImageStore implements ImageStore {
         const manifests: Digest[] = [];
         for (const manifest of candidate.manifests) manifests.push(await content.put(manifest));
         for (const digest of manifests) hold.add(digest);
-        const id = await this.#catalog.keep(configBytes, config, {
+        const id = await this.#catalog.storeImage(configBytes, config, {
           blobs,
           manifests,
           parent: null,
@@ -583,7 +596,7 @@ class DiskImageStore implements ImageStore {
       throw toDiskFullError(error, "loading the image");
     } finally {
       hold.release();
-      await this.#catalog.dropUnused(hold.digests());
+      await this.#catalog.removeUnused(hold.digests());
     }
   }
 }

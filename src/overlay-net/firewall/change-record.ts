@@ -10,12 +10,12 @@ import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 
 /**
- * `forwarding` lists the address families for which Shoal enabled forwarding, and `policy` those
- * for which it set the FORWARD policy. `zoned` lists the interfaces that Shoal added to a firewalld
- * zone.
+ * `forwarding` lists the address families for which Shoal enabled forwarding. `policy` lists the
+ * families for which it set the FORWARD policy. `zoned` lists the interfaces that Shoal added to a
+ * firewalld zone.
  */
-type Kind = "forwarding" | "policy" | "zoned";
-type Changes = Readonly<Partial<Record<Kind, readonly string[]>>>;
+type ChangeKind = "forwarding" | "policy" | "zoned";
+type Changes = Readonly<Partial<Record<ChangeKind, readonly string[]>>>;
 
 export class ChangeRecord {
   readonly #path: string;
@@ -47,11 +47,11 @@ export class ChangeRecord {
     return new ChangeRecord(path, scope, saved?.scope === scope ? saved.changes : {}, log);
   }
 
-  list(kind: Kind): readonly string[] {
+  list(kind: ChangeKind): readonly string[] {
     return this.#changes[kind] ?? [];
   }
 
-  async set(kind: Kind, items: readonly string[]): Promise<void> {
+  async set(kind: ChangeKind, items: readonly string[]): Promise<void> {
     const unique = [...new Set(items)];
     if (unique.join() === this.list(kind).join()) return;
     this.#changes = { ...this.#changes, [kind]: unique };
@@ -68,7 +68,7 @@ export class ChangeRecord {
     }
   }
 
-  async add(kind: Kind, ...items: readonly string[]): Promise<void> {
+  async add(kind: ChangeKind, ...items: readonly string[]): Promise<void> {
     await this.set(kind, [...this.list(kind), ...items]);
   }
 }

@@ -9,22 +9,25 @@ import type { Log } from "../../lib/log.ts";
 import type { ChangeRecord } from "./change-record.ts";
 import { hasCode, runProgram } from "./programs.ts";
 
-const ownZone = "shoal";
+const shoalZone = "shoal";
 const interimZone = "trusted";
-/** Exit codes of firewall-cmd. Versions before 0.9 have no policies and reject the option. */
-const nameConflict = 26;
-const unknownOption = 2;
+/**
+ * Exit codes of firewall-cmd. Versions before 0.9 have no policies and reject the option that
+ * creates one.
+ */
+const nameConflictExitCode = 26;
+const unknownOptionExitCode = 2;
 
 const definitions = [
   {
     kind: "zone",
-    name: ownZone,
+    name: shoalZone,
     xml: `<zone target="ACCEPT"><description>Interfaces of Shoal's container networks</description></zone>`,
   },
   {
     kind: "policy",
     name: "shoal-forwarding",
-    xml: `<policy target="ACCEPT"><description>Forwarding to Shoal's containers, which Shoal filters itself</description><ingress-zone name="ANY"/><egress-zone name="${ownZone}"/></policy>`,
+    xml: `<policy target="ACCEPT"><description>Forwarding to Shoal's containers, which Shoal filters itself</description><ingress-zone name="ANY"/><egress-zone name="${shoalZone}"/></policy>`,
   },
 ];
 
@@ -34,7 +37,7 @@ export interface ZonePlan {
   /** The arguments of each call of firewall-cmd. */
   readonly calls: readonly (readonly string[])[];
   /** The interfaces whose zone Shoal manages after the calls. */
-  readonly zoned: readonly string[];
+  readonly managedInterfaces: readonly string[];
   readonly hasOwnZone: boolean;
 }
 
@@ -45,36 +48,38 @@ export interface ZonePlan {
 export function planZones(
   listing: string,
   interfaces: readonly string[],
-  zonedBefore: readonly string[],
+  previouslyManaged: readonly string[],
 ): ZonePlan {
   const zones = new Map<string, string>();
   let zone = "";
   let hasOwnZone = false;
   for (const line of listing.split("\n")) {
     zone = /^\S+/.exec(line)?.[0] ?? zone;
-    hasOwnZone ||= zone === ownZone;
+    hasOwnZone ||= zone === shoalZone;
     const names = /^\s+interfaces:(.*)/.exec(line)?.[1]?.match(/\S+/g) ?? [];
     for (const name of names) zones.set(name, zone);
   }
-  const target = hasOwnZone ? ownZone : interimZone;
-  const managed = zonedBefore.filter((name) =>
-    [ownZone, interimZone].includes(zones.get(name) ?? ""),
+  const target = hasOwnZone ? shoalZone : interimZone;
+  const stillInZone = previouslyManaged.filter((name) =>
+    [shoalZone, interimZone].includes(zones.get(name) ?? ""),
   );
-  const zoned = interfaces.filter((name) => !zones.has(name) || managed.includes(name));
+  const managedInterfaces = interfaces.filter(
+    (name) => !zones.has(name) || stillInZone.includes(name),
+  );
   const buildCall = (zoneName: string, verb: string, names: readonly string[]) =>
     names.length === 0
       ? []
       : [[`--zone=${zoneName}`, ...names.map((name) => `--${verb}-interface=${name}`)]];
   const obsoleteIn = (zoneName: string) =>
-    managed.filter((name) => !zoned.includes(name) && zones.get(name) === zoneName);
-  const misplaced = zoned.filter((name) => zones.get(name) !== target);
+    stillInZone.filter((name) => !managedInterfaces.includes(name) && zones.get(name) === zoneName);
+  const misplaced = managedInterfaces.filter((name) => zones.get(name) !== target);
   const calls = [
     ...buildCall(target, "change", misplaced),
-    ...[ownZone, interimZone].flatMap((zoneName) =>
+    ...[shoalZone, interimZone].flatMap((zoneName) =>
       buildCall(zoneName, "remove", obsoleteIn(zoneName)),
     ),
   ];
-  return { calls, zoned, hasOwnZone };
+  return { calls, managedInterfaces, hasOwnZone };
 }
 
 export class Firewalld {
@@ -94,10 +99,10 @@ export class Firewalld {
    * Rejects with ProgramError.
    */
   async apply(interfaces: readonly string[]): Promise<void> {
-    const before = this.#record.list("zoned");
-    if (interfaces.length === 0 && before.length === 0) return;
-    const plan = planZones(await firewallCmd("--list-all-zones"), interfaces, before);
-    await this.#record.add("zoned", ...plan.zoned);
+    const previouslyManaged = this.#record.list("zoned");
+    if (interfaces.length === 0 && previouslyManaged.length === 0) return;
+    const plan = planZones(await firewallCmd("--list-all-zones"), interfaces, previouslyManaged);
+    await this.#record.add("zoned", ...plan.managedInterfaces);
     for (const args of plan.calls) {
       await firewallCmd(...args);
       this.#log.info(
@@ -105,7 +110,7 @@ export class Firewalld {
         "updated the firewalld zone of Shoal's interfaces",
       );
     }
-    await this.#record.set("zoned", plan.zoned);
+    await this.#record.set("zoned", plan.managedInterfaces);
     if (!plan.hasOwnZone && !this.#isZoneDefined && interfaces.length > 0) await this.#defineZone();
   }
 
@@ -117,7 +122,7 @@ export class Firewalld {
       try {
         await firewallCmd("--permanent", `--new-${kind}-from-file=${path}`, `--name=${name}`);
       } catch (error) {
-        if (!hasCode(error, nameConflict, unknownOption)) throw error;
+        if (!hasCode(error, nameConflictExitCode, unknownOptionExitCode)) throw error;
       } finally {
         await rm(path, { force: true });
       }

@@ -19,16 +19,20 @@ export function isForwarding(family: Family): boolean | null {
 }
 
 /**
- * Returns the paths of the per-interface setting `name` that have this value. Interfaces that
- * disappear during the scan are skipped.
+ * Returns the paths of the per-interface setting `name` whose current value is `value`. Interfaces
+ * that disappear during the scan are skipped.
  */
-async function settingsWith(family: Family, name: string, value: string): Promise<string[]> {
-  const found: string[] = [];
+async function findSettingsWithValue(
+  family: Family,
+  name: string,
+  value: string,
+): Promise<string[]> {
+  const paths: string[] = [];
   for (const device of await readdir(directories[family])) {
     const path = `${directories[family]}/${device}/${name}`;
-    if ((await readFile(path, "utf8").catch(() => "")).trim() === value) found.push(path);
+    if ((await readFile(path, "utf8").catch(() => "")).trim() === value) paths.push(path);
   }
-  return found;
+  return paths;
 }
 
 /**
@@ -36,14 +40,14 @@ async function settingsWith(family: Family, name: string, value: string): Promis
  * setting is off.
  */
 export async function forwardsSelectively(family: Family): Promise<boolean> {
-  return family === "IPv4" && (await settingsWith(family, "forwarding", "1")).length > 0;
+  return family === "IPv4" && (await findSettingsWithValue(family, "forwarding", "1")).length > 0;
 }
 
 export async function enableForwarding(family: Family): Promise<void> {
   if (family === "IPv6") {
     // With accept_ra=1, the kernel ignores router advertisements once forwarding is on, and the
     // host would lose its default route.
-    for (const path of await settingsWith(family, "accept_ra", "1")) {
+    for (const path of await findSettingsWithValue(family, "accept_ra", "1")) {
       await writeFile(path, "2").catch((error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT") throw error;
       });

@@ -49,8 +49,8 @@ export class ManagedFirewall implements HostFirewall {
   readonly #iptables: Readonly<Record<Family, Iptables>>;
   readonly #firewalld: Firewalld;
   /**
-   * These are separate jobs, so that a slow firewall-cmd or nft does not delay the repair of
-   * iptables rules.
+   * The rules, the firewalld zone and the warnings are updated by separate jobs, so that a slow
+   * firewall-cmd or nft does not delay the repair of iptables rules.
    */
   readonly #rulesJob = new CoalescedJob(() =>
     this.#runRecordingError("rules", () => this.#updateRules()),
@@ -62,20 +62,20 @@ export class ManagedFirewall implements HostFirewall {
   /** The address families that containers use. */
   readonly #families = new Set<Family>(["IPv4"]);
   /** The address families for which forwarding has been enabled at some point. */
-  readonly #forwarded = new Set<Family>();
+  readonly #everForwardedFamilies = new Set<Family>();
   #state: HostState = { interfaces: [], foreignBridges: [], tables: [] };
   #facts: readonly FamilyFacts[] = [];
   /** The interfaces for which all updates have finished. */
-  #allowed: ReadonlySet<string> = new Set();
-  #requested = "";
+  #allowedInterfaces: ReadonlySet<string> = new Set();
+  #requestedInterfaces = "";
   /** Whether the rules must be listed again even if the interfaces have not changed. */
-  #stale = true;
+  #rulesStale = true;
   #zoneStale = true;
   readonly #errors = new Map<string, string>();
   #warnings: readonly string[] = [];
   #retryMs = retryMsMin;
   #retryInMs = 0;
-  #connections: number;
+  #coreConnectionCount: number;
   #cancelPoll: () => void = () => {};
   #stopped = false;
 
@@ -90,7 +90,7 @@ export class ManagedFirewall implements HostFirewall {
       IPv6: iptables("IPv6", settings.ip6tables),
     };
     this.#firewalld = new Firewalld(execRoot, record, log);
-    this.#connections = native.connectionCount;
+    this.#coreConnectionCount = native.connectionCount;
   }
 
   static async open(options: FirewallOptions): Promise<ManagedFirewall> {
@@ -101,7 +101,7 @@ export class ManagedFirewall implements HostFirewall {
   async start(): Promise<void> {
     // The first update covers all earlier changes.
     await this.#options.native.call("firewall-changes", {}).catch(() => {});
-    this.#connections = this.#options.native.connectionCount;
+    this.#coreConnectionCount = this.#options.native.connectionCount;
     void this.#update();
     await this.#rulesJob.idle();
     this.#schedulePoll();
@@ -115,27 +115,27 @@ export class ManagedFirewall implements HostFirewall {
   async requireIpv6(): Promise<void> {
     if (this.#families.has("IPv6")) return;
     this.#families.add("IPv6");
-    this.#stale = true;
+    this.#rulesStale = true;
     await this.#update();
   }
 
   async allow(interfaces: readonly string[]): Promise<void> {
-    const changed = interfaces.join() !== this.#requested;
-    this.#requested = interfaces.join();
-    if (interfaces.some((name) => !this.#allowed.has(name))) return await this.#update();
+    const changed = interfaces.join() !== this.#requestedInterfaces;
+    this.#requestedInterfaces = interfaces.join();
+    if (interfaces.some((name) => !this.#allowedInterfaces.has(name))) return await this.#update();
     if (!changed) return;
     // Removal does not wait for firewalld, so update the set now in case the interface is added
     // again before firewalld has finished.
-    this.#allowed = new Set(interfaces);
+    this.#allowedInterfaces = new Set(interfaces);
     void this.#update();
     await this.#rulesJob.idle();
   }
 
   /** Returns the warnings for `docker info`. */
   warnings(): readonly string[] {
-    const disabled = [...this.#families].filter((family) => isForwarding(family) === false);
+    const disabledFamilies = [...this.#families].filter((family) => isForwarding(family) === false);
     return [
-      ...disabled.map((family) =>
+      ...disabledFamilies.map((family) =>
         warning(
           `${family} forwarding is disabled`,
           `Containers cannot reach other hosts. Run sysctl -w ${family === "IPv4" ? "net.ipv4.ip_forward" : "net.ipv6.conf.all.forwarding"}=1 and check /etc/sysctl.d for the setting.`,
@@ -149,8 +149,8 @@ export class ManagedFirewall implements HostFirewall {
     await this.#rulesJob.run();
     const { interfaces } = this.#state;
     await this.#zoneJob.run();
-    const requested = new Set(this.#requested.split(","));
-    this.#allowed = new Set(interfaces.filter((name) => requested.has(name)));
+    const requested = new Set(this.#requestedInterfaces.split(","));
+    this.#allowedInterfaces = new Set(interfaces.filter((name) => requested.has(name)));
     void this.#warningsJob.run();
   }
 
@@ -166,8 +166,8 @@ export class ManagedFirewall implements HostFirewall {
 
   async #updateRules(): Promise<void> {
     const state = await this.#options.native.call("firewall-state", {});
-    if (!this.#stale && JSON.stringify(state) === JSON.stringify(this.#state)) return;
-    this.#stale = false;
+    if (!this.#rulesStale && JSON.stringify(state) === JSON.stringify(this.#state)) return;
+    this.#rulesStale = false;
     this.#state = state;
     const families = (["IPv4", "IPv6"] as const).filter((family) => isForwarding(family) !== null);
     const results = await Promise.allSettled(
@@ -181,7 +181,7 @@ export class ManagedFirewall implements HostFirewall {
   #needsForwarding(family: Family): boolean {
     if (!this.#families.has(family)) return false;
     const enabled = isForwarding(family);
-    if (enabled) this.#forwarded.add(family);
+    if (enabled) this.#everForwardedFamilies.add(family);
     return this.#options.settings.ipForward && enabled === false;
   }
 
@@ -199,14 +199,14 @@ export class ManagedFirewall implements HostFirewall {
     const result = await this.#iptables[family].apply(state);
     if (shouldEnable) {
       await enableForwarding(family);
-      if (!this.#forwarded.has(family)) log.info({}, `enabled ${family} forwarding`);
+      if (!this.#everForwardedFamilies.has(family)) log.info({}, `enabled ${family} forwarding`);
       else log.warn({}, `enabled ${family} forwarding again after another program disabled it`);
-      this.#forwarded.add(family);
+      this.#everForwardedFamilies.add(family);
     }
     return {
       ...result,
       family,
-      managed: family === "IPv4" ? settings.iptables : settings.ip6tables,
+      managesFirewall: family === "IPv4" ? settings.iptables : settings.ip6tables,
       mustDrop: mayDrop(settings) && this.#record.list("forwarding").includes(family),
     };
   }
@@ -231,13 +231,13 @@ export class ManagedFirewall implements HostFirewall {
 
   async #updateWarnings(): Promise<void> {
     if (this.#stopped) return;
-    const found = await Promise.all(
+    const warningsByFamily = await Promise.all(
       this.#factsInUse().map((facts) => familyWarnings(facts, this.#state)),
     );
     const failures = [...this.#errors.values()].map((error) =>
       warning(`Shoal cannot update the host's firewall: ${error}`),
     );
-    const warnings = [...new Set([...failures, ...found.flat()])];
+    const warnings = [...new Set([...failures, ...warningsByFamily.flat()])];
     for (const text of warnings.filter((message) => !this.#warnings.includes(message))) {
       this.#options.log.warn({}, text.replace("WARNING: ", "").replace(/\n +/g, " "));
     }
@@ -257,8 +257,9 @@ export class ManagedFirewall implements HostFirewall {
     const changes = await native.call("firewall-changes", {}).catch(() => null);
     if (this.#stopped || (changes === null && !native.connected)) return;
     // A restarted core has missed the changes made before it started.
-    const missed = changes?.overflow === true || native.connectionCount !== this.#connections;
-    this.#connections = native.connectionCount;
+    const missedChanges =
+      changes?.overflow === true || native.connectionCount !== this.#coreConnectionCount;
+    this.#coreConnectionCount = native.connectionCount;
     if (changes?.ownTable) {
       log.warn({}, "another program changed Shoal's nftables table; restoring it");
     }
@@ -266,9 +267,16 @@ export class ManagedFirewall implements HostFirewall {
     const failed =
       this.#errors.size > 0 || this.#factsInUse().some(({ errors }) => errors.length > 0);
     const shouldRetry = this.#retryIsDue(failed);
-    const disabled = [...this.#families].some((family) => this.#needsForwarding(family));
-    if (changes?.host || missed || shouldRetry || (disabled && !this.#errors.has("rules"))) {
-      this.#stale = true;
+    const isForwardingDisabled = [...this.#families].some((family) =>
+      this.#needsForwarding(family),
+    );
+    if (
+      changes?.host ||
+      missedChanges ||
+      shouldRetry ||
+      (isForwardingDisabled && !this.#errors.has("rules"))
+    ) {
+      this.#rulesStale = true;
       void this.#update();
     }
   }

@@ -8,12 +8,12 @@ export const forwardChain = "SHOAL-FORWARD";
 export const bridgedChain = "SHOAL-BRIDGED";
 
 /** The names that dockerd gives its bridges. */
-const dockerdBridge = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
+const dockerdBridgePattern = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
 /**
  * Matches interface names that are safe to use in a rule. Other names would need quoting, or would
  * end in the wildcard `+`.
  */
-const plainName = /^\w[\w.@-]*$|^[.-][\w.-]*$/;
+const safeNamePattern = /^\w[\w.@-]*$|^[.-][\w.-]*$/;
 
 export interface FilterTable {
   readonly dropsByDefault: boolean;
@@ -21,7 +21,7 @@ export interface FilterTable {
   readonly chains: ReadonlyMap<string, readonly string[]>;
 }
 
-export interface WantedRules {
+export interface DesiredRules {
   readonly interfaces: readonly string[];
   readonly foreignBridges: readonly string[];
   /** Whether to set the FORWARD policy to DROP. */
@@ -48,32 +48,32 @@ export function parseFilterTable(listing: string): FilterTable {
  * Returns the commands for `iptables-restore --noflush`. They do not change the rules of other
  * programs.
  */
-export function planRules(table: FilterTable, wanted: WantedRules): readonly string[] {
-  const foreign = wanted.foreignBridges.filter((name) => plainName.test(name));
+export function planRules(table: FilterTable, desired: DesiredRules): readonly string[] {
+  const foreignBridges = desired.foreignBridges.filter((name) => safeNamePattern.test(name));
   const inAndOutRules = (name: string, target: string) => [
     `-i ${name} -j ${target}`,
     `-o ${name} -j ${target}`,
   ];
-  const forwarded = [
+  const forwardChainRules = [
     // Leave dockerd's bridges to dockerd's rules, which also protect its containers from Shoal's.
-    ...foreign
-      .filter((name) => dockerdBridge.test(name))
+    ...foreignBridges
+      .filter((name) => dockerdBridgePattern.test(name))
       .flatMap((name) => inAndOutRules(name, "RETURN")),
-    ...wanted.interfaces
-      .filter((name) => plainName.test(name))
+    ...desired.interfaces
+      .filter((name) => safeNamePattern.test(name))
       .flatMap((name) => inAndOutRules(name, "ACCEPT")),
   ];
-  const bridged = foreign
-    .filter((name) => wanted.ownsPolicy && !dockerdBridge.test(name))
+  const bridgedChainRules = foreignBridges
+    .filter((name) => desired.ownsPolicy && !dockerdBridgePattern.test(name))
     .map((name) => `-i ${name} -o ${name} -j ACCEPT`);
   return [
-    ...(wanted.setsPolicy && !table.dropsByDefault ? ["-P FORWARD DROP"] : []),
+    ...(desired.setsPolicy && !table.dropsByDefault ? ["-P FORWARD DROP"] : []),
     ...(table.chains.has(userChain) ? [] : [`-N ${userChain}`]),
-    ...fillChain(table, forwardChain, forwarded),
+    ...setChainRules(table, forwardChain, forwardChainRules),
     ...leadingJumps(table),
-    ...(bridged.length === 0
+    ...(bridgedChainRules.length === 0
       ? removeChain(table, bridgedChain)
-      : [...fillChain(table, bridgedChain, bridged), ...trailingJump(table)]),
+      : [...setChainRules(table, bridgedChain, bridgedChainRules), ...trailingJump(table)]),
   ];
 }
 
@@ -84,7 +84,11 @@ export function planRemoval(table: FilterTable): readonly string[] {
 
 const forwardRules = (table: FilterTable) => table.chains.get("FORWARD") ?? [];
 
-function fillChain(table: FilterTable, chain: string, rules: readonly string[]): readonly string[] {
+function setChainRules(
+  table: FilterTable,
+  chain: string,
+  rules: readonly string[],
+): readonly string[] {
   const current = table.chains.get(chain);
   if (current?.join("\n") === rules.join("\n")) return [];
   return [`${current ? "-F" : "-N"} ${chain}`, ...rules.map((rule) => `-A ${chain} ${rule}`)];
@@ -114,10 +118,13 @@ function leadingJumps(table: FilterTable): readonly string[] {
     return shoalJumpIndex === -1 ? [jump, `-I FORWARD 2 -j ${forwardChain}`] : [jump];
   }
   if (shoalJumpIndex > userJumpIndex) return [];
-  const before = rules
+  const precedingRuleCount = rules
     .slice(0, userJumpIndex)
     .filter((rule) => rule !== `-j ${forwardChain}`).length;
-  return [...deleteJumps(table, forwardChain), `-I FORWARD ${before + 2} -j ${forwardChain}`];
+  return [
+    ...deleteJumps(table, forwardChain),
+    `-I FORWARD ${precedingRuleCount + 2} -j ${forwardChain}`,
+  ];
 }
 
 /**

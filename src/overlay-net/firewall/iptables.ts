@@ -59,7 +59,7 @@ export class Iptables {
    */
   #operatorAccepts = false;
   /**
-   * For each tool, the interfaces and bridges for which its rules were last applied successfully.
+   * Records, for each tool, the interfaces and bridges of the last successful update of its rules.
    */
   readonly #applied = new Map<string, string>();
 
@@ -84,14 +84,14 @@ export class Iptables {
     } catch (error) {
       if (!hasCode(error, "ENOENT")) errors.push(errorMessage(error));
     }
-    const exists = {
+    const tableExists = {
       nft: state.tables.includes(`${this.#prefix} filter`),
       legacy: /^filter$/m.test(readText(`/proc/net/${this.#prefix}_tables_names`) ?? ""),
     };
     for (const backend of ["nft", "legacy"] as const) {
       const isDefault = backend === this.#defaultBackend;
       // Listing a legacy table that does not exist would create it.
-      if (!exists[backend] && !(isDefault && this.#options.enabled)) continue;
+      if (!tableExists[backend] && !(isDefault && this.#options.enabled)) continue;
       const tool = isDefault ? defaultTool : `${defaultTool}-${backend}`;
       try {
         listings.push({ tool, backend, text: await this.#applyWith(tool, isDefault, state) });
@@ -105,8 +105,8 @@ export class Iptables {
 
   async #applyWith(tool: string, isDefault: boolean, state: HostState): Promise<string> {
     const { enabled, family, log, record } = this.#options;
-    const list = () => runProgram(tool, [...waitForLock, "-S"]);
-    const listing = await list();
+    const listRules = () => runProgram(tool, [...waitForLock, "-S"]);
+    const listing = await listRules();
     const table = parseFilterTable(listing);
     if (!isDefault && isUnused(table)) return listing;
     const setsPolicy = enabled && isDefault && this.#needsDrop(table);
@@ -133,7 +133,7 @@ export class Iptables {
     }
     this.#applied.set(tool, key);
     if (isDefault) this.#dropPending = false;
-    return commands.length > 0 ? await list() : listing;
+    return commands.length > 0 ? await listRules() : listing;
   }
 
   #needsDrop(table: FilterTable): boolean {

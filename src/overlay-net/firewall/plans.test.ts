@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { planZones } from "./firewalld.ts";
-import { parseFilterTable, planRemoval, planRules, type WantedRules } from "./iptables-plan.ts";
+import { type DesiredRules, parseFilterTable, planRemoval, planRules } from "./iptables-plan.ts";
 
 const table = (rules: string) => parseFilterTable(rules.replaceAll("; ", "\n"));
-const plan = (rules: string, wanted: Partial<WantedRules> = {}) =>
+const plan = (rules: string, wanted: Partial<DesiredRules> = {}) =>
   planRules(table(rules), {
     interfaces: ["shoal0"],
     foreignBridges: [],

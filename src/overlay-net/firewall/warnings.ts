@@ -17,7 +17,7 @@ export const warning = (message: string, ...remedy: readonly string[]): string =
 export interface FamilyFacts extends IptablesResult {
   readonly family: Family;
   /** The value of the setting `iptables` or `ip6tables`. */
-  readonly managed: boolean;
+  readonly managesFirewall: boolean;
   /** True if Shoal enabled forwarding and `ip-forward-no-drop` is not set. */
   readonly mustDrop: boolean;
 }
@@ -26,9 +26,9 @@ export async function familyWarnings(
   facts: FamilyFacts,
   { interfaces, tables }: NativeResults["firewall-state"],
 ): Promise<readonly string[]> {
-  const { errors, family, listings, managed, mustDrop } = facts;
+  const { errors, family, listings, managesFirewall: managed, mustDrop } = facts;
   const prefix = family === "IPv4" ? "ip" : "ip6";
-  const key = `${prefix}tables`;
+  const settingName = `${prefix}tables`;
   const iptablesTable = listings.some(({ backend }) => backend === "nft")
     ? `${prefix} filter`
     : null;
@@ -47,7 +47,7 @@ export async function familyWarnings(
       warning(
         `Shoal cannot ${managed ? "update" : "read"} the host's firewall: ${error}`,
         managed
-          ? `Containers can be unreachable, and rules in DOCKER-USER may have no effect. Correct the error, or set "${key}": false.`
+          ? `Containers can be unreachable, and rules in DOCKER-USER may have no effect. Correct the error, or set "${settingName}": false.`
           : "Verify that the FORWARD chain protects published ports, because rules for incoming traffic do not apply to them.",
       ),
     ),
@@ -56,7 +56,7 @@ export async function familyWarnings(
       interfaces,
       uplink,
       managesFirewall: managed,
-      settingName: key,
+      settingName: settingName,
     })
       .filter(({ certain }) => certain)
       .map(({ advice, commands, message }) => warning(message, advice, ...commands)),
@@ -64,7 +64,7 @@ export async function familyWarnings(
   if (!managed && nftRulesets.includes(null)) {
     warnings.push(
       warning(
-        `"${key}" is false, and the host's nftables rules could not be listed with nft.`,
+        `"${settingName}" is false, and the host's nftables rules could not be listed with nft.`,
         "Verify that a forward chain protects published ports, because rules for incoming traffic do not apply to them.",
       ),
     );
@@ -74,8 +74,8 @@ export async function familyWarnings(
       warning(
         `Shoal enabled ${family} forwarding, and no firewall rule stops this host from routing for other machines.`,
         managed && listings.length === 0
-          ? `Install ${key} and restart the daemon, or set "ip-forward-no-drop": true if this is intended.`
-          : `Run ${key} -P FORWARD DROP, or set "ip-forward-no-drop": true if this is intended.`,
+          ? `Install ${settingName} and restart the daemon, or set "ip-forward-no-drop": true if this is intended.`
+          : `Run ${settingName} -P FORWARD DROP, or set "ip-forward-no-drop": true if this is intended.`,
       ),
     );
   }

@@ -30,7 +30,7 @@ const temporaryImageOptions = { parentId: null, isTemporary: true } as const;
 export async function runInstruction(
   layerBuilder: LayerBuilder,
   state: StageState,
-  run: RunInstruction & Instruction,
+  instruction: RunInstruction & Instruction,
 ): Promise<StageState> {
   const {
     escape: escapeToken,
@@ -41,15 +41,15 @@ export async function runInstruction(
   } = layerBuilder.context;
   const variables = stageVariables(state);
   const { config } = state.file;
-  const mounts = withLineNumber(run.line, () =>
-    run.mounts.map((text) =>
+  const mounts = withLineNumber(instruction.line, () =>
+    instruction.mounts.map((text) =>
       readRunMount(text, (word) => expandWord(word, variables, escapeToken)),
     ),
   ).map((mount) => applyCacheNamespace(mount, layerBuilder.context.cacheNamespace));
-  const script = run.script === null ? null : `/dev/pipes/${run.script.name}`;
+  const script = instruction.script === null ? null : `/dev/pipes/${instruction.script.name}`;
   const args =
     script === null
-      ? commandLine(run.command, config)
+      ? commandLine(instruction.command, config)
       : commandLine({ kind: "shell", text: script }, config);
   const env = argEnvironment(state);
   const { workingDir, user } = config;
@@ -58,15 +58,15 @@ export async function runInstruction(
     env: [...config.env, ...env],
     workingDir,
     user,
-    script: run.script?.text,
+    script: instruction.script?.text,
   };
   const inputs: unknown[] = [];
   for (const mount of mounts) inputs.push([mount, await mountKey(layerBuilder, mount)]);
-  const key = computeStepKey(state, ["run", commandInputs, run.network, inputs]);
+  const key = computeStepKey(state, ["run", commandInputs, instruction.network, inputs]);
   const releaseCallbacks: (() => void)[] = [];
   let secretMounts: SecretMounts | null = null;
   try {
-    const layer = await layerBuilder.getOrBuild(key, run.text, async (commit) => {
+    const layer = await layerBuilder.getOrBuild(key, instruction.text, async (commit) => {
       const containerMounts = [
         ...(await openRunMounts(
           mounts,
@@ -83,10 +83,10 @@ export async function runInstruction(
         layerBuilder.newPath("lent"),
       );
       containerMounts.push(...secretMounts.mounts);
-      if (run.script !== null && script !== null) {
-        const source = join(layerBuilder.newPath("script"), run.script.name);
+      if (instruction.script !== null && script !== null) {
+        const source = join(layerBuilder.newPath("script"), instruction.script.name);
         await mkdir(join(source, ".."));
-        await writeFile(source, run.script.text);
+        await writeFile(source, instruction.script.text);
         await chmod(source, 0o755);
         containerMounts.push({
           ...mountDefaults,
@@ -113,7 +113,7 @@ export async function runInstruction(
         args,
         env: fullEnv,
         mounts: containerMounts,
-        network: run.network,
+        network: instruction.network,
       };
       const exitCode = await runCommand(layerBuilder.context.run, command, async (id) => {
         const containerUpper = `${layerBuilder.context.containerDirectory(id)}/rootfs/upper`;

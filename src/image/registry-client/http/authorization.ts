@@ -48,8 +48,8 @@ const clientId = "docker";
 export class Authorizations {
   readonly #transport: Transport;
   /**
-   * Cached authorizations, keyed by endpoint, challenging origin, scope and credentials, so that
-   * users never share one.
+   * Cached authorizations, keyed by endpoint, challenging origin, scope and credentials. The key
+   * includes the credentials so that different users never share an authorization.
    */
   readonly #cache = new Map<string, Authorization>();
 
@@ -62,8 +62,10 @@ export class Authorizations {
 
   /** Returns the cached Authorization header, or null if there is none or it has expired. */
   cachedHeader(access: Access, origin: string): string | null {
-    const found = this.#cache.get(cacheKey(access, origin));
-    return found !== undefined && found.expiresAtMs > this.#clock.now() ? found.header : null;
+    const authorization = this.#cache.get(cacheKey(access, origin));
+    return authorization !== undefined && authorization.expiresAtMs > this.#clock.now()
+      ? authorization.header
+      : null;
   }
 
   /** Returns the identity token that the registry issued to replace the password, or "". */
@@ -79,12 +81,16 @@ export class Authorizations {
     const { origin, challenges, isTrusted } = challenge;
     const credentials = isTrusted ? access.credentials : null;
     const endpoint = { ...access.endpoint, base: origin };
-    const found = await this.#obtain({ ...access, endpoint, credentials }, challenges, signal);
+    const authorization = await this.#obtain(
+      { ...access, endpoint, credentials },
+      challenges,
+      signal,
+    );
     const key = cacheKey(access, origin);
     this.#cache.delete(key);
     const [oldest] = this.#cache.keys();
     if (this.#cache.size >= authorizationsMax && oldest !== undefined) this.#cache.delete(oldest);
-    this.#cache.set(key, found);
+    this.#cache.set(key, authorization);
   }
 
   async #obtain(
@@ -187,8 +193,10 @@ function tokenRequest(
 }
 
 /** Combines the requested scope with any other scopes in the registry's challenge. */
-function mergeScopes(challenged: string, wanted: string): readonly string[] {
-  return [...new Set([wanted, ...(wanted === "" ? [] : challenged.split(" "))])].filter(Boolean);
+function mergeScopes(challengeScopes: string, requestedScope: string): readonly string[] {
+  return [
+    ...new Set([requestedScope, ...(requestedScope === "" ? [] : challengeScopes.split(" "))]),
+  ].filter(Boolean);
 }
 
 function readToken(text: string, now: InstantMs): Authorization {

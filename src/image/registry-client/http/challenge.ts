@@ -7,8 +7,8 @@ export interface Challenge {
   readonly parameters: ReadonlyMap<string, string>;
 }
 
-const token = /[!#$%&'*+.^_`|~0-9A-Za-z-]+/y;
-const parameter = /\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*))/y;
+const tokenPattern = /[!#$%&'*+.^_`|~0-9A-Za-z-]+/y;
+const parameterValuePattern = /\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*))/y;
 
 /**
  * Returns the challenges of all headers in order. Parsing of a header stops at the first syntax
@@ -29,9 +29,9 @@ function parseHeader(text: string): readonly Challenge[] {
   };
   while (position < text.length) {
     if (consume(/[\s,]+/y) !== null) continue;
-    const word = consume(token)?.[0];
+    const word = consume(tokenPattern)?.[0];
     if (word === undefined) break;
-    const value = consume(parameter);
+    const value = consume(parameterValuePattern);
     // A token followed by `=` is a parameter of the current challenge. Any other token starts a new
     // challenge.
     if (value === null) challenges.push({ scheme: word.toLowerCase(), parameters: new Map() });

@@ -59,7 +59,7 @@ export class Downloader {
     } as const;
     const response = await this.#transport.send(request, systemTls).catch(fail);
     if (response.status >= 300) {
-      response.drop();
+      response.discardBody();
       throw downloadError(`the server responded with status ${response.status}`);
     }
     const modified = Date.parse(response.header("last-modified") ?? "");

@@ -14,23 +14,23 @@ export function proxyFor(url: URL, environment: Environment): string | null {
   const getVariable = (name: string) => environment[name] || environment[name.toLowerCase()] || "";
   const proxy = getVariable(url.protocol === "https:" ? "HTTPS_PROXY" : "HTTP_PROXY");
   if (proxy === "") return null;
-  const exceptions = getVariable("NO_PROXY").split(",");
-  if (exceptions.some((text) => matchesNoProxyEntry(text.trim().toLowerCase(), host, port)))
+  const noProxyEntries = getVariable("NO_PROXY").split(",");
+  if (noProxyEntries.some((text) => matchesNoProxyEntry(text.trim().toLowerCase(), host, port)))
     return null;
   return proxy.includes("://") ? proxy : `http://${proxy}`;
 }
 
-function matchesNoProxyEntry(exception: string, host: string, port: string): boolean {
-  if (exception === "") return false;
-  if (exception === "*") return true;
-  if (exception.includes("/")) return isInCidr(host, exception);
-  const [, name = exception, onlyPort] = /^(.*?):(\d+)$/.exec(exception) ?? [];
-  if (isIP(exception) === 0 && onlyPort !== undefined && onlyPort !== port) return false;
-  const wanted = isIP(exception) === 0 ? name : exception;
-  if (isIP(host) !== 0) return host === wanted;
-  const domain = wanted.replace(/^\*?\./, "");
+function matchesNoProxyEntry(entry: string, host: string, port: string): boolean {
+  if (entry === "") return false;
+  if (entry === "*") return true;
+  if (entry.includes("/")) return isInCidr(host, entry);
+  const [, name = entry, entryPort] = /^(.*?):(\d+)$/.exec(entry) ?? [];
+  if (isIP(entry) === 0 && entryPort !== undefined && entryPort !== port) return false;
+  const entryHost = isIP(entry) === 0 ? name : entry;
+  if (isIP(host) !== 0) return host === entryHost;
+  const domain = entryHost.replace(/^\*?\./, "");
   // An entry with a leading dot matches only subdomains.
-  return host.endsWith(`.${domain}`) || (domain === wanted && host === domain);
+  return host.endsWith(`.${domain}`) || (domain === entryHost && host === domain);
 }
 
 /** Returns true if the address is in the CIDR block. Returns false if either is invalid. */

@@ -48,7 +48,7 @@ export interface HttpResponse {
   headers(name: string): readonly string[];
   readonly body: AsyncIterable<Uint8Array>;
   /** Discards the body, so that the connection can be reused. */
-  drop(): void;
+  discardBody(): void;
 }
 
 /**
@@ -80,7 +80,7 @@ export class Transport {
       const location = response.header("location");
       if (![301, 302, 303, 307, 308].includes(response.status) || location === null)
         return response;
-      response.drop();
+      response.discardBody();
       if (
         redirects === (httpRequest.redirectsMax ?? redirectsMax) ||
         !URL.canParse(location, url)
@@ -90,12 +90,12 @@ export class Transport {
           `${describeRequest(httpRequest)}: stopped after ${redirects} redirects`,
         );
       }
-      const next = new URL(location, url);
-      if (next.origin !== new URL(url).origin) {
-        const { authorization: _secret, ...others } = headers;
-        headers = others;
+      const redirectUrl = new URL(location, url);
+      if (redirectUrl.origin !== new URL(url).origin) {
+        const { authorization: _secret, ...otherHeaders } = headers;
+        headers = otherHeaders;
       }
-      url = next.href;
+      url = redirectUrl.href;
     }
   }
 
@@ -121,7 +121,8 @@ export class Transport {
               headers: { ...allHeaders, "content-length": String(body.length) },
               body: Readable.from(bytes, { objectMode: false }),
             });
-      // Readers get the error when they read. Without a listener, it would crash the process.
+      // A stream error is reported to the code that reads the body. Without this listener, it would
+      // also crash the process.
       response.body.on("error", () => {});
       const values = (name: string) => [response.headers[name] ?? []].flat();
       return {
@@ -131,7 +132,7 @@ export class Transport {
         headers: values,
         body: response.body,
         // If the body exceeds the limit, the connection is closed instead.
-        drop: () => void response.body.dump({ limit: droppedBytesMax }).catch(() => {}),
+        discardBody: () => void response.body.dump({ limit: droppedBytesMax }).catch(() => {}),
       };
     } catch (error) {
       signal.throwIfAborted();
@@ -144,8 +145,8 @@ export class Transport {
     const key = createHash("sha256")
       .update(JSON.stringify([proxy, url.protocol === "https:" ? tls : null]))
       .digest("base64");
-    const found = this.#agents.get(key);
-    if (found !== undefined) return found;
+    const cachedAgent = this.#agents.get(key);
+    if (cachedAgent !== undefined) return cachedAgent;
     const agent =
       proxy === null
         ? new Agent({ connect: this.#connectorFor(tls) })
@@ -170,8 +171,8 @@ export class Transport {
   }
 
   /**
-   * Loads the CA certificates only after a TCP connection succeeds, so a node without internet
-   * access never has to.
+   * Creates a connector that loads the CA certificates only after a TCP connection succeeds. A node
+   * without internet access therefore never loads them.
    */
   #connectorFor(tls: EndpointTls): buildConnector.connector {
     const connectTcp = buildConnector(socketOptions);
@@ -215,10 +216,10 @@ export function connectionError(
 }
 
 function describeNetworkError(url: string, error: unknown): string {
-  const inner = error instanceof AggregateError ? error.errors[0] : error;
-  const { code } = inner as NodeJS.ErrnoException;
+  const cause = error instanceof AggregateError ? error.errors[0] : error;
+  const { code } = cause as NodeJS.ErrnoException;
   const { hostname, port, protocol } = new URL(url);
-  const { address, port: usedPort } = inner as { address?: string; port?: number };
+  const { address, port: usedPort } = cause as { address?: string; port?: number };
   const hostAndPort = `${address ?? hostname}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
   switch (code) {
     case "ECONNREFUSED":
@@ -244,6 +245,6 @@ function describeNetworkError(url: string, error: unknown): string {
     case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
       return "tls: failed to verify certificate: x509: certificate signed by unknown authority";
     default:
-      return errorMessage(inner);
+      return errorMessage(cause);
   }
 }

@@ -14,7 +14,7 @@ import type { EndpointTls } from "../endpoints.ts";
 import type { Environment } from "./proxy.ts";
 
 /** The CA bundles of Linux distributions, in the order in which Go programs try them. The first that exists is used. */
-const bundles: readonly string[] = [
+const caBundlePaths: readonly string[] = [
   "/etc/ssl/certs/ca-certificates.crt",
   "/etc/pki/tls/certs/ca-bundle.crt",
   "/etc/ssl/ca-bundle.pem",
@@ -23,7 +23,7 @@ const bundles: readonly string[] = [
   "/etc/ssl/cert.pem",
 ];
 /** Directories whose certificates are trusted in addition to the bundle. */
-const directories: readonly string[] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
+const caDirectories: readonly string[] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
 /** TLS settings that verify servers against the system's CAs only. */
 export const systemTls: EndpointTls = {
@@ -58,15 +58,15 @@ export class TrustStore {
   }
 
   #contextFor({ authorities, certificate, key, swarmRoot }: EndpointTls): SecureContext {
-    const extra = [...authorities, ...(swarmRoot === undefined ? [] : [swarmRoot])];
+    const extraAuthorities = [...authorities, ...(swarmRoot === undefined ? [] : [swarmRoot])];
     const create = () =>
       createSecureContext({
-        ca: [...systemAuthorities(this.#environment), ...extra],
+        ca: [...systemAuthorities(this.#environment), ...extraAuthorities],
         // As in Go, an intermediate CA or the server's own certificate may be the trust anchor.
         allowPartialTrustChain: true,
         ...(certificate !== null && key !== null && { cert: certificate, key }),
       });
-    if (extra.length > 0 || certificate !== null) return create();
+    if (extraAuthorities.length > 0 || certificate !== null) return create();
     this.#systemContext ??= create();
     return this.#systemContext;
   }
@@ -77,15 +77,21 @@ export class TrustStore {
  * replace the default paths.
  */
 function systemAuthorities(environment: Environment): readonly string[] {
-  const { SSL_CERT_FILE: file, SSL_CERT_DIR: list, NODE_EXTRA_CA_CERTS: extra } = environment;
-  let found: readonly string[] = [];
-  for (const path of file ? [file] : bundles)
-    if (found.length === 0) found = readCertificates(path);
-  const files = (list ? list.split(":") : directories).flatMap(listFiles);
-  found = [...found, ...files.flatMap(readCertificates)];
+  const {
+    SSL_CERT_FILE: file,
+    SSL_CERT_DIR: directoryList,
+    NODE_EXTRA_CA_CERTS: extraAuthorities,
+  } = environment;
+  let certificates: readonly string[] = [];
+  for (const path of file ? [file] : caBundlePaths)
+    if (certificates.length === 0) certificates = readCertificates(path);
+  const files = (directoryList ? directoryList.split(":") : caDirectories).flatMap(listFiles);
+  certificates = [...certificates, ...files.flatMap(readCertificates)];
   // If the host has no CA certificates, use those built into Node.
-  if (found.length === 0 && !file && !list) found = rootCertificates;
-  return [...new Set([...found, ...(extra ? readCertificates(extra) : [])])];
+  if (certificates.length === 0 && !file && !directoryList) certificates = rootCertificates;
+  return [
+    ...new Set([...certificates, ...(extraAuthorities ? readCertificates(extraAuthorities) : [])]),
+  ];
 }
 
 function listFiles(directory: string): readonly string[] {

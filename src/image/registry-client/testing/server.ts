@@ -11,7 +11,7 @@ export interface RecordedRequest {
 export interface TestServer {
   /** The address, as `127.0.0.1:PORT`. */
   readonly host: string;
-  readonly asked: RecordedRequest[];
+  readonly requests: RecordedRequest[];
   close(): Promise<void>;
 }
 
@@ -34,7 +34,7 @@ export async function serveRegistry(
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   return {
     host: `127.0.0.1:${(server.address() as AddressInfo).port}`,
-    asked: recorded,
+    requests: recorded,
     async close() {
       server.closeAllConnections();
       await new Promise((resolve) => server.close(resolve));

@@ -76,12 +76,12 @@ export async function spoolArchive(
   unpack: UnpackArchive,
 ): Promise<SpooledArchive> {
   try {
-    const { head, all } = await peekStream(archive);
+    const { head, all: stream } = await peekStream(archive);
     const compression = detectCompression(head);
     const canDecodeInNode = compression === "none" || compression === "gzip";
     const contents = canDecodeInNode
-      ? await readEntries(compression === "gzip" ? gunzipped(all) : all, directory)
-      : await unpackWithCore(all, directory, unpack);
+      ? await readEntries(compression === "gzip" ? gunzipped(stream) : stream, directory)
+      : await unpackWithCore(stream, directory, unpack);
     return toSpooledArchive(contents);
   } catch (error) {
     throw toArchiveError(error);
@@ -93,14 +93,14 @@ async function readEntries(tar: Readable, directory: string): Promise<Contents> 
   let bytes = 0;
   let entries = 0;
   for await (const entry of readTar(tar, { strict: true })) {
-    if (++entries > entriesMax) throw failure("invalid", `more than ${entriesMax} entries`);
+    if (++entries > entriesMax) throw failure("invalid", `it has more than ${entriesMax} entries`);
     // Directories (5) and global pax headers (g) carry nothing that a load needs.
     if (["5", "g"].includes(entry.kind) || entry.path.endsWith("/")) continue;
     const name = archivePath(entry.path);
     if (isRegularFile(entry)) {
       bytes += entry.size;
       if (bytes > archiveBytesMax) {
-        throw failure("invalid", `more than ${archiveBytesMax} bytes unpacked`);
+        throw failure("invalid", `its unpacked size is more than ${archiveBytesMax} bytes`);
       }
       contents.files.set(name, await spoolFile(join(directory, String(entries)), entry.body));
     } else if (entry.kind === "2") {
@@ -115,16 +115,16 @@ async function readEntries(tar: Readable, directory: string): Promise<Contents> 
 
 /** Uses the core to unpack compression formats that Node cannot decode. */
 async function unpackWithCore(
-  all: Readable,
+  stream: Readable,
   directory: string,
   unpack: UnpackArchive,
 ): Promise<Contents> {
   const root = join(directory, "unpacked");
-  await unpack((await spoolFile(join(directory, "archive"), all)).path, root);
+  await unpack((await spoolFile(join(directory, "archive"), stream)).path, root);
   const contents: Contents = { files: new Map(), links: new Map() };
   let entries = 0;
   for await (const entry of walkDirectory(root)) {
-    if (++entries > entriesMax) throw failure("invalid", `more than ${entriesMax} entries`);
+    if (++entries > entriesMax) throw failure("invalid", `it has more than ${entriesMax} entries`);
     const path = join(entry.parentPath, entry.name);
     const name = relative(root, path);
     if (entry.isFile()) {
@@ -181,17 +181,17 @@ export async function spoolFile(
       buffered = [];
       bufferedBytes = 0;
       // Loop, because a nearly full disk causes a short write before it causes an error.
-      for (let done = 0; done < bytes.byteLength; ) {
-        done += (await file.write(bytes, done)).bytesWritten;
+      for (let offset = 0; offset < bytes.byteLength; ) {
+        offset += (await file.write(bytes, offset)).bytesWritten;
       }
     };
-    const found = await measureStream(source, async (chunk) => {
+    const measurements = await measureStream(source, async (chunk) => {
       buffered.push(chunk);
       bufferedBytes += chunk.byteLength;
       if (bufferedBytes >= writeBufferBytes) await flush();
     });
     await flush();
-    return { path, ...found };
+    return { path, ...measurements };
   } finally {
     await file.close();
   }
@@ -212,7 +212,7 @@ export async function measureStream(
     }
     size += chunk.byteLength;
     if (size > archiveBytesMax) {
-      throw failure("invalid", `reading the archive: more than ${archiveBytesMax} bytes`);
+      throw failure("invalid", `reading the archive: it has more than ${archiveBytesMax} bytes`);
     }
     await onChunk(chunk);
   }

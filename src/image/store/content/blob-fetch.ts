@@ -42,7 +42,7 @@ interface Download {
   readonly done: Promise<void>;
   readonly controller: AbortController;
   readonly listeners: Set<(state: FetchState) => void>;
-  last: FetchState;
+  lastState: FetchState;
 }
 /**
  * Processes a downloaded file, and returns true if that also verified its digest. Throws "invalid"
@@ -76,7 +76,7 @@ export class BlobFetcher {
   }
 
   /** Removes partial downloads that have not been written to since `beforeMs`. */
-  async clean(beforeMs: number): Promise<void> {
+  async removeExpired(beforeMs: number): Promise<void> {
     const { directory } = this.#options;
     for (const name of await listManagedEntries(directory, "images/incoming")) {
       const path = join(directory, name);
@@ -97,15 +97,15 @@ export class BlobFetcher {
   ): Promise<void> {
     while (!this.#options.content.has(descriptor.digest)) {
       signal.throwIfAborted();
-      const current = this.#downloads.get(descriptor.digest);
-      const download = current ?? this.#start(descriptor, source, verify);
+      const existingDownload = this.#downloads.get(descriptor.digest);
+      const download = existingDownload ?? this.#start(descriptor, source, verify);
       download.listeners.add(onProgress);
-      onProgress(download.last);
+      onProgress(download.lastState);
       try {
         await abortable(download.done, signal);
       } catch (error) {
         // If another caller's download failed or was aborted, retry with this caller's source.
-        if (current === undefined || signal.aborted) throw error;
+        if (existingDownload === undefined || signal.aborted) throw error;
       } finally {
         download.listeners.delete(onProgress);
         if (download.listeners.size === 0) download.controller.abort(signal.reason);
@@ -115,10 +115,13 @@ export class BlobFetcher {
 
   /** Returns true if the blob has been downloaded completely and is being verified. */
   verifies(digest: Digest): boolean {
-    return this.#downloads.get(digest)?.last.status === "verifying";
+    return this.#downloads.get(digest)?.lastState.status === "verifying";
   }
 
-  /** Removes the partial downloads of these blobs to free disk space, except those in progress. */
+  /**
+   * Removes the partial downloads of the blobs in `digests` to free disk space. Downloads in
+   * progress are kept.
+   */
   async discard(digests: readonly Digest[]): Promise<void> {
     for (const digest of digests) {
       if (!this.#downloads.has(digest)) await rm(this.#path(digest), { force: true });
@@ -133,7 +136,7 @@ export class BlobFetcher {
     const controller = new AbortController();
     const listeners = new Set<(state: FetchState) => void>();
     const onProgress = (state: FetchState) => {
-      download.last = state;
+      download.lastState = state;
       for (const listener of listeners) listener(state);
     };
     const done = Promise.resolve()
@@ -141,8 +144,8 @@ export class BlobFetcher {
       .finally(() => this.#downloads.delete(descriptor.digest));
     done.catch(() => {});
     const status = this.#slots.isExhausted ? "waiting" : "downloading";
-    const last: FetchState = { status, current: 0 };
-    const download: Download = { done, controller, listeners, last };
+    const lastState: FetchState = { status, current: 0 };
+    const download: Download = { done, controller, listeners, lastState };
     this.#downloads.set(descriptor.digest, download);
     return download;
   }
@@ -248,29 +251,29 @@ export class BlobFetcher {
   }
 
   /**
-   * Returns a signal that also aborts when the source is idle for too long. With `startsLater`, the
-   * timer starts at the first byte.
+   * Starts a timer whose signal aborts when the source is idle for too long or when `signal`
+   * aborts. If `startsAtFirstByte` is true, the timer starts when the first byte arrives.
    */
-  #startIdleTimer(digest: Digest, startsLater: boolean, signal: AbortSignal) {
+  #startIdleTimer(digest: Digest, startsAtFirstByte: boolean, signal: AbortSignal) {
     const clock = monotonic(this.#options.clock);
     const timeout = new AbortController();
     let lastDataAt = clock.now();
     let cancelTimer = () => {};
-    const watch = () => {
-      const until = after(lastDataAt, idleTimeoutMs);
-      if (clock.now() < until) cancelTimer = clock.wakeAt(until, watch);
+    const checkIdle = () => {
+      const deadline = after(lastDataAt, idleTimeoutMs);
+      if (clock.now() < deadline) cancelTimer = clock.wakeAt(deadline, checkIdle);
       else {
         const seconds = idleTimeoutMs / 1000;
         timeout.abort(failure("unavailable", `blob ${digest}: no data received for ${seconds} s`));
       }
     };
-    let isWatching = !startsLater;
-    if (isWatching) watch();
+    let isWatching = !startsAtFirstByte;
+    if (isWatching) checkIdle();
     return {
       signal: AbortSignal.any([signal, timeout.signal]),
       heard: () => {
         lastDataAt = clock.now();
-        if (!isWatching) watch();
+        if (!isWatching) checkIdle();
         isWatching = true;
       },
       end: () => cancelTimer(),
@@ -278,22 +281,22 @@ export class BlobFetcher {
   }
 }
 
-function emptyPartial(hashed: boolean): PartialBlob {
-  return { hash: hashed ? createHash("sha256") : null, size: 0, isResumed: false };
+function emptyPartial(computesHash: boolean): PartialBlob {
+  return { hash: computesHash ? createHash("sha256") : null, size: 0, isResumed: false };
 }
 
 /** Loads the partial download that an earlier pull left, if any. */
 async function loadPartial(
   path: string,
   descriptor: Descriptor,
-  hashed: boolean,
+  computesHash: boolean,
   signal: AbortSignal,
 ): Promise<PartialBlob> {
   const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return null;
     throw error;
   });
-  const partial = emptyPartial(hashed);
+  const partial = emptyPartial(computesHash);
   if (info === null || info.size === 0 || info.size > descriptor.size) return partial;
   if (partial.hash !== null) await hashFile(path, partial.hash, signal);
   return { ...partial, size: info.size, isResumed: true };
@@ -310,11 +313,11 @@ async function checkDigest(
 ): Promise<void> {
   const hash = partial.hash ?? createHash("sha256");
   if (partial.hash === null) await hashFile(path, hash);
-  const found = `sha256:${hash.digest("hex")}`;
-  if (found === digest) return;
+  const actualDigest = `sha256:${hash.digest("hex")}`;
+  if (actualDigest === digest) return;
   throw failure(
     "invalid",
-    `filesystem layer verification failed for digest ${digest}: got ${found}`,
+    `filesystem layer verification failed for digest ${digest}: got ${actualDigest}`,
   );
 }
 

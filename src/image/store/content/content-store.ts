@@ -80,11 +80,11 @@ export async function openContentStore(root: string): Promise<ContentStore> {
       }
     },
     remove,
-    async removeUnused(used, beforeMs) {
+    async removeUnused(isUsed, beforeMs) {
       for (const digest of [...stored]) {
-        if (used(digest)) continue;
+        if (isUsed(digest)) continue;
         const { mtimeMs } = await stat(path(digest));
-        if (mtimeMs < beforeMs && !used(digest)) await remove(digest);
+        if (mtimeMs < beforeMs && !isUsed(digest)) await remove(digest);
       }
     },
   };

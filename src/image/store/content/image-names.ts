@@ -23,16 +23,18 @@ type LookupResult = NamedImage | null | "closed";
 
 /** The node's side of image name lookups. */
 export class ImageNameClient {
-  readonly #withoutSession: FindImage;
+  readonly #fallbackLookup: FindImage;
   /**
    * Sends a lookup over the open session. Null if there is no session or the leader does not
    * support lookups.
    */
   #sendLookup: ((name: string, platform: string) => Promise<LookupResult>) | null = null;
 
-  /** `withoutSession` is the fallback between sessions, and for leaders of earlier releases. */
-  constructor(withoutSession: FindImage) {
-    this.#withoutSession = withoutSession;
+  /**
+   * `fallbackLookup` is used while there is no session, and if the leader runs an earlier release.
+   */
+  constructor(fallbackLookup: FindImage) {
+    this.#fallbackLookup = fallbackLookup;
   }
 
   async find(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null> {
@@ -40,17 +42,17 @@ export class ImageNameClient {
       this.#sendLookup === null
         ? "closed"
         : await abortable(this.#sendLookup(name, platform), signal);
-    return result === "closed" ? await this.#withoutSession(name, platform, signal) : result;
+    return result === "closed" ? await this.#fallbackLookup(name, platform, signal) : result;
   }
 
   /** Wraps a session channel for the agent. Lookup responses are handled here and not passed on. */
   wrapChannel(channel: NodeChannel): NodeChannel {
-    const waiting = new Map<number, (result: LookupResult) => void>();
+    const pendingLookups = new Map<number, (result: LookupResult) => void>();
     let sequence = 0;
     const sendLookup = (name: string, platform: string) =>
       new Promise<LookupResult>((resolve) => {
         sequence += 1;
-        waiting.set(sequence, resolve);
+        pendingLookups.set(sequence, resolve);
         channel.send({ kind: "find-image", sequence, name, platform });
       });
     return {
@@ -60,14 +62,14 @@ export class ImageNameClient {
           if (message.kind === "welcome" && message.findsImages === true)
             this.#sendLookup = sendLookup;
           if (message.kind !== "image-found") return receive(message);
-          waiting.get(message.sequence)?.(message.image);
-          waiting.delete(message.sequence);
+          pendingLookups.get(message.sequence)?.(message.image);
+          pendingLookups.delete(message.sequence);
         }),
-      onClose: (closed) =>
+      onClose: (onClosed) =>
         channel.onClose((reason) => {
           if (this.#sendLookup === sendLookup) this.#sendLookup = null;
-          for (const resolve of waiting.values()) resolve("closed");
-          closed(reason);
+          for (const resolve of pendingLookups.values()) resolve("closed");
+          onClosed(reason);
         }),
     };
   }

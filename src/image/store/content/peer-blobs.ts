@@ -34,12 +34,12 @@ const holdersPerReferral = 3;
  * The minimum blob size for referring requests to other nodes. Sending a smaller blob is faster
  * than a referral.
  */
-export const referredBytesMin: number = 16 * 1024 * 1024;
+export const referralBytesMin: number = 16 * 1024 * 1024;
 /**
  * How long requests are referred to a node after it downloaded a large blob. Later it may have
  * removed the image.
  */
-const referredMs = 120_000;
+const referralPeriodMs = 120_000;
 /** How long an image's blobs are retained after its manifest was requested. */
 const retentionMs = 600_000;
 
@@ -59,7 +59,7 @@ interface Recipients {
 export class PeerBlobs {
   readonly #images: PeerStore;
   readonly #clock: Clock;
-  #sending = 0;
+  #activeSends = 0;
   readonly #recipients = new Map<Digest, Recipients>();
   readonly #contents = new Map<Digest, Promise<ImageContents>>();
 
@@ -115,13 +115,13 @@ export class PeerBlobs {
       recipients !== undefined &&
       this.#clock.now() < recipients.referUntil &&
       !recipients.addresses.includes(requester);
-    if (shouldRefer || (this.#sending >= sendsMax && !query.has("small"))) {
+    if (shouldRefer || (this.#activeSends >= sendsMax && !query.has("small"))) {
       const holders = recipients?.addresses.splice(0, holdersPerReferral) ?? [];
       // Move the listed holders to the back, so that referrals rotate.
       recipients?.addresses.push(...holders);
       return sendBusy(response, holders);
     }
-    this.#sending++;
+    this.#activeSends++;
     let size = offset;
     try {
       const bytes = await this.#images.openBlob(digest, offset);
@@ -135,7 +135,7 @@ export class PeerBlobs {
       }
       response.end();
     } finally {
-      this.#sending--;
+      this.#activeSends--;
     }
     if (/^\d{1,5}$/.test(port)) this.#recordRecipient(digest, requester, size);
   }
@@ -157,18 +157,18 @@ export class PeerBlobs {
       this.#recipients.delete(oldest);
     this.#recipients.set(digest, {
       addresses: [address, ...others.slice(0, recipientsMax - 1)],
-      referUntil: after(this.#clock.now(), size >= referredBytesMin ? referredMs : 0),
+      referUntil: after(this.#clock.now(), size >= referralBytesMin ? referralPeriodMs : 0),
     });
   }
 
   /** Returns the image's original manifest, or a generated one that is identical on every node. */
   async #loadManifest(id: Digest): Promise<Uint8Array> {
-    let found = this.#contents.get(id);
-    if (found === undefined) {
-      found = this.#images.contents(id);
-      this.#contents.set(id, found);
+    let contents = this.#contents.get(id);
+    if (contents === undefined) {
+      contents = this.#images.contents(id);
+      this.#contents.set(id, contents);
       const evict = () => this.#contents.delete(id);
-      found.then(
+      contents.then(
         ({ release }) =>
           this.#clock.wakeAt(after(this.#clock.now(), retentionMs), () => {
             evict();
@@ -177,7 +177,7 @@ export class PeerBlobs {
         evict,
       );
     }
-    return getOrCreateManifest(await found).bytes;
+    return getOrCreateManifest(await contents).bytes;
   }
 }
 

@@ -22,7 +22,7 @@ import { silentLog } from "../../../lib/log.ts";
 import type { ImageStore } from "../../format/image-store.ts";
 import { openImageStore } from "../store.ts";
 import { computeDigest } from "./content-store.ts";
-import { PeerBlobs, type PeerStore, referredBytesMin } from "./peer-blobs.ts";
+import { PeerBlobs, type PeerStore, referralBytesMin } from "./peer-blobs.ts";
 import { findImageByName, findPeers, type PeerOptions } from "./peer-images.ts";
 
 const { signal } = new AbortController();
@@ -188,7 +188,7 @@ test.each([
   ["has removed it", "source"],
   ["is gone", "source"],
 ] as const)("a large blob whose earlier recipient %s is sent by the %s", async (state, sender) => {
-  const large = new Uint8Array(referredBytesMin);
+  const large = new Uint8Array(referralBytesMin);
   const wanted = { ...descriptor, digest: computeDigest(large), size: large.length };
   const kept = state === "has it" ? [large] : [];
   const nodes = {
@@ -208,7 +208,7 @@ test.each([
 });
 
 test("waits for a recipient that is still verifying a large blob", async () => {
-  const large = new Uint8Array(referredBytesMin);
+  const large = new Uint8Array(referralBytesMin);
   const wanted = { ...descriptor, digest: computeDigest(large), size: large.length };
   const [source, taker] = [await serve(config, large), await serve(large)];
   verifying.add(taker);

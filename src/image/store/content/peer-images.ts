@@ -23,7 +23,10 @@ const manifestBytesMax: number = 4 * 1024 * 1024;
  * layers.
  */
 const smallBytesMax: number = 1024 * 1024;
-/** The delay before retrying a busy node, and the maximum number of such tries per attempt. */
+/**
+ * The delay before a request to a busy node is repeated. `busyTriesMax` limits the number of such
+ * requests in one download attempt.
+ */
 const busyRetryMs = 1_000;
 const busyTriesMax = 15;
 /**
@@ -44,22 +47,23 @@ export interface PeerOptions {
 }
 
 /**
- * Yields the nodes that have the image identified by `pin`, a manifest digest or an image ID. Each
- * comes with the digest of its manifest.
+ * Yields the nodes that have the image identified by `pinnedDigest`, which is a manifest digest or
+ * an image ID. Each result includes the digest of the node's manifest.
  */
 export async function* findPeers(
   options: PeerOptions,
-  pin: Digest,
+  pinnedDigest: Digest,
   signal: AbortSignal,
 ): AsyncIterable<{ readonly digest: Digest; readonly source: BlobSource }> {
   for (const address of options.addresses()) {
     const source = new PeerSource(options, address);
     try {
-      const bytes = await source.read(pin, signal, true);
+      const bytes = await source.fetchManifestBytes(pinnedDigest, signal, true);
       const digest = computeDigest(bytes);
       // For an image ID, the node responds with a manifest that references it.
       const matchesPin =
-        digest === pin || parseOciManifest(bytes, "its manifest").config.digest === pin;
+        digest === pinnedDigest ||
+        parseOciManifest(bytes, "its manifest").config.digest === pinnedDigest;
       if (matchesPin) yield { digest, source };
     } catch (error) {
       signal.throwIfAborted();
@@ -98,8 +102,8 @@ export async function findImageByName(
 
 /** Returns the most recently created image, or null if there is none. */
 export function newestImage(images: readonly (NamedImage | null)[]): NamedImage | null {
-  const found = images.filter((image) => image !== null);
-  return found.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0))[0] ?? null;
+  const matches = images.filter((image) => image !== null);
+  return matches.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0))[0] ?? null;
 }
 
 class PeerSource implements BlobSource {
@@ -123,7 +127,8 @@ class PeerSource implements BlobSource {
         `images must be requested from nodes by digest, not by "${reference}"`,
       );
     }
-    const bytes = this.#manifests.get(reference) ?? (await this.read(reference, signal, false));
+    const bytes =
+      this.#manifests.get(reference) ?? (await this.fetchManifestBytes(reference, signal, false));
     return { descriptor: { mediaType: "", digest: reference, size: bytes.length }, bytes };
   }
 
@@ -132,9 +137,13 @@ class PeerSource implements BlobSource {
     return await this.#open(digest, query, signal);
   }
 
-  /** Fetches a manifest. If `pinned` is set, `digest` may also be an image ID. */
-  async read(digest: Digest, signal: AbortSignal, pinned: boolean): Promise<Uint8Array> {
-    const query = { small: "1", ...(pinned && { manifest: "1" }) };
+  /** Fetches a manifest. If `acceptsImageId` is set, `digest` may also be an image ID. */
+  async fetchManifestBytes(
+    digest: Digest,
+    signal: AbortSignal,
+    acceptsImageId: boolean,
+  ): Promise<Uint8Array> {
+    const query = { small: "1", ...(acceptsImageId && { manifest: "1" }) };
     const response = await this.#open(digest, query, signal);
     const bytes = await readBytes(response, manifestBytesMax, `${digest} of ${this.#address}`);
     this.#manifests.set(computeDigest(bytes), bytes);
@@ -152,15 +161,15 @@ class PeerSource implements BlobSource {
     let misses = 0;
     for (let tries = 0; tries < busyTriesMax; tries++) {
       const refer = misses < missesMax ? "&refer" : "";
-      const first = await getBlob(this.#address, identity(), path + refer, signal);
-      if ("blob" in first) return first.blob;
-      const referred =
-        first.holders.length > 0
-          ? await this.#fetchFromHolders(first.holders, path, signal)
+      const response = await getBlob(this.#address, identity(), path + refer, signal);
+      if ("blob" in response) return response.blob;
+      const holderResult =
+        response.holders.length > 0
+          ? await this.#fetchFromHolders(response.holders, path, signal)
           : "busy";
-      if (typeof referred !== "string") return referred;
-      if (referred === "missing") misses++;
-      if (referred === "unreachable") misses = missesMax;
+      if (typeof holderResult !== "string") return holderResult;
+      if (holderResult === "missing") misses++;
+      if (holderResult === "unreachable") misses = missesMax;
       const wait = new Promise<void>((resolve) =>
         clock.wakeAt(after(clock.now(), busyRetryMs), resolve),
       );
@@ -170,8 +179,9 @@ class PeerSource implements BlobSource {
   }
 
   /**
-   * Tries the given holders and any that they refer to. On failure, returns the most promising
-   * reason: "busy", then "missing", then "unreachable".
+   * Requests the blob from the given holders and from any nodes that they refer to. On failure,
+   * returns "busy" if any holder was busy, otherwise "missing" if any lacked the blob, otherwise
+   * "unreachable".
    */
   async #fetchFromHolders(
     initialHolders: readonly string[],

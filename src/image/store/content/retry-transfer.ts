@@ -33,25 +33,26 @@ export class SourceBusy extends ShoalError {
 }
 
 /**
- * Runs `attempt` until it succeeds, retrying only "unavailable" errors. `bytes` returns the
- * progress so far, and `onCountdown` receives the seconds until the next attempt.
+ * Runs `attempt` until it succeeds, retrying only "unavailable" errors. `getTransferredBytes`
+ * returns the progress so far, and `onCountdown` receives the seconds until the next attempt.
  */
 export async function retryTransfer(
   options: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
   onCountdown: (seconds: number) => void,
-  bytes: () => number,
+  getTransferredBytes: () => number,
   attempt: () => Promise<void>,
 ): Promise<void> {
   const { clock, random, signal } = options;
   for (let [stalledAttempts, busyAttempts] = [0, 0]; ; ) {
-    const before = bytes();
+    const bytesBefore = getTransferredBytes();
     try {
       return await attempt();
     } catch (error) {
       const isTransient = error instanceof ShoalError && error.code === "unavailable";
       if (signal.aborted || !isTransient) throw error;
       busyAttempts = error instanceof SourceBusy ? busyAttempts + 1 : 0;
-      stalledAttempts = busyAttempts > 0 || bytes() > before ? 0 : stalledAttempts + 1;
+      stalledAttempts =
+        busyAttempts > 0 || getTransferredBytes() > bytesBefore ? 0 : stalledAttempts + 1;
       if (stalledAttempts >= attemptsMax || busyAttempts >= busyAttemptsMax) throw error;
     }
     for (let seconds = (stalledAttempts * retryStepMs) / 1000; seconds > 0; seconds--) {

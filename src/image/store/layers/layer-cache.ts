@@ -51,7 +51,7 @@ export class LayerCache {
     for (const [diffId, size] of recorded) {
       if (onDisk.has(digestHex(diffId))) this.#sizes.set(diffId, size);
     }
-    await this.clean((diffId) => recorded.has(diffId));
+    await this.removeUnused((diffId) => recorded.has(diffId));
   }
 
   directory(diffId: Digest): string {
@@ -73,7 +73,7 @@ export class LayerCache {
    * Unpacks the layer unless it already exists. Returns true if this call read the whole archive
    * and therefore verified `digest`.
    */
-  async ensure(diffId: Digest, archive: string, digest: Digest | null): Promise<boolean> {
+  async ensureUnpacked(diffId: Digest, archive: string, digest: Digest | null): Promise<boolean> {
     for (;;) {
       if (this.#sizes.has(diffId)) return false;
       const current = this.#unpacking.get(diffId);
@@ -92,7 +92,7 @@ export class LayerCache {
    * Verifies that the archive with this `digest` contains an existing layer, by unpacking it to a
    * scratch directory.
    */
-  async check(diffId: Digest, archive: string, digest: Digest): Promise<true> {
+  async verifyArchive(diffId: Digest, archive: string, digest: Digest): Promise<true> {
     const name = `${digestHex(digest)}.check`;
     const scratch = join(this.#root, name);
     const work = this.#slots.run(
@@ -113,12 +113,14 @@ export class LayerCache {
    * throws the first error.
    */
   async ensureAll(archives: ReadonlyMap<Digest, string>): Promise<void> {
-    const waiting = archives.entries();
+    const remainingArchives = archives.entries();
     const errors: unknown[] = [];
     const work = async () => {
-      for (const [diffId, archive] of waiting) {
+      for (const [diffId, archive] of remainingArchives) {
         if (errors.length > 0) return;
-        await this.ensure(diffId, archive, null).catch((error: unknown) => errors.push(error));
+        await this.ensureUnpacked(diffId, archive, null).catch((error: unknown) =>
+          errors.push(error),
+        );
       }
     };
     await Promise.all(Array.from({ length: availableParallelism() }, work));
@@ -133,11 +135,11 @@ export class LayerCache {
     this.#sizes.set(diffId, size);
   }
 
-  /** Removes the layers that are not `used`. */
-  async clean(used: (diffId: Digest) => boolean): Promise<void> {
+  /** Removes the layers for which `isUsed` returns false. */
+  async removeUnused(isUsed: (diffId: Digest) => boolean): Promise<void> {
     for (const name of await listManagedEntries(this.#root, "layers/sha256")) {
       const diffId = `sha256:${name}`;
-      if (used(diffId) || this.#unpacking.has(diffId)) continue;
+      if (isUsed(diffId) || this.#unpacking.has(diffId)) continue;
       this.#sizes.delete(diffId);
       try {
         await removeTree(join(this.#root, name));

@@ -4,9 +4,9 @@ import { lstat, readdir } from "node:fs/promises";
 import { posix } from "node:path";
 import type { FileChange } from "../../../backend/containers.ts";
 
-const whiteout = ".wh.";
+const whiteoutPrefix = ".wh.";
 /** Marks a directory that was removed and recreated, and therefore hides its former contents. */
-const opaque = ".wh..wh..opq";
+const opaqueMarker = ".wh..wh..opq";
 
 export interface LayerEntry {
   readonly path: string;
@@ -25,27 +25,27 @@ export async function computeChanges(
   layers: readonly string[],
   ignored: ReadonlySet<string>,
 ): Promise<readonly FileChange[]> {
-  const found: FileChange[] = [];
+  const changes: FileChange[] = [];
   const parents = new Set<string>();
   const add = (path: string, kind: FileChange["kind"]): void => {
     parents.add(posix.dirname(path));
-    found.push({ path, kind });
+    changes.push({ path, kind });
   };
   for (const path of await hiddenPaths(entries, layers)) add(path, "deleted");
   // In reverse order, a directory is visited after everything in it.
   for (const entry of entries.toReversed()) {
     const { path } = entry;
     const name = posix.basename(path);
-    if (path === "/" || name === opaque || ignored.has(path)) continue;
-    if (name.startsWith(whiteout)) {
-      add(posix.join(posix.dirname(path), name.slice(whiteout.length)), "deleted");
+    if (path === "/" || name === opaqueMarker || ignored.has(path)) continue;
+    if (name.startsWith(whiteoutPrefix)) {
+      add(posix.join(posix.dirname(path), name.slice(whiteoutPrefix.length)), "deleted");
       continue;
     }
-    const lower = await statInLayers(layers, path);
-    if (lower === null) add(path, "added");
-    else if (parents.has(path) || !isSameDirectory(entry, lower)) add(path, "modified");
+    const lowerStats = await statInLayers(layers, path);
+    if (lowerStats === null) add(path, "added");
+    else if (parents.has(path) || !isSameDirectory(entry, lowerStats)) add(path, "modified");
   }
-  return found.sort((a, b) => (a.path < b.path ? -1 : 1));
+  return changes.sort((a, b) => (a.path < b.path ? -1 : 1));
 }
 
 /** Returns the files of the lower layers that opaque directories hide. They have no whiteouts of their own. */
@@ -58,7 +58,8 @@ async function hiddenPaths(
   const hidden: string[] = [];
   for (const { path, isDirectory } of entries) {
     if (!isDirectory) continue;
-    if (!present.has(posix.join(path, opaque)) && !replaced.has(posix.dirname(path))) continue;
+    if (!present.has(posix.join(path, opaqueMarker)) && !replaced.has(posix.dirname(path)))
+      continue;
     if ((await statInLayers(layers, path))?.isDirectory() !== true) continue;
     replaced.add(path);
     for (const name of await listInLayers(layers, path)) {
@@ -79,11 +80,15 @@ async function listInLayers(layers: readonly string[], path: string): Promise<Re
   return names;
 }
 
-function isSameDirectory({ isDirectory, mode, uid, gid }: LayerEntry, lower: Stats): boolean {
+function isSameDirectory({ isDirectory, mode, uid, gid }: LayerEntry, lowerStats: Stats): boolean {
   const permissions = 0o7777;
-  const hasSameMode = (mode & permissions) === (lower.mode & permissions);
+  const hasSameMode = (mode & permissions) === (lowerStats.mode & permissions);
   return (
-    isDirectory && lower.isDirectory() && hasSameMode && uid === lower.uid && gid === lower.gid
+    isDirectory &&
+    lowerStats.isDirectory() &&
+    hasSameMode &&
+    uid === lowerStats.uid &&
+    gid === lowerStats.gid
   );
 }
 
@@ -100,14 +105,14 @@ async function statInLayers(layers: readonly string[], path: string): Promise<St
 async function statInLayer(layer: string, path: string): Promise<Stats | "removed" | null> {
   const parts = path.split("/").slice(1);
   let current = layer;
-  let last: Stats | null = null;
+  let lastStats: Stats | null = null;
   for (const [index, part] of parts.entries()) {
     current = `${current}/${part}`;
     const found = await lstat(current).catch(() => null);
     if (found === null) return null;
     if (found.isCharacterDevice() && found.rdev === 0) return "removed";
     if (index < parts.length - 1 && !found.isDirectory()) return "removed";
-    last = found;
+    lastStats = found;
   }
-  return last;
+  return lastStats;
 }

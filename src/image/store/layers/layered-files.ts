@@ -16,33 +16,33 @@ export async function readLayeredFile(
   layers: readonly string[],
   path: string,
 ): Promise<Uint8Array | null> {
-  let rest = path.split("/");
+  let remainingSegments = path.split("/");
   let resolved: string[] = [];
   let links = 0;
-  while (rest.length > 0) {
-    const [part = "", ...after] = rest;
-    rest = after;
+  while (remainingSegments.length > 0) {
+    const [part = "", ...followingSegments] = remainingSegments;
+    remainingSegments = followingSegments;
     if (part === "..") resolved.pop();
     if (part === "" || part === "." || part === "..") continue;
-    const found = await findInLayers(layers, [...resolved, part]);
-    if (found === null) return null;
-    if (found.kind === "link") {
+    const entry = await findInLayers(layers, [...resolved, part]);
+    if (entry === null) return null;
+    if (entry.kind === "link") {
       if (++links > linksMax) {
         throw failure("invalid", `${path} of the image: too many levels of symbolic links`);
       }
-      const target = await readlink(found.path);
+      const target = await readlink(entry.path);
       if (target.startsWith("/")) resolved = [];
-      rest = [...target.split("/"), ...rest];
-    } else if (found.kind === "directory") {
+      remainingSegments = [...target.split("/"), ...remainingSegments];
+    } else if (entry.kind === "directory") {
       resolved.push(part);
-    } else if (rest.every((segment) => segment === "")) {
-      if (found.size > fileBytesMax) {
+    } else if (remainingSegments.every((segment) => segment === "")) {
+      if (entry.size > fileBytesMax) {
         throw failure(
           "invalid",
-          `${path} of the image has ${found.size} bytes; at most ${fileBytesMax} are read`,
+          `${path} of the image has ${entry.size} bytes; at most ${fileBytesMax} are read`,
         );
       }
-      return await readFile(found.path);
+      return await readFile(entry.path);
     } else {
       return null;
     }
@@ -62,9 +62,9 @@ export async function findInLayers(
   parts: readonly string[],
 ): Promise<LayerFile | null> {
   for (const layer of layers.toReversed()) {
-    const found = await findInLayer(layer, parts);
-    if (found === "hidden") return null;
-    if (found !== null) return found;
+    const entry = await findInLayer(layer, parts);
+    if (entry === "hidden") return null;
+    if (entry !== null) return entry;
   }
   return null;
 }

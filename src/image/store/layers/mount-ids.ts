@@ -12,7 +12,8 @@ export async function linkMountIds(dataRoot: string): Promise<void> {
   const layerDb = join(dataRoot, "image", "overlay2", "layerdb");
   await mkdir(layerDb, { recursive: true, mode: 0o700 })
     .then(() => symlink("../../../containers", join(layerDb, "mounts")))
-    // Either the path already exists or the disk is full. The daemon itself does not need the link.
+    // Ignore errors. Either the path already exists or the disk is full, and the daemon itself does
+    // not need the link.
     .catch(() => {});
 }
 

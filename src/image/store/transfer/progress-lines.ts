@@ -13,20 +13,20 @@ const updateIntervalMs = 100;
 export class ProgressLines {
   readonly #clock: Clock;
   #queue: PullProgress[] = [];
-  readonly #last = new Map<string, { readonly status: string; readonly at: number }>();
+  readonly #lastUpdates = new Map<string, { readonly status: string; readonly at: number }>();
   #wake = () => {};
-  #end: { readonly error: unknown } | null = null;
+  #outcome: { readonly error: unknown } | null = null;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   push(line: PullProgress): void {
-    const last = this.#last.get(line.id);
+    const last = this.#lastUpdates.get(line.id);
     const now = this.#clock.now();
     const isCountUpdate = last?.status === line.status && line.current !== null;
     if (isCountUpdate && now - last.at < updateIntervalMs && line.current !== line.total) return;
-    this.#last.set(line.id, { status: line.status, at: now });
+    this.#lastUpdates.set(line.id, { status: line.status, at: now });
     // Replace queued updates, so that a slow reader gets only the latest count.
     if (isCountUpdate) {
       this.#queue = this.#queue.filter(
@@ -38,40 +38,42 @@ export class ProgressLines {
   }
 
   /**
-   * Yields lines until all jobs finish. The first failure, or the reader stopping early, aborts the
-   * jobs through `stop`. All jobs have settled when the generator ends.
+   * Yields lines until all jobs finish. If a job fails or the caller stops reading, the jobs are
+   * aborted through `abortController`. All jobs have settled when the generator ends.
    */
-  async *untilAll(
+  async *streamUntilAllSettle(
     jobs: readonly Promise<void>[],
-    stop: AbortController,
+    abortController: AbortController,
     operation: "pull" | "push",
   ): AsyncGenerator<PullProgress> {
-    const settled = Promise.all(jobs.map((job) => job.catch((error) => stop.abort(error))));
+    const settled = Promise.all(
+      jobs.map((job) => job.catch((error) => abortController.abort(error))),
+    );
     try {
-      yield* this.until(settled.then(() => stop.signal.throwIfAborted()));
+      yield* this.streamUntilSettled(settled.then(() => abortController.signal.throwIfAborted()));
     } finally {
-      stop.abort(failure("unavailable", `the ${operation} was cancelled`));
+      abortController.abort(failure("unavailable", `the ${operation} was cancelled`));
       await settled;
     }
   }
 
   /** Yields lines until `work` settles, then rethrows its error if it failed. */
-  async *until(work: Promise<unknown>): AsyncGenerator<PullProgress> {
+  async *streamUntilSettled(work: Promise<unknown>): AsyncGenerator<PullProgress> {
     const onSettled = (error: unknown) => {
-      this.#end = { error };
+      this.#outcome = { error };
       this.#wake();
     };
     work.then(() => onSettled(null), onSettled);
     for (;;) {
       const next = this.#queue.shift();
       if (next !== undefined) yield next;
-      else if (this.#end !== null) break;
+      else if (this.#outcome !== null) break;
       else {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
         });
       }
     }
-    if (this.#end.error !== null) throw this.#end.error;
+    if (this.#outcome.error !== null) throw this.#outcome.error;
   }
 }

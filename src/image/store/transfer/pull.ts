@@ -56,14 +56,14 @@ export async function* pullImage(
   },
 ): AsyncGenerator<PullProgress, PulledImage> {
   const { platform, signal } = options;
-  const wanted = reference.digest ?? reference.tag ?? "latest";
+  const tagOrDigest = reference.digest ?? reference.tag ?? "latest";
   const isTrusted =
     !options.verifiesDigest || context.catalog.names.lookUp(reference) !== undefined;
-  if (!isTrusted && context.catalog.content.has(wanted))
-    await fetchManifest(source, wanted, signal);
-  const found = await findManifest(context, wanted, source, platform, signal);
-  yield { ...statusLine, id: wanted, status: `Pulling from ${reference.path}` };
-  const manifest = parseOciManifest(found.bytes, `manifest ${found.digest}`);
+  if (!isTrusted && context.catalog.content.has(tagOrDigest))
+    await fetchManifest(source, tagOrDigest, signal);
+  const resolvedManifest = await findManifest(context, tagOrDigest, source, platform, signal);
+  yield { ...statusLine, id: tagOrDigest, status: `Pulling from ${reference.path}` };
+  const manifest = parseOciManifest(resolvedManifest.bytes, `manifest ${resolvedManifest.digest}`);
   checkImageTypes(manifest);
   if (manifest.config.size > configBytesMax) {
     throw failure(
@@ -84,16 +84,16 @@ export async function* pullImage(
   if (config.diffIds.length !== manifest.layers.length) {
     throw failure(
       "invalid",
-      `manifest ${found.digest}: it has ${manifest.layers.length} layers, but its configuration lists ${config.diffIds.length}`,
+      `manifest ${resolvedManifest.digest}: it has ${manifest.layers.length} layers, but its configuration lists ${config.diffIds.length}`,
     );
   }
   for (const diffId of config.diffIds) context.hold.add(diffId);
   if (!context.catalog.has(manifest.config.digest)) {
     yield* pullLayers(context, config.diffIds, manifest.layers, source, signal);
   }
-  const { manifests } = found;
+  const { manifests } = resolvedManifest;
   const blobs = manifest.layers.map(({ mediaType, digest, size }) => ({ mediaType, digest, size }));
-  return { configBytes, config, blobs, digest: manifests[0] ?? found.digest, manifests };
+  return { configBytes, config, blobs, digest: manifests[0] ?? resolvedManifest.digest, manifests };
 }
 
 const statusLine = { id: "", current: null, total: null } as const;
@@ -107,35 +107,38 @@ interface FoundManifest {
 /** Follows indexes to the manifest that matches the platform. */
 async function findManifest(
   { catalog: { content }, hold }: PullContext,
-  wanted: string,
+  tagOrDigest: string,
   source: BlobSource,
   platform: Platform,
   signal: AbortSignal,
 ): Promise<FoundManifest> {
   const manifests: Digest[] = [];
-  let next = wanted;
+  let currentReference = tagOrDigest;
   for (let depth = 0; depth <= indexDepthMax; depth++) {
-    const isStored = content.has(next);
+    const isStored = content.has(currentReference);
     const { bytes, mediaType } = isStored
-      ? { bytes: await content.get(next), mediaType: "" }
-      : await fetchManifest(source, next, signal);
+      ? { bytes: await content.get(currentReference), mediaType: "" }
+      : await fetchManifest(source, currentReference, signal);
     const digest = computeDigest(bytes);
-    if (next.startsWith("sha256:") && next !== digest) {
-      throw failure("invalid", `manifest verification failed for digest ${next}: got ${digest}`);
+    if (currentReference.startsWith("sha256:") && currentReference !== digest) {
+      throw failure(
+        "invalid",
+        `manifest verification failed for digest ${currentReference}: got ${digest}`,
+      );
     }
     const kind = manifestKind(bytes, mediaType, `manifest ${digest}`);
     hold.add(digest);
     if (!isStored) await content.put(bytes);
     manifests.push(digest);
     if (kind === "manifest") return { digest, bytes, manifests };
-    const chosen = bestPlatformMatch(platform, parseIndex(bytes, `index ${digest}`));
-    if (chosen === null) {
+    const bestMatch = bestPlatformMatch(platform, parseIndex(bytes, `index ${digest}`));
+    if (bestMatch === null) {
       throw failure(
         "not-found",
         `no matching manifest for ${platformName(platform)} in the manifest list entries`,
       );
     }
-    next = chosen.digest;
+    currentReference = bestMatch.digest;
   }
   throw failure("invalid", `index ${manifests[0]} is nested too deep`);
 }
@@ -156,12 +159,12 @@ async function* pullLayers(
   source: BlobSource,
   callerSignal: AbortSignal,
 ): AsyncGenerator<PullProgress> {
-  const stop = new AbortController();
-  const signal = AbortSignal.any([callerSignal, stop.signal]);
+  const abortController = new AbortController();
+  const signal = AbortSignal.any([callerSignal, abortController.signal]);
   const lines = new ProgressLines(clock);
-  const wanted = new Map(diffIds.map((diffId, index) => [diffId, blobs[index]]));
-  const work: Promise<void>[] = [];
-  for (const [diffId, blob] of wanted) {
+  const blobsByDiffId = new Map(diffIds.map((diffId, index) => [diffId, blobs[index]]));
+  const jobs: Promise<void>[] = [];
+  for (const [diffId, blob] of blobsByDiffId) {
     if (blob === undefined) continue;
     const id = digestHex(blob.digest).slice(0, 12);
     const report = (status: string, current: number | null = null) =>
@@ -184,20 +187,20 @@ async function* pullLayers(
       const extract = async (archive: string) => {
         onState({ status: "complete", current: blob.size });
         report("Extracting", 0);
-        return await layers.ensure(diffId, archive, blob.digest);
+        return await layers.ensureUnpacked(diffId, archive, blob.digest);
       };
       // Unpacking reads every byte, so it also verifies the digest.
       const verify = async (archive: string) =>
-        (await extract(archive)) || (await layers.check(diffId, archive, blob.digest));
+        (await extract(archive)) || (await layers.verifyArchive(diffId, archive, blob.digest));
       if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, onState, verify);
       signal.throwIfAborted();
       await extract(content.path(blob.digest));
       report("Extracting", blob.size);
       report("Pull complete");
     };
-    work.push(pull());
+    jobs.push(pull());
   }
-  yield* lines.untilAll(work, stop, "pull");
+  yield* lines.streamUntilAllSettle(jobs, abortController, "pull");
 }
 
 /** Docker's status text for each download state. */

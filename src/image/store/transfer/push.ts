@@ -66,15 +66,15 @@ interface Manifest {
  * error if there are none.
  */
 export function tagsToPush(catalog: ImageCatalog, reference: Reference): readonly string[] {
-  const all = catalog.names.tagsIn(reference);
-  if (all.length === 0) {
+  const repositoryTags = catalog.names.tagsIn(reference);
+  if (repositoryTags.length === 0) {
     throw failure(
       "not-found",
       `An image does not exist locally with the tag: ${familiarName(reference)}`,
     );
   }
   const { tag } = reference;
-  if (tag === null) return all.map((name) => name.slice(name.lastIndexOf(":") + 1));
+  if (tag === null) return repositoryTags.map((name) => name.slice(name.lastIndexOf(":") + 1));
   if (catalog.names.lookUp(reference) !== undefined) return [tag];
   throw failure("not-found", `tag does not exist: ${familiarName(reference)}:${tag}`);
 }
@@ -118,7 +118,7 @@ export async function* pushImage(
       if (manifest === null) {
         const configBytes = await catalog.content.get(id);
         const origin = { blobs: orderedBlobs, manifests: [digest], parent: record.parent };
-        await catalog.keep(configBytes, parseStoredConfig(configBytes, id), origin);
+        await catalog.storeImage(configBytes, parseStoredConfig(configBytes, id), origin);
       }
       catalog.names.set({ ...reference, tag: null }, id, digest);
       await catalog.names.save();
@@ -148,8 +148,8 @@ class Uploader {
     prepare: (diffId: Digest, blob: Descriptor) => Promise<Descriptor>,
   ): AsyncGenerator<PullProgress> {
     const lines = new ProgressLines(this.#context.clock);
-    const stop = new AbortController();
-    const signal = AbortSignal.any([this.#context.signal, stop.signal]);
+    const abortController = new AbortController();
+    const signal = AbortSignal.any([this.#context.signal, abortController.signal]);
     const slots = new Semaphore(this.#context.uploadsMax || defaultUploadsMax);
     const jobs = [...layers].reverse().map(([diffId, blob]) => {
       const id = digestHex(diffId).slice(0, 12);
@@ -163,7 +163,7 @@ class Uploader {
           await this.send(await prepare(diffId, blob), report, signal);
         } catch (error) {
           // Abort before releasing the slot, so that no waiting layer starts.
-          stop.abort(error);
+          abortController.abort(error);
           throw error;
         } finally {
           release();
@@ -171,7 +171,7 @@ class Uploader {
       };
     });
     const running = jobs.map((job) => job());
-    yield* lines.untilAll(running, stop, "push");
+    yield* lines.streamUntilAllSettle(running, abortController, "push");
   }
 
   async send(
@@ -245,9 +245,9 @@ async function ensureCompressed(
   { catalog: { content }, hold, directory }: PushContext,
   blob: Descriptor,
 ): Promise<Descriptor> {
-  const kind = detectCompression(await readHead(await content.open(blob.digest, 0)));
-  if (kind === "zstd") return { ...blob, mediaType: `${ociTypes.layer}+zstd` };
-  if (kind !== "none") return { ...blob, mediaType: dockerTypes.layer };
+  const compression = detectCompression(await readHead(await content.open(blob.digest, 0)));
+  if (compression === "zstd") return { ...blob, mediaType: `${ociTypes.layer}+zstd` };
+  if (compression !== "none") return { ...blob, mediaType: dockerTypes.layer };
   const gzip = createGzip();
   // A read error surfaces in `spoolFile`.
   pipeline(await content.open(blob.digest, 0), gzip, () => {});

@@ -82,7 +82,7 @@ test("a download waits for its first byte as long as the client allows, and long
   let timersBeforeFirstByte: number[] = [];
   answer = (_asked, response) => {
     timersBeforeFirstByte = [...timers];
-    if (registry.asked.length > 1) response.end(tar);
+    if (registry.requests.length > 1) response.end(tar);
   };
   const source = new Repository(client, parseReference(`${registry.host}/a`), null);
   await store.blobs.fetch({ ...layer, size: tar.byteLength }, source, signal);
