@@ -200,11 +200,7 @@ describe("load", () => {
       async () => (await good()).subarray(0, 3_000),
       "the tar archive is truncated",
     ],
-    [
-      "a cut gzip",
-      async () => gzipSync(await good()).subarray(0, 200),
-      "the tar archive is truncated",
-    ],
+    ["a cut gzip", async () => gzipSync(await good()).subarray(0, 200), "it is corrupt"],
     ["no manifest", () => packTar([file("x", "y")]), "neither manifest.json"],
     [
       "a docker before 1.10",
