@@ -80,10 +80,10 @@ export class World {
   }
 
   /** Adds a string to the trace hash. */
-  addToTrace(fact: string): void {
+  addToTrace(text: string): void {
     let hash = this.#hash;
-    for (let at = 0; at < fact.length; at += 1) {
-      hash = Math.imul(hash ^ fact.charCodeAt(at), 0x01000193);
+    for (let at = 0; at < text.length; at += 1) {
+      hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
     }
     this.#hash = hash;
   }

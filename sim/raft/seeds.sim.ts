@@ -22,7 +22,7 @@ test.each(blocks)("twenty seeds starting at %i pass", async (first) => {
 });
 
 test.runIf(count >= 200)("the seeds cover every kind of fault", () => {
-  const rare = ["histories too dear to check", "clusters beyond healing"];
+  const rare = ["histories too expensive to check", "unrecoverable clusters"];
   const absent = Object.entries(total).filter(([name, n]) => n === 0 && !rare.includes(name));
   expect(absent).toEqual([]);
   expect(total["clusters healed"]).toBeGreaterThan(count * 0.8);

@@ -5,7 +5,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { TimeSlices } from "../lib/time-slices.ts";
 import { type Image, isBuildCache } from "../model/image.ts";
-import { isPattern, matchingValues } from "../patterns/patterns.ts";
+import { isValidPattern, matchingValues } from "../patterns/patterns.ts";
 import type { ApiContext } from "./context.ts";
 import { parseTimestamp } from "./convert/time.ts";
 import { booleanFilter, type Filters, matchesLabels, parseFilters, pruneUntil } from "./filters.ts";
@@ -130,6 +130,6 @@ async function globPattern(glob: string): Promise<string> {
     .replace(/[.+${}()|\\]|(?<!\[)\^/g, "\\$&")
     .replaceAll("*", "[^/]*")
     .replaceAll("?", "[^/]");
-  if (await isPattern("reference filter", `^${source}$`)) return `^${source}$`;
+  if (await isValidPattern("reference filter", `^${source}$`)) return `^${source}$`;
   throw failure("invalid", `invalid filter 'reference=${glob}': syntax error in pattern`);
 }

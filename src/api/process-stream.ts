@@ -60,7 +60,7 @@ export function withoutFrames(output: Writable): Writable {
  * `framed` is true, terminal output is wrapped in Docker's frames.
  */
 export async function connectStreams(
-  { terminal, stream, untilRecorded }: ProcessStream,
+  { terminal, stream, waitUntilExitRecorded: untilRecorded }: ProcessStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,

@@ -23,7 +23,7 @@ export interface ProcessStream {
    * Call this after the output has ended. If the process has exited, it resolves once the exit is
    * recorded.
    */
-  readonly untilRecorded?: () => Promise<void>;
+  readonly waitUntilExitRecorded?: () => Promise<void>;
 }
 export interface AttachRequest {
   readonly stdin: boolean;

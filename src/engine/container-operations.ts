@@ -299,7 +299,7 @@ export class ContainerOperations implements ContainerControl {
         ? this.#options.attachments.add(id, spec.tty, attachRequest)
         : await this.#attachToProcess(id, attachRequest);
     this.#publish(entry, "attach", {});
-    return { ...attachment, untilRecorded: () => this.#untilExitRecorded(entry) };
+    return { ...attachment, waitUntilExitRecorded: () => this.#untilExitRecorded(entry) };
   }
 
   /**

@@ -53,7 +53,7 @@ const descriptions: Readonly<Record<string, string>> = {
   EXDEV: "invalid cross-device link",
 };
 const errorCodePattern = `(${Object.keys(descriptions).join("|")})`;
-const describe = (name: string) => descriptions[name] ?? name;
+const describeErrorCode = (name: string) => descriptions[name] ?? name;
 /** Go's names for the operations that Node.js names differently. */
 const operations: Readonly<Record<string, string>> = {
   opendir: "open",
@@ -72,7 +72,7 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
       "g",
     ),
     (name = "", call = "", from = "", to = "") =>
-      `${[operations[call] ?? call, from, to].filter(Boolean).join(" ")}: ${describe(name)}`,
+      `${[operations[call] ?? call, from, to].filter(Boolean).join(" ")}: ${describeErrorCode(name)}`,
   ],
   [
     new RegExp(
@@ -80,12 +80,12 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
       "g",
     ),
     (name = "", address = "") =>
-      `dial ${address.startsWith("/") ? "unix" : "tcp"} ${address}: connect: ${describe(name)}`,
+      `dial ${address.startsWith("/") ? "unix" : "tcp"} ${address}: connect: ${describeErrorCode(name)}`,
   ],
   [
     new RegExp(`\\blisten ${errorCodePattern}: [a-z ]{1,60} ([^\\sa-z][^\\s;,]*)`, "g"),
     (name = "", address = "") =>
-      `listen ${address.startsWith("/") ? "unix" : "tcp"} ${address}: bind: ${describe(name)}`,
+      `listen ${address.startsWith("/") ? "unix" : "tcp"} ${address}: bind: ${describeErrorCode(name)}`,
   ],
   [/\bgetaddrinfo ENOTFOUND ([\w.-]+)/g, (host) => `dial tcp: lookup ${host}: no such host`],
   [
@@ -95,11 +95,11 @@ const rules: readonly (readonly [RegExp, (...groups: string[]) => string])[] = [
   [/\bspawn (\S+) ENOENT\b/g, (file) => `exec: "${file}": executable file not found in $PATH`],
   [
     new RegExp(`\\bspawn (\\S+) ${errorCodePattern}\\b`, "g"),
-    (file = "", name = "") => `fork/exec ${file}: ${describe(name)}`,
+    (file = "", name = "") => `fork/exec ${file}: ${describeErrorCode(name)}`,
   ],
   [
     new RegExp(`\\b(bind|connect|kill|read|shutdown|spawn|write) ${errorCodePattern}\\b`, "g"),
-    (call = "", name = "") => `${call}: ${describe(name)}`,
+    (call = "", name = "") => `${call}: ${describeErrorCode(name)}`,
   ],
   // The native core reports errors as Rust does: "Permission denied (os error 13)".
   [/\b([A-Z][a-z/ -]{1,60}) \(os error \d+\)/g, (text = "") => text.toLowerCase()],

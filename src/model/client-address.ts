@@ -45,15 +45,16 @@ export function checkClientAddressLabels({
 }: Pick<ServiceSpec, "labels" | "ports">): void {
   for (const [label, value] of Object.entries(labels)) {
     if (!label.startsWith(`${publishLabel}.`)) continue;
-    const number = label.slice(publishLabel.length + 1);
+    const portText = label.slice(publishLabel.length + 1);
     const isPublished = ports.some(
-      ({ mode, published }) => mode === "ingress" && published > 0 && String(published) === number,
+      ({ mode, published }) =>
+        mode === "ingress" && published > 0 && String(published) === portText,
     );
     if (isPublished) continue;
     throw invalidLabel(
       label,
       value,
-      `the service does not publish port ${number} in ingress mode; use ${publishLabel} to configure all ports`,
+      `the service does not publish port ${portText} in ingress mode; use ${publishLabel} to configure all ports`,
     );
   }
 }

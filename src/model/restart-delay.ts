@@ -21,8 +21,8 @@ export function restartDelayMs(
 ): number {
   const maxDelayMs = readLabel(shoalLabels.restartDelayMax, labels);
   if (maxDelayMs === null) return delayMs;
-  const first = Math.min(maxDelayMs, Math.max(delayMs, delayMsMin));
+  const initialDelayMs = Math.min(maxDelayMs, Math.max(delayMs, delayMsMin));
   return runtimeMs >= maxDelayMs
-    ? first
-    : Math.min(maxDelayMs, Math.max(first, 2 * previousDelayMs));
+    ? initialDelayMs
+    : Math.min(maxDelayMs, Math.max(initialDelayMs, 2 * previousDelayMs));
 }

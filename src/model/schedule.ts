@@ -36,25 +36,29 @@ const dayMs: number = 24 * hourMs;
  * ShoalError("invalid") for the first invalid label.
  */
 export function parseSchedule(labels: Labels): Schedule | null {
-  const line = labels[scheduleLabel];
-  if (line === undefined) return null;
-  const fields = line.trim().split(/\s+/);
+  const expression = labels[scheduleLabel];
+  if (expression === undefined) return null;
+  const fields = expression.trim().split(/\s+/);
   const [minutes = "", hours = "", days = "", months = "", weekdays = ""] = fields;
   if (fields.length !== 5) {
     throw invalidLabel(
       scheduleLabel,
-      line,
+      expression,
       "expected five fields: minute, hour, day, month, day of week",
     );
   }
-  const read = (text: string, first: number, last: number, names: readonly string[] = []): Field =>
-    readField(line, text, first, last, names);
-  const weekday = read(weekdays, 0, 7, ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]);
+  const parseField = (
+    text: string,
+    min: number,
+    max: number,
+    names: readonly string[] = [],
+  ): Field => readField(expression, text, min, max, names);
+  const weekday = parseField(weekdays, 0, 7, ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]);
   return {
-    minutes: read(minutes, 0, 59),
-    hours: read(hours, 0, 23),
-    days: read(days, 1, 31),
-    months: read(months, 1, 12, monthNames),
+    minutes: parseField(minutes, 0, 59),
+    hours: parseField(hours, 0, 23),
+    days: parseField(days, 1, 31),
+    months: parseField(months, 1, 12, monthNames),
     // Both 0 and 7 mean Sunday.
     weekdays: { ...weekday, values: new Set([...weekday.values].map((day) => day % 7)) },
     timeZone: validateTimeZone(readLabel(shoalLabels.scheduleTimeZone, labels)),
@@ -106,21 +110,21 @@ function isDue(schedule: Schedule, at: number): boolean {
  * is skipped, except for its last hours, in case the UTC offset changes.
  */
 function stepMs(schedule: Schedule, at: number): number {
-  const wall = at + offsetMs(schedule, at);
-  const remainingDayMs = dayMs - (wall % dayMs);
-  if (!matchesDay(schedule, new Date(wall)) && remainingDayMs > 4 * hourMs)
+  const localTime = at + offsetMs(schedule, at);
+  const remainingDayMs = dayMs - (localTime % dayMs);
+  if (!matchesDay(schedule, new Date(localTime)) && remainingDayMs > 4 * hourMs)
     return remainingDayMs - 3 * hourMs;
-  return schedule.hours.values.has(new Date(wall).getUTCHours())
+  return schedule.hours.values.has(new Date(localTime).getUTCHours())
     ? minuteMs
-    : hourMs - (wall % hourMs);
+    : hourMs - (localTime % hourMs);
 }
 
 /**
- * Returns whether the cron expression matches a local time. `wall` encodes the local time as if it
- * were UTC.
+ * Returns whether the cron expression matches a local time. `localTime` is encoded as if it were
+ * UTC.
  */
-function matchesTime(schedule: Schedule, wall: number): boolean {
-  const date = new Date(wall);
+function matchesTime(schedule: Schedule, localTime: number): boolean {
+  const date = new Date(localTime);
   return (
     schedule.minutes.values.has(date.getUTCMinutes()) &&
     schedule.hours.values.has(date.getUTCHours()) &&
@@ -177,10 +181,10 @@ function validateTimeZone(name: string): string {
 
 /** Parses a comma-separated list of `*`, `N` or `N-M`, each with an optional `/STEP`. */
 function readField(
-  line: string,
+  expression: string,
   text: string,
-  first: number,
-  last: number,
+  min: number,
+  max: number,
   names: readonly string[],
 ): Field {
   const values = new Set<number>();
@@ -189,17 +193,17 @@ function readField(
     return nameIndex >= 0 ? nameIndex : Number(word);
   };
   for (const part of text.split(",")) {
-    const found = /^(?:\*|(\w+)(?:-(\w+))?)(?:\/(\d+))?$/.exec(part);
-    const [, low, high, step] = found ?? [];
-    const from = low === undefined ? first : parseValue(low);
+    const match = /^(?:\*|(\w+)(?:-(\w+))?)(?:\/(\d+))?$/.exec(part);
+    const [, low, high, step] = match ?? [];
+    const from = low === undefined ? min : parseValue(low);
     // `N/STEP` continues to the end of the field's range.
     const extendsToEnd = low === undefined || (high === undefined && step !== undefined);
-    const to = extendsToEnd ? last : parseValue(high ?? low ?? "");
+    const to = extendsToEnd ? max : parseValue(high ?? low ?? "");
     const increment = Number(step ?? 1);
-    if (found === null || !(first <= from && from <= to && to <= last) || increment < 1) {
+    if (match === null || !(min <= from && from <= to && to <= max) || increment < 1) {
       throw invalidLabel(
         scheduleLabel,
-        line,
+        expression,
         `"${part}" is malformed or out of range for its field`,
       );
     }

@@ -97,17 +97,20 @@ export function isJob({ mode }: Pick<ServiceSpec, "mode">): boolean {
  * job. As in Docker, every update starts a new run. For a scheduled job, only `--force` starts a
  * run, and otherwise the current run continues.
  */
-export function nextRun(
+export function nextJobStatus(
   spec: ServiceSpec,
   before: Pick<Service, "spec" | "job"> | null,
   now: InstantMs,
 ): { readonly job?: JobStatus } {
   if (!isJob(spec)) return {};
-  const last = before?.job ?? null;
-  const newRun = { iteration: last === null ? 0 : last.iteration + 1, startedAt: now };
+  const previousRun = before?.job ?? null;
+  const newRun = {
+    iteration: previousRun === null ? 0 : previousRun.iteration + 1,
+    startedAt: now,
+  };
   if (spec.labels[scheduleLabel] === undefined) return { job: newRun };
   const isForced = before !== null && spec.task.forceUpdate > before.spec.task.forceUpdate;
-  const run = isForced ? newRun : (last ?? { iteration: 0, startedAt: null });
+  const run = isForced ? newRun : (previousRun ?? { iteration: 0, startedAt: null });
   return { job: { ...run, scheduledAt: now } };
 }
 

@@ -26,9 +26,9 @@ export function dataNotice(task: Task): string | null {
 }
 
 function stopNotice(task: Task): string | null {
-  const { madeRoomFor, stopReason } = task;
-  if (madeRoomFor !== undefined) {
-    return `made room for ${madeRoomFor.name}, whose priority is ${madeRoomFor.priority}`;
+  const { madeRoomFor: preemptor, stopReason } = task;
+  if (preemptor !== undefined) {
+    return `made room for ${preemptor.name}, whose priority is ${preemptor.priority}`;
   }
   // A task on a silent node has no notice, so that API clients see the same as with Docker.
   if (stopReason !== "original-returned" || isSuspended(task)) return null;

@@ -15,9 +15,9 @@ function classifyStorage({ kind, source, volume }: Mount): "local" | "external" 
   if (kind === "tmpfs" || source === null || /\.Task\.(ID|Name)\b/.test(source)) return "none";
   const { name = "", options = {} } = volume?.driver ?? {};
   if (!["", "local", "default"].includes(name)) return "external";
-  const { type = "", o = "" } = options;
+  const { type = "", o: mountOptions = "" } = options;
   if (type === "tmpfs") return "none";
-  const isBind = o.split(",").some((option) => option === "bind" || option === "rbind");
+  const isBind = mountOptions.split(",").some((option) => option === "bind" || option === "rbind");
   return isBind || remoteTypes.test(type) ? "external" : "local";
 }
 

@@ -51,7 +51,7 @@ const certificateLifeMinNs: number = 3600 * nsPerSecond;
 
 /** Throws ShoalError("invalid") for the first validation error. */
 export function validateServiceSpec(spec: ServiceSpec): void {
-  requireName(spec.name);
+  validateName(spec.name);
   checkServiceLimits(spec);
   validateTaskSpec({ ...spec.task, container: expandForValidation(spec) });
   validateMode(spec);
@@ -81,7 +81,7 @@ function validateLabels(spec: ServiceSpec): void {
 function validateMode({ mode }: ServiceSpec): void {
   switch (mode.kind) {
     case "replicated":
-      if (!isCount(mode.replicas)) {
+      if (!isNonNegativeInteger(mode.replicas)) {
         throw invalid(`Number of replicas must be non-negative, not ${mode.replicas}`);
       }
       if (mode.replicas > replicasMax) {
@@ -91,10 +91,10 @@ function validateMode({ mode }: ServiceSpec): void {
       }
       return;
     case "replicated-job":
-      if (!isCount(mode.maxConcurrent)) {
+      if (!isNonNegativeInteger(mode.maxConcurrent)) {
         throw invalid(`Maximum concurrent jobs must not be negative: ${mode.maxConcurrent}`);
       }
-      if (!isCount(mode.totalCompletions)) {
+      if (!isNonNegativeInteger(mode.totalCompletions)) {
         throw invalid(`Total completed jobs must not be negative: ${mode.totalCompletions}`);
       }
       if (mode.totalCompletions > replicasMax) {
@@ -111,7 +111,7 @@ function validateMode({ mode }: ServiceSpec): void {
   }
 }
 
-function isCount(value: number): boolean {
+function isNonNegativeInteger(value: number): boolean {
   return Number.isInteger(value) && value >= 0;
 }
 
@@ -120,7 +120,7 @@ function isCount(value: number): boolean {
  * allocated.
  */
 export function validateNetworkSpec(spec: NetworkSpec): void {
-  requireName(spec.name);
+  validateName(spec.name);
   if (spec.ingress && spec.attachable)
     throw invalid("attachable ingress networks are not supported");
   if (spec.gateway === null) return;
@@ -141,7 +141,7 @@ export function validateNetworkSpec(spec: NetworkSpec): void {
 
 /** Throws ShoalError("invalid") for the first validation error. */
 export function validateNodeSpec(spec: NodeSpec): void {
-  if (spec.name !== "") requireName(spec.name);
+  if (spec.name !== "") validateName(spec.name);
   for (const key of Object.keys(spec.labels)) {
     if (key === "") throw invalid("a node label must have a name");
   }
@@ -178,12 +178,12 @@ function expandForValidation(spec: ServiceSpec): ContainerSpec {
 
 function validateTaskSpec(task: TaskSpec): void {
   if (task.limits !== null) {
-    requireResources(task.limits);
+    validateResources(task.limits);
     if (task.limits.pids < 0)
       throw invalid(`invalid pids limit ${task.limits.pids}: Must not be negative`);
     validateSwap(task.limits);
   }
-  if (task.reservations !== null) requireResources(task.reservations);
+  if (task.reservations !== null) validateResources(task.reservations);
   validateGenericReservations(task.genericReservations);
   validateRestartPolicy(task.restart);
   validatePlacement(task.placement);
@@ -198,7 +198,7 @@ function validateTaskSpec(task: TaskSpec): void {
   }
 }
 
-function requireResources(resources: Resources): void {
+function validateResources(resources: Resources): void {
   const { nanoCpus, memoryBytes } = resources;
   if (nanoCpus !== 0 && nanoCpus < nanoCpusMin) {
     throw invalid(`invalid cpu value ${nanoCpus / 1e9}: Must be at least ${nanoCpusMin / 1e9}`);
@@ -304,13 +304,13 @@ const namespacedSysctls =
   /^(?:net\.|fs\.mqueue\.|kernel\.(?:msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced|domainname)$)/;
 
 function validateHealth(health: HealthConfig): void {
-  const times = {
+  const durations = {
     Interval: health.intervalNs,
     Timeout: health.timeoutNs,
     StartPeriod: health.startPeriodNs,
     StartInterval: health.startIntervalNs,
   };
-  for (const [name, ns] of Object.entries(times)) {
+  for (const [name, ns] of Object.entries(durations)) {
     if (ns !== 0 && ns < nsPerMs) {
       throw invalid(`ContainerSpec: ${name} in HealthConfig cannot be less than 1ms`);
     }
@@ -396,7 +396,7 @@ function validateMountSource(mount: Mount): void {
           `ContainerSpec: invalid volume mount source, must not be an absolute path: ${mount.source}`,
         );
       }
-      requireVolume(mount);
+      validateVolumeMount(mount);
       return;
     case "tmpfs":
       if (mount.source !== null)
@@ -414,7 +414,7 @@ function validateMountSource(mount: Mount): void {
  * Rejects a volume that no node could create. An anonymous volume is validated with a placeholder
  * name.
  */
-function requireVolume({ source, volume }: Mount): void {
+function validateVolumeMount({ source, volume }: Mount): void {
   const { driver, spec } = volumeSpecForMount(source ?? "anonymous", volume);
   try {
     validateMountedVolume(driver, spec);
@@ -429,7 +429,7 @@ const namePattern = /^[a-zA-Z0-9](?:[\w-]*[a-zA-Z0-9])?$/;
  * Corresponds to swarmkit's validateAnnotations. The length is checked first, so that the pattern
  * never runs on long input.
  */
-function requireName(name: string): void {
+function validateName(name: string): void {
   if (name === "") throw invalid("meta: name must be provided");
   if (name.length > nameLengthMax)
     throw invalid(`name must be ${nameLengthMax} characters or fewer`);

@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 import { errorMessage, failure } from "../lib/errors.ts";
 import { getLogPatterns, type LoggedContainer, selectLogDetails } from "../model/log-options.ts";
 import type { TaskSpec } from "../model/task.ts";
-import { isPattern, matchingValues } from "./patterns.ts";
+import { isValidPattern, matchingValues } from "./patterns.ts";
 
 /** How long a stored pattern in JavaScript's syntax may run, in milliseconds. */
 const storedPatternMsMax = 200;
@@ -17,7 +17,7 @@ export async function checkLogPatterns(
   stored: TaskSpec["logDriver"] = null,
 ): Promise<void> {
   for (const [option, text] of getLogPatterns(driver)) {
-    if (stored?.options[option] === text || (await isPattern(option, text))) continue;
+    if (stored?.options[option] === text || (await isValidPattern(option, text))) continue;
     throw failure("invalid", `invalid ${option}: ${text} is not a regular expression (RE2 syntax)`);
   }
 }
@@ -25,7 +25,8 @@ export async function checkLogPatterns(
 /** Checks the daemon's default log options, which may have been written for an earlier release. */
 export async function checkDefaultLogPatterns(driver: TaskSpec["logDriver"]): Promise<void> {
   for (const [option, text] of getLogPatterns(driver)) {
-    if (!(await isPattern(option, text).catch(() => false))) matchLegacyPattern(option, text, []);
+    if (!(await isValidPattern(option, text).catch(() => false)))
+      matchLegacyPattern(option, text, []);
   }
 }
 
@@ -40,7 +41,7 @@ export async function logDetails(
       option === "labels-regex"
         ? Object.keys(container.labels)
         : container.env.map((entry) => entry.slice(0, entry.indexOf("=")));
-    const isRe2 = await isPattern(option, text).catch(() => false);
+    const isRe2 = await isValidPattern(option, text).catch(() => false);
     matched.set(
       option,
       isRe2 ? await matchingValues(option, [text], names) : matchLegacyPattern(option, text, names),

@@ -16,7 +16,7 @@ export const valueStepsMax = 4_000_000;
 /** Maximum number of steps for all patterns and values in one call. */
 export const matchStepsMax = 200_000_000;
 /** A pattern whose estimated size exceeds this limit is rejected without being compiled. */
-const estimateMax = 100_000;
+const estimatedSizeMax = 100_000;
 /** The cost of compiling, in steps per character and instruction of the pattern. */
 const compileSteps = 1_000;
 
@@ -55,7 +55,7 @@ export async function matchingValues(
 }
 
 /** Returns whether `text` is a regular expression. Throws ShoalError("invalid") if it is too large. */
-export async function isPattern(option: string, text: string): Promise<boolean> {
+export async function isValidPattern(option: string, text: string): Promise<boolean> {
   return (await compile(option, text)) !== null;
 }
 
@@ -77,7 +77,7 @@ async function compile(option: string, text: string): Promise<Pattern | null> {
   if (text.length > patternLengthMax)
     throw limitError(`has more than ${patternLengthMax} characters`);
   const tooLarge = `is too large; the limit is ${patternInstructionsMax} instructions, so use smaller repeat counts`;
-  if (estimatedSize(text) > estimateMax) throw limitError(tooLarge);
+  if (estimatedSize(text) > estimatedSizeMax) throw limitError(tooLarge);
   const re2 = await import("re2js");
   let compiled: RE2JS;
   try {

@@ -8,10 +8,10 @@ import { RAFT_DEFAULTS } from "./limits.ts";
 import {
   ABC,
   drain,
-  electByHand,
+  electManually,
+  savedStateWithLog,
   singleChange,
   standaloneCore,
-  withLog,
 } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 import type { MembershipChange } from "./types.ts";
@@ -115,8 +115,8 @@ describe("membership", () => {
   });
 
   test("no change is accepted before the leader committed in its term", () => {
-    const core = standaloneCore("a", withLog([]));
-    electByHand(core);
+    const core = standaloneCore("a", savedStateWithLog([]));
+    electManually(core);
     const refused = { ok: false, reason: "membership-pending", leader: "a" };
     expect(core.proposeMembership(singleChange("remove", "c"))).toEqual(refused);
   });

@@ -24,7 +24,10 @@ export function applyConfChange(r: RaftState, entry: Entry): void {
   assert(entry.kind === "membership", "only membership entries change the membership");
   const change = present(decodeMembershipChange(entry.data), "the change of a membership entry");
   const result = changeMembership(r.membership, change);
-  assert(result.ok, `membership change ${entry.index} is valid: ${result.ok ? "" : result.why}`);
+  assert(
+    result.ok,
+    `membership change ${entry.index} is valid (validation failed with: ${result.ok ? "" : result.why})`,
+  );
   if (r.config.trace !== undefined) traceMembership(r, result.membership);
   r.membership = result.membership;
   rebuildPeers(r);

@@ -8,13 +8,13 @@ import type { RaftConfig } from "./config.ts";
 import { createRaft } from "./core.ts";
 import { RAFT_DEFAULTS, SAVES_IN_FLIGHT_MAX } from "./limits.ts";
 import { ABC } from "./testing/by-hand.ts";
-import { startedWith } from "./testing/cluster.ts";
+import { initialSavedState } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 import type { Message, PeerId, RaftCore, Ready } from "./types.ts";
 
 function asyncCore(id: PeerId, options: Partial<RaftConfig> = {}): RaftCore {
   const config = { ...RAFT_DEFAULTS, asyncStorageWrites: true, id, random: seededRandom(3) };
-  return createRaft({ ...config, ...options }, startedWith(ABC));
+  return createRaft({ ...config, ...options }, initialSavedState(ABC));
 }
 
 function finish(core: RaftCore, ready: Ready): void {
@@ -138,7 +138,7 @@ test("the size of committed batches is limited by the entries that are not appli
 
 test("a snapshot is returned once, blocks applying, and takes effect when it is saved", () => {
   const core = asyncCore("a");
-  const snapshot = { ...present(startedWith(ABC).snapshot, "a snapshot"), index: 9, term: 2 };
+  const snapshot = { ...present(initialSavedState(ABC).snapshot, "a snapshot"), index: 9, term: 2 };
   core.step({ kind: "snapshot", from: "b", to: "a", term: 2, snapshot });
   const ready = core.ready();
   expect(ready.snapshot).toEqual(snapshot);
@@ -154,7 +154,7 @@ test("a snapshot is returned once, blocks applying, and takes effect when it is 
 
 test("vote requests wait for the local save, because a granted vote can outlive a crash that loses log entries", () => {
   for (const voteRequestsAtOnce of [false, true]) {
-    const core = asyncCore("a", { voteRequestsAtOnce });
+    const core = asyncCore("a", { requestVotesBeforeSave: voteRequestsAtOnce });
     core.campaign();
     finish(core, core.ready());
     core.step({ kind: "prevote-reply", from: "b", to: "a", term: 2, granted: true });

@@ -19,7 +19,7 @@ function led(options: Partial<RaftConfig>): Cluster {
 test.each([true, false])(
   "appendsAtOnce %s: controls whether proposals are sent individually or batched",
   (on) => {
-    const cluster = led({ appendsAtOnce: on });
+    const cluster = led({ sendAppendsImmediately: on });
     for (const text of ["x", "y", "z"]) cluster.propose("a", text);
     const sizes = cluster
       .core("a")

@@ -69,12 +69,12 @@ export interface RaftConfig {
    * for entries lost in the crash would count for the shorter log. If false, the requests wait in
    * Ready.messagesAfterAppend.
    */
-  readonly voteRequestsAtOnce: boolean;
+  readonly requestVotesBeforeSave: boolean;
   /**
    * If true, each proposal and commit is sent to every member immediately, as in etcd. If false,
    * they are batched into one message per member in the next Ready.
    */
-  readonly appendsAtOnce: boolean;
+  readonly sendAppendsImmediately: boolean;
   /**
    * The maximum number of new entries that are first sent only to a minimal quorum, provided that
    * all earlier entries are committed. The other peers receive them on sendDeferred() or the next

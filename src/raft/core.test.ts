@@ -14,12 +14,12 @@ import {
 import {
   ABC,
   drain,
-  electByHand,
+  electManually,
+  savedStateWithLog,
   singleChange,
   standaloneCore,
-  withLog,
 } from "./testing/by-hand.ts";
-import { Cluster, startedWith } from "./testing/cluster.ts";
+import { Cluster, initialSavedState } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 import type { Message, PeerId, Ready } from "./types.ts";
 
@@ -42,7 +42,7 @@ describe("a single manager", () => {
   });
 
   test("is not leader before its own vote is durable", () => {
-    const core = standaloneCore("a", startedWith(["a"]));
+    const core = standaloneCore("a", initialSavedState(["a"]));
     core.campaign();
     const prevote = core.ready();
     expect(prevote.role).toBe("precandidate");
@@ -99,7 +99,7 @@ describe("election", () => {
       lastTerm: 1,
       transfer: false,
     });
-    const first = standaloneCore("a", startedWith(ABC));
+    const first = standaloneCore("a", initialSavedState(ABC));
     first.step(ask("b"));
     const ready = first.ready();
     expect(ready.messages).toEqual([]);
@@ -108,7 +108,7 @@ describe("election", () => {
     ]);
     expect(ready.hardState).toEqual({ term: 5, vote: "b", commit: 1 });
     const second = standaloneCore("a", {
-      ...startedWith(ABC),
+      ...initialSavedState(ABC),
       hardState: ready.hardState ?? bootstrap("a").hardState,
     });
     second.step(ask("c"));
@@ -118,7 +118,7 @@ describe("election", () => {
   });
 
   test("no peer votes for a candidate with a shorter log", () => {
-    const core = standaloneCore("a", withLog([1, 2, 2]));
+    const core = standaloneCore("a", savedStateWithLog([1, 2, 2]));
     const ask = { kind: "vote", from: "b", to: "a", term: 7, transfer: false } as const;
     core.step({ ...ask, lastIndex: 9, lastTerm: 1 });
     core.step({ ...ask, lastIndex: 3, lastTerm: 2 });
@@ -198,8 +198,8 @@ describe("election", () => {
     // c can reach all peers, but {a, b} and {d, e} cannot reach each other.
     for (const x of ["a", "b"]) {
       for (const y of ["d", "e"]) {
-        cluster.cut.add(`${x}>${y}`);
-        cluster.cut.add(`${y}>${x}`);
+        cluster.cutLinks.add(`${x}>${y}`);
+        cluster.cutLinks.add(`${y}>${x}`);
       }
     }
     cluster.tick(10 * TICKS);
@@ -231,8 +231,8 @@ describe("replication", () => {
   });
 
   test("Figure 8: entries of an earlier term are not committed by counting replicas", () => {
-    const core = standaloneCore("a", withLog([2]));
-    electByHand(core);
+    const core = standaloneCore("a", savedStateWithLog([2]));
+    electManually(core);
     drain(core);
     const { term } = core.status();
     const ack = (from: PeerId, index: number): Message => ({
@@ -264,10 +264,10 @@ describe("replication", () => {
   ])("a follower that $name ends with the leader's log", ({ terms }) => {
     const cluster = new Cluster();
     cluster.committedMax = 1;
-    const leader = withLog([1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
+    const leader = savedStateWithLog([1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
     cluster.add("a", { ...leader, hardState: { ...leader.hardState, term: 8 } });
     cluster.add("b", { ...leader, hardState: { ...leader.hardState, term: 8 } });
-    cluster.add("c", withLog(terms));
+    cluster.add("c", savedStateWithLog(terms));
     cluster.elect("a");
     cluster.propose("a", "agreed");
     cluster.tick(2);
@@ -277,9 +277,18 @@ describe("replication", () => {
 
   test("backtracking over a long run of terms takes a few round trips, not one per entry", () => {
     const cluster = new Cluster();
-    cluster.add("a", withLog([...Array<number>(200).fill(2), ...Array<number>(200).fill(5)]));
-    cluster.add("b", withLog([...Array<number>(200).fill(2), ...Array<number>(200).fill(5)]));
-    cluster.add("c", withLog([...Array<number>(50).fill(2), ...Array<number>(300).fill(3)]));
+    cluster.add(
+      "a",
+      savedStateWithLog([...Array<number>(200).fill(2), ...Array<number>(200).fill(5)]),
+    );
+    cluster.add(
+      "b",
+      savedStateWithLog([...Array<number>(200).fill(2), ...Array<number>(200).fill(5)]),
+    );
+    cluster.add(
+      "c",
+      savedStateWithLog([...Array<number>(50).fill(2), ...Array<number>(300).fill(3)]),
+    );
     cluster.isolate("c");
     cluster.elect("a");
     cluster.heal();
@@ -445,8 +454,11 @@ describe("snapshots", () => {
   });
 
   test("that match the log preserve its later entries", () => {
-    const core = standaloneCore("a", withLog([1, 1, 1, 1]));
-    const snapshot = { ...(startedWith(ABC).snapshot as NonNullable<Ready["snapshot"]>), index: 3 };
+    const core = standaloneCore("a", savedStateWithLog([1, 1, 1, 1]));
+    const snapshot = {
+      ...(initialSavedState(ABC).snapshot as NonNullable<Ready["snapshot"]>),
+      index: 3,
+    };
     core.step({ kind: "snapshot", from: "b", to: "a", term: 1, snapshot });
     const ready = core.ready();
     expect(ready.snapshot).toBeNull();
@@ -457,9 +469,9 @@ describe("snapshots", () => {
   });
 
   test("that conflict with the log replace it", () => {
-    const core = standaloneCore("a", withLog([1, 1, 1, 1]));
+    const core = standaloneCore("a", savedStateWithLog([1, 1, 1, 1]));
     const snapshot = {
-      ...(startedWith(ABC).snapshot as NonNullable<Ready["snapshot"]>),
+      ...(initialSavedState(ABC).snapshot as NonNullable<Ready["snapshot"]>),
       index: 3,
       term: 4,
     };
@@ -482,7 +494,7 @@ test.each([
 });
 
 test("ready() and advance() alternate", () => {
-  const core = standaloneCore("a", startedWith(["a"]));
+  const core = standaloneCore("a", initialSavedState(["a"]));
   expect(core.hasReady()).toBe(false);
   core.campaign();
   core.ready();

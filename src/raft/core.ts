@@ -62,7 +62,7 @@ class Core implements RaftCore {
    * writes.
    */
   #applyThrough = 0;
-  #advanced = true;
+  #isLastReadyAdvanced = true;
   /** The hard state that was last returned to the driver. */
   #hardState: HardState;
   #leader: PeerId | null = null;
@@ -218,14 +218,15 @@ class Core implements RaftCore {
   }
 
   hasReady(): boolean {
-    if (!this.#advanced || this.#pendingSaves.length >= SAVES_IN_FLIGHT_MAX) return false;
+    if (!this.#isLastReadyAdvanced || this.#pendingSaves.length >= SAVES_IN_FLIGHT_MAX)
+      return false;
     const r = this.#r;
     return (
       r.messages.length > 0 ||
       r.messagesAfterAppend.length > 0 ||
-      r.readsDone.length > 0 ||
+      r.completedReads.length > 0 ||
       r.appendsDue ||
-      (r.role === "leader" && r.reads.collecting()) ||
+      (r.role === "leader" && r.reads.hasBatchedReads()) ||
       r.log.hasNextUnstable() ||
       r.log.hasCommitted(r.config.asyncStorageWrites) ||
       r.leader !== this.#leader ||
@@ -238,7 +239,10 @@ class Core implements RaftCore {
 
   ready(): Ready {
     const r = this.#r;
-    assert(this.#advanced, "the last Ready was advanced before the next one is requested");
+    assert(
+      this.#isLastReadyAdvanced,
+      "the last Ready was advanced before the next one is requested",
+    );
     flushAppends(r);
     flushSelfAck(r);
     flushReads(r);
@@ -274,19 +278,19 @@ class Core implements RaftCore {
       save: needsAck ? this.#storageAck() : null,
       mustSync,
       committed,
-      reads: r.readsDone,
+      reads: r.completedReads,
     };
     if (ready.save !== null || !r.config.asyncStorageWrites) {
       this.#pendingSaves.push({ token: ready.save, toSelf });
     }
     this.#applyThrough = committed.at(-1)?.index ?? 0;
-    this.#advanced = r.config.asyncStorageWrites;
+    this.#isLastReadyAdvanced = r.config.asyncStorageWrites;
     this.#hardState = hardState;
     this.#leader = r.leader;
     this.#role = r.role;
     r.messages = [];
     r.messagesAfterAppend = [];
-    r.readsDone = [];
+    r.completedReads = [];
     if (r.config.trace !== undefined) traceStep(r, "Ready");
     checkInvariants(r);
     return ready;
@@ -314,15 +318,15 @@ class Core implements RaftCore {
       !r.config.asyncStorageWrites,
       "asyncStorageWrites is disabled; otherwise use storageAcked() and applied()",
     );
-    assert(!this.#advanced, "advance follows ready");
-    this.#advanced = true;
+    assert(!this.#isLastReadyAdvanced, "advance follows ready");
+    this.#isLastReadyAdvanced = true;
     // Follow etcd's order: the membership, the self-addressed messages, the durable index, and then
     // the applied index.
-    const through = this.#applyThrough;
-    this.#applyMembership(through);
+    const lastIndex = this.#applyThrough;
+    this.#applyMembership(lastIndex);
     const pendingSave = present(this.#pendingSaves.shift(), "the save of a Ready");
     this.#saveDone(pendingSave);
-    this.#applyDone(through);
+    this.#applyDone(lastIndex);
     checkInvariants(r);
   }
 
@@ -365,24 +369,24 @@ class Core implements RaftCore {
     checkInvariants(r);
   }
 
-  #applyMembership(through: number): void {
+  #applyMembership(lastIndex: number): void {
     const r = this.#r;
     // A snapshot that arrived in the meantime covers these entries and has a newer membership.
     if (r.log.pendingSnapshot !== null) return;
-    for (let index = r.log.applied + 1; index <= through; index += 1) {
+    for (let index = r.log.applied + 1; index <= lastIndex; index += 1) {
       const entry = r.log.index(index);
       if (entry?.kind === "membership") applyConfChange(r, entry);
     }
   }
 
-  #applyDone(through: number): void {
+  #applyDone(lastIndex: number): void {
     const r = this.#r;
-    if (through <= r.log.applied || r.log.pendingSnapshot !== null) return;
+    if (lastIndex <= r.log.applied || r.log.pendingSnapshot !== null) return;
     let bytes = 0;
-    for (let index = r.log.applied + 1; index <= through; index += 1) {
+    for (let index = r.log.applied + 1; index <= lastIndex; index += 1) {
       bytes += r.log.index(index)?.data.length ?? 0;
     }
-    r.log.appliedThrough(through, r.config.committedBytesPerReadyMax);
+    r.log.appliedThrough(lastIndex, r.config.committedBytesPerReadyMax);
     r.uncommittedBytes = Math.max(0, r.uncommittedBytes - bytes);
     leaveJointWhenDue(r);
   }

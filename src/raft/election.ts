@@ -26,20 +26,20 @@ type VoteReply = Extract<Message, { kind: "vote-reply" | "prevote-reply" }>;
  * which changes no term and so does not disrupt a leader. A leadership transfer skips the pre-vote,
  * and its votes are granted even if the leader is alive.
  */
-export function campaign(r: RaftState, start: "timeout" | "transfer"): void {
+export function campaign(r: RaftState, trigger: "timeout" | "transfer"): void {
   r.campaignInTicks = null;
   if (r.role === "leader") return;
-  if (!r.electable()) {
+  if (!r.canCampaign()) {
     r.config.onEvent?.({ kind: "campaign-refused", why: "not-electable" }, eventState(r));
     return;
   }
   // A committed membership change that is not applied yet might remove this peer from the voters.
-  if (r.log.membershipUnapplied()) {
+  if (r.log.hasUnappliedMembershipChange()) {
     r.config.onEvent?.({ kind: "campaign-refused", why: "change-unapplied" }, eventState(r));
     return;
   }
   r.config.onEvent?.({ kind: "campaigns" }, eventState(r));
-  if (start === "transfer") voteCampaign(r, true);
+  if (trigger === "transfer") voteCampaign(r, true);
   else if (r.config.preVote) preCampaign(r);
   else voteCampaign(r, false);
 }
@@ -76,7 +76,7 @@ function requestVotes(r: RaftState, kind: "vote" | "prevote", transfer: boolean)
     r.config.onEvent?.({ kind: "vote-requested", request: kind, to: id }, eventState(r));
     const { lastIndex, lastTerm } = r.log;
     const request = { kind, from: r.id, to: id, term, lastIndex, lastTerm, transfer } as const;
-    if (kind === "prevote" || r.config.voteRequestsAtOnce) send(r, request);
+    if (kind === "prevote" || r.config.requestVotesBeforeSave) send(r, request);
     else sendAfterAppend(r, request);
   }
 }
@@ -101,17 +101,17 @@ export function inLeaderLease(r: RaftState, request: VoteRequest): boolean {
  * Responds to a vote request for the current term, or to a pre-vote request for the current or a
  * later term.
  */
-export function answerVoteRequest(r: RaftState, request: VoteRequest): void {
+export function handleVoteRequest(r: RaftState, request: VoteRequest): void {
   const isPreVote = request.kind === "prevote";
   assert(
     isPreVote ? request.term >= r.term : request.term === r.term,
-    "old requests were answered before",
+    "requests from earlier terms do not reach this handler",
   );
   const canVote =
     r.vote === request.from ||
     (r.vote === null && r.leader === null) ||
     (isPreVote && request.term > r.term);
-  const granted = canVote && r.log.upToDate(request.lastIndex, request.lastTerm);
+  const granted = canVote && r.log.isUpToDate(request.lastIndex, request.lastTerm);
   const kind = isPreVote ? "prevote-reply" : "vote-reply";
   r.config.onEvent?.(
     { kind: granted ? "vote-cast" : "vote-refused", message: request },
@@ -183,7 +183,8 @@ export function learnCommitFromRefusal(r: RaftState, reply: VoteReply): void {
   r.log.commitThrough(committed.index);
   assert(r.role !== "leader", "a leader does not learn commits from other peers");
   // The membership is about to change, and the votes were requested under the old one.
-  if (r.role !== "follower" && r.log.membershipUnapplied()) becomeFollower(r, r.term, null);
+  if (r.role !== "follower" && r.log.hasUnappliedMembershipChange())
+    becomeFollower(r, r.term, null);
 }
 
 function becomeLeader(r: RaftState): void {
@@ -217,22 +218,22 @@ function becomeLeader(r: RaftState): void {
  * before the next starts. This avoids split votes.
  */
 export function loseLeader(r: RaftState): void {
-  const lost = r.leader;
-  assert(lost !== null && r.role !== "leader", "only a follower with a leader can lose it");
+  const lostLeader = r.leader;
+  assert(lostLeader !== null && r.role !== "leader", "only a follower with a leader can lose it");
   // With lease reads, a follower keeps its leader until the lease has certainly expired.
   if (r.config.readMode === "lease") return;
   r.leader = null;
-  if (!r.electable()) return;
-  const rank = rankAmongVoters(r, lost);
+  if (!r.canCampaign()) return;
+  const rank = rankAmongVoters(r, lostLeader);
   if (rank === 0) campaign(r, "timeout");
   else r.campaignInTicks = Math.min(rank + 1, CAMPAIGN_SOON_TICKS_MAX);
 }
 
-function rankAmongVoters(r: RaftState, lost: PeerId): number {
+function rankAmongVoters(r: RaftState, lostLeader: PeerId): number {
   let rank = 0;
   for (const id of r.peers.keys()) {
     if (id === r.id) break;
-    if (id !== lost && isVoter(r.membership, id)) rank += 1;
+    if (id !== lostLeader && isVoter(r.membership, id)) rank += 1;
   }
   return rank;
 }

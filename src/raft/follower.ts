@@ -50,11 +50,14 @@ export function onAppend(r: RaftState, message: Extract<Message, { kind: "append
 /** Emits events if entries of `message` replace entries in the local log. */
 function emitConflictEvents(r: RaftState, message: Extract<Message, { kind: "append" }>): void {
   if (!r.log.matches(message.prevIndex, message.prevTerm)) return;
-  const first = message.entries.find(({ index, term }) => !r.log.matches(index, term));
-  if (first === undefined || first.index > r.log.lastIndex) return;
-  const own = r.log.term(first.index) ?? 0;
-  const { index, term } = first;
-  r.config.onEvent?.({ kind: "append-conflict", index, own, theirs: term }, eventState(r));
+  const firstConflict = message.entries.find(({ index, term }) => !r.log.matches(index, term));
+  if (firstConflict === undefined || firstConflict.index > r.log.lastIndex) return;
+  const localTerm = r.log.term(firstConflict.index) ?? 0;
+  const { index, term } = firstConflict;
+  r.config.onEvent?.(
+    { kind: "append-conflict", index, own: localTerm, theirs: term },
+    eventState(r),
+  );
   r.config.onEvent?.(
     { kind: "entries-replaced", from: index, undurableFrom: r.log.durable + 1 },
     eventState(r),

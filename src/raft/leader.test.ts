@@ -8,10 +8,10 @@ import { RAFT_DEFAULTS } from "./limits.ts";
 import {
   ABC,
   drain,
-  electByHand,
+  electManually,
+  savedStateWithLog,
   singleChange,
   standaloneCore,
-  withLog,
 } from "./testing/by-hand.ts";
 import { Cluster } from "./testing/cluster.ts";
 import type { Message } from "./types.ts";
@@ -68,8 +68,8 @@ describe("transferLeadership()", () => {
 
 describe("readIndex()", () => {
   test("waits for the first commit of the term", () => {
-    const core = standaloneCore("a", withLog([2]));
-    electByHand(core);
+    const core = standaloneCore("a", savedStateWithLog([2]));
+    electManually(core);
     core.readIndex(7);
     drain(core);
     const { term } = core.status();

@@ -96,8 +96,8 @@ export function onHeartbeatReply(
 function acknowledgeRound(r: RaftState, round: number, from: PeerId): void {
   const before = r.reads.confirmed;
   const reads = r.reads.acknowledge(round, from, (acknowledged) => isQuorum(r, acknowledged));
-  if (r.reads.confirmed > before) r.lease?.confirmed(r.reads.confirmed);
-  answerReads(r, reads);
+  if (r.reads.confirmed > before) r.lease?.recordConfirmed(r.reads.confirmed);
+  respondToReads(r, reads);
 }
 
 /**
@@ -119,8 +119,8 @@ export function acceptProposals(
   }
   // Limit memory use while no quorum responds. A first proposal of any size and empty proposals are
   // always accepted.
-  const full = r.uncommittedBytes + bytes > r.config.uncommittedBytesMax;
-  if (full && r.uncommittedBytes > 0 && bytes > 0) return "log-full";
+  const exceedsLimit = r.uncommittedBytes + bytes > r.config.uncommittedBytesMax;
+  if (exceedsLimit && r.uncommittedBytes > 0 && bytes > 0) return "log-full";
   const accepted = proposals.map((proposal, offset): Proposal => {
     if (proposal.kind !== "membership") return proposal;
     const refusal = r.config.disableMembershipValidation
@@ -182,14 +182,14 @@ export function handleReadRequest(r: RaftState, from: PeerId, readId: number): v
     return;
   }
   const read = { from, readId, index: r.log.committed };
-  if (leaseHolds(r)) answerReads(r, [read]);
+  if (hasValidLease(r)) respondToReads(r, [read]);
   else r.reads.add(read);
 }
 
 /** Returns whether this leader can answer reads without a heartbeat round (raft/lease.ts). */
-function leaseHolds(r: RaftState): boolean {
+function hasValidLease(r: RaftState): boolean {
   const clock = r.config.leaseClock;
-  return r.lease !== null && clock !== undefined && r.lease.holds(clock.now());
+  return r.lease !== null && clock !== undefined && r.lease.isValidAt(clock.now());
 }
 
 /**
@@ -199,10 +199,10 @@ function leaseHolds(r: RaftState): boolean {
 export function heartbeat(r: RaftState): void {
   assert(r.role === "leader", "only a leader sends heartbeats");
   if (r.lease === null) {
-    broadcastHeartbeat(r, r.reads.newest());
+    broadcastHeartbeat(r, r.reads.newestRoundId());
     return;
   }
-  const round = r.reads.open();
+  const round = r.reads.startRound();
   acknowledgeRound(r, round, r.id);
   broadcastHeartbeat(r, round);
 }
@@ -210,7 +210,7 @@ export function heartbeat(r: RaftState): void {
 /** Starts the heartbeat round for the reads that were collected since the last Ready. */
 export function flushReads(r: RaftState): void {
   if (r.role !== "leader") return;
-  const round = r.reads.close();
+  const round = r.reads.closeBatch();
   if (round === null) return;
   // A single voter confirms its own reads.
   acknowledgeRound(r, round, r.id);
@@ -224,10 +224,10 @@ function releaseReads(r: RaftState): void {
   for (const { from, readId } of waiting) handleReadRequest(r, from, readId);
 }
 
-function answerReads(r: RaftState, reads: readonly ReadRequest[]): void {
+function respondToReads(r: RaftState, reads: readonly ReadRequest[]): void {
   for (const { from, readId, index } of reads) {
     assert(index <= r.log.committed, "a read sees only what is committed");
-    if (from === r.id) r.readsDone.push({ readId, index });
+    if (from === r.id) r.completedReads.push({ readId, index });
     else {
       send(r, {
         kind: "read-index-reply",

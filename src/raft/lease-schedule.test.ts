@@ -110,7 +110,7 @@ class World {
       this.#under.splice(at, 1);
       at -= 1;
       const { from } = parcel.message;
-      if (!this.#cluster.cut.has(`${from}>${id}`)) core.step(parcel.message);
+      if (!this.#cluster.cutLinks.has(`${from}>${id}`)) core.step(parcel.message);
     }
     if (this.#random.below(4) === 0) this.#cluster.propose(id, `${this.now}`);
     this.#work(id);

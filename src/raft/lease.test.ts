@@ -8,7 +8,7 @@ import { createRaft } from "./core.ts";
 import { Lease } from "./lease.ts";
 import { LEASE_ROUNDS_MAX, RAFT_DEFAULTS } from "./limits.ts";
 import { ABC, drain } from "./testing/by-hand.ts";
-import { Cluster, startedWith } from "./testing/cluster.ts";
+import { Cluster, initialSavedState } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 
 const TICK_MS = 100;
@@ -53,20 +53,20 @@ function elected(world: ReturnType<typeof leased>): string {
 describe("Lease", () => {
   test("starts at the send time of a round that a quorum acknowledged", () => {
     const lease = new Lease(500);
-    expect(lease.holds(0)).toBe(false);
-    lease.sent(1, 100);
-    lease.sent(2, 200);
-    lease.confirmed(1);
-    expect([lease.holds(599), lease.holds(600)]).toEqual([true, false]);
-    lease.confirmed(2);
-    expect([lease.holds(699), lease.holds(700)]).toEqual([true, false]);
+    expect(lease.isValidAt(0)).toBe(false);
+    lease.recordSent(1, 100);
+    lease.recordSent(2, 200);
+    lease.recordConfirmed(1);
+    expect([lease.isValidAt(599), lease.isValidAt(600)]).toEqual([true, false]);
+    lease.recordConfirmed(2);
+    expect([lease.isValidAt(699), lease.isValidAt(700)]).toEqual([true, false]);
   });
 
   test("is not extended by rounds that were dropped", () => {
     const lease = new Lease(10);
-    for (let id = 1; id <= LEASE_ROUNDS_MAX + 5; id += 1) lease.sent(id, id);
-    lease.confirmed(3);
-    expect(lease.holds(4)).toBe(false);
+    for (let id = 1; id <= LEASE_ROUNDS_MAX + 5; id += 1) lease.recordSent(id, id);
+    lease.recordConfirmed(3);
+    expect(lease.isValidAt(4)).toBe(false);
   });
 });
 
@@ -118,7 +118,7 @@ describe('readMode "lease"', () => {
   test("a restarted peer does not vote until any lease that it granted has expired", () => {
     const world = leased();
     const config = { ...RAFT_DEFAULTS, ...world.config, id: "a", random: seededRandom(1) };
-    const core = createRaft(config, startedWith(ABC));
+    const core = createRaft(config, initialSavedState(ABC));
     const ask = {
       from: "b",
       to: "a",
@@ -141,7 +141,7 @@ describe('readMode "lease"', () => {
     for (const readMode of ["lease", "quorum"] as const) {
       const core = createRaft(
         { ...RAFT_DEFAULTS, ...config, readMode, id: "a", random: seededRandom(1) },
-        startedWith(ABC),
+        initialSavedState(ABC),
       );
       core.step({ kind: "heartbeat", from: "b", to: "a", term: 5, commit: 1, readId: 3 });
       const { messages, messagesAfterAppend } = core.ready();
@@ -180,6 +180,6 @@ describe('readMode "lease"', () => {
     { wrong: { leaseMarginTicks: TICKS } },
   ])("is rejected with $wrong", ({ wrong }) => {
     const config = { ...RAFT_DEFAULTS, ...leased().config, id: "a", random: seededRandom(1) };
-    expect(() => createRaft({ ...config, ...wrong }, startedWith(ABC))).toThrow("must hold");
+    expect(() => createRaft({ ...config, ...wrong }, initialSavedState(ABC))).toThrow("must hold");
   });
 });

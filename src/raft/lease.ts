@@ -25,7 +25,7 @@ export class Lease {
   readonly #lengthMs: number;
   /** Rounds sent and not yet confirmed, oldest first. */
   #rounds: { readonly id: number; readonly sentAt: number }[] = [];
-  #until = Number.NEGATIVE_INFINITY;
+  #expiresAt = Number.NEGATIVE_INFINITY;
   #forfeited = false;
 
   constructor(lengthMs: number) {
@@ -34,7 +34,7 @@ export class Lease {
   }
 
   /** Records that heartbeat round `id` was sent at `now`. */
-  sent(id: number, now: number): void {
+  recordSent(id: number, now: number): void {
     assert(id > (this.#rounds.at(-1)?.id ?? 0), "rounds are sent in order");
     this.#rounds.push({ id, sentAt: now });
     // The oldest round would grant the shortest lease. Dropping it costs at most one extra
@@ -43,18 +43,18 @@ export class Lease {
   }
 
   /** Records that a quorum acknowledged all rounds up to and including `id`. */
-  confirmed(id: number): void {
+  recordConfirmed(id: number): void {
     let newest: number | null = null;
     while (this.#rounds[0] !== undefined && this.#rounds[0].id <= id) {
       newest = this.#rounds[0].sentAt;
       this.#rounds.shift();
     }
-    if (newest !== null) this.#until = Math.max(this.#until, newest + this.#lengthMs);
+    if (newest !== null) this.#expiresAt = Math.max(this.#expiresAt, newest + this.#lengthMs);
   }
 
   /** Returns whether the lease is valid at `now`. */
-  holds(now: number): boolean {
-    return !this.#forfeited && now < this.#until;
+  isValidAt(now: number): boolean {
+    return !this.#forfeited && now < this.#expiresAt;
   }
 
   /** Ends the lease for the rest of this term, because leadership is being transferred. */

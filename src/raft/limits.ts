@@ -69,8 +69,8 @@ export const RAFT_DEFAULTS: Omit<RaftConfig, "id" | "random"> = {
   uncommittedBytesMax: 64 * 1024 * 1024,
   committedBytesPerReadyMax: 4 * 1024 * 1024,
   asyncStorageWrites: false,
-  voteRequestsAtOnce: false,
-  appendsAtOnce: false,
+  requestVotesBeforeSave: false,
+  sendAppendsImmediately: false,
   deferEntriesMax: 0,
   preVote: true,
   checkQuorum: true,
@@ -101,8 +101,10 @@ export function validateConfig(config: RaftConfig): void {
   }
   const deferred = config.deferEntriesMax;
   assert(
-    Number.isSafeInteger(deferred) && deferred >= 0 && (deferred === 0 || !config.appendsAtOnce),
-    "raft deferEntriesMax is a non-negative integer, and 0 if appendsAtOnce is set",
+    Number.isSafeInteger(deferred) &&
+      deferred >= 0 &&
+      (deferred === 0 || !config.sendAppendsImmediately),
+    "raft deferEntriesMax is a non-negative integer, and 0 if sendAppendsImmediately is set",
   );
   assert(isPeerId(config.id), "raft id is a name of 1 to 64 characters");
   assert(

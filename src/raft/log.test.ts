@@ -92,7 +92,7 @@ test.each([
   { at: [1, 3], expected: true },
   { at: [9, 1], expected: false },
 ])("upToDate() of $at is $expected", ({ at, expected }) => {
-  expect(logOf([1, 1, 2]).upToDate(at[0] ?? 0, at[1] ?? 0)).toBe(expected);
+  expect(logOf([1, 1, 2]).isUpToDate(at[0] ?? 0, at[1] ?? 0)).toBe(expected);
 });
 
 test.each([

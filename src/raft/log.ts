@@ -140,7 +140,7 @@ export class RaftLog {
    * Returns whether a log that ends with (index, term) is at least as up to date as this one (Raft
    * 5.4.1).
    */
-  upToDate(index: number, term: number): boolean {
+  isUpToDate(index: number, term: number): boolean {
     return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);
   }
 
@@ -223,7 +223,7 @@ export class RaftLog {
     if (index > this.lastIndex) {
       assert(
         false,
-        `a commit index lies within the log: ${index} is beyond ${this.lastIndex}; this manager lost entries it had acknowledged`,
+        `a commit index lies within the log (${index} is beyond ${this.lastIndex}, so this manager lost entries it had acknowledged)`,
       );
     }
     this.#committed = index;
@@ -314,7 +314,7 @@ export class RaftLog {
   }
 
   /** Whether a change of membership is committed and not yet applied. */
-  membershipUnapplied(): boolean {
+  hasUnappliedMembershipChange(): boolean {
     for (let index = this.#applied + 1; index <= this.#committed; index += 1) {
       if (this.#entries[index - this.#offset - 1]?.kind === "membership") return true;
     }

@@ -65,7 +65,7 @@ export function applySimpleChange(
 ): MembershipResult {
   if (isJoint(membership)) return refused("can't apply simple config change in joint config");
   const next = applyChanges(membership, changes);
-  if (next.ok && difference(membership.voters, next.membership.voters) > 1) {
+  if (next.ok && symmetricDifferenceSize(membership.voters, next.membership.voters) > 1) {
     return refused("more than one voter changed without entering joint config");
   }
   return next;
@@ -107,7 +107,7 @@ function applyChanges(
   for (const { kind, id } of changes) {
     const wasVoter = voters.delete(id);
     const wasLearner = learners.delete(id);
-    const wasNext = learnersNext.delete(id);
+    const wasNextLearner = learnersNext.delete(id);
     if (kind === "add-voter") voters.add(id);
     else if (kind === "add-learner") {
       // An outgoing voter keeps its vote. It becomes a learner only when the joint configuration
@@ -116,7 +116,10 @@ function applyChanges(
       else learners.add(id);
     } else {
       assert(kind === "remove", "a membership change adds or removes");
-      assert(!(wasVoter && wasLearner) && !(wasLearner && wasNext), "a member has only one role");
+      assert(
+        !(wasVoter && wasLearner) && !(wasLearner && wasNextLearner),
+        "a member has only one role",
+      );
     }
   }
   if (voters.size === 0) return refused("removed all voters");
@@ -138,11 +141,14 @@ function validated(membership: Membership): MembershipResult {
 export function assertMembership(membership: Membership): void {
   const { voters, outgoing, learners, learnersNext, autoLeave } = membership;
   for (const id of learners) {
-    assert(!voters.includes(id) && !outgoing.includes(id), `learner ${id} has no vote in any half`);
+    assert(
+      !voters.includes(id) && !outgoing.includes(id),
+      `learner ${id} is neither an incoming nor an outgoing voter`,
+    );
   }
   for (const id of learnersNext) {
-    assert(outgoing.includes(id), `next learner ${id} still votes in the outgoing half`);
-    assert(!voters.includes(id), `next learner ${id} has no vote in the incoming half`);
+    assert(outgoing.includes(id), `next learner ${id} is an outgoing voter`);
+    assert(!voters.includes(id), `next learner ${id} is not an incoming voter`);
   }
   if (outgoing.length === 0) {
     assert(learnersNext.length === 0, "only a joint membership has next learners");
@@ -193,6 +199,6 @@ function refused(why: string): MembershipResult {
 }
 
 /** Returns the size of the symmetric difference. */
-function difference(a: readonly PeerId[], b: readonly PeerId[]): number {
+function symmetricDifferenceSize(a: readonly PeerId[], b: readonly PeerId[]): number {
   return a.filter((id) => !b.includes(id)).length + b.filter((id) => !a.includes(id)).length;
 }

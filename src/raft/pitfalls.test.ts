@@ -5,26 +5,26 @@ import { RAFT_DEFAULTS, SNAPSHOT_WAIT_ELECTIONS_MAX } from "./limits.ts";
 import {
   ABC,
   drain,
-  electByHand,
+  electManually,
+  savedStateWithLog,
   singleChange,
   standaloneCore,
-  withLog,
 } from "./testing/by-hand.ts";
-import { Cluster, startedWith } from "./testing/cluster.ts";
+import { Cluster, initialSavedState } from "./testing/cluster.ts";
 import { seededRandom } from "./testing/seeded-random.ts";
 import type { Message, Snapshot } from "./types.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
 function snapshotAt(index: number, term: number): Snapshot {
-  const { snapshot } = startedWith(ABC);
+  const { snapshot } = initialSavedState(ABC);
   if (snapshot === null) throw new Error("a started peer has a snapshot");
   return { ...snapshot, index, term };
 }
 
 describe("persistence", () => {
   test("term and vote are in one save, and the reply waits for it (hashicorp/raft #661, PySyncObj #201)", () => {
-    const core = standaloneCore("a", startedWith(ABC));
+    const core = standaloneCore("a", initialSavedState(ABC));
     const ask = {
       from: "b",
       to: "a",
@@ -58,7 +58,7 @@ describe("disruption", () => {
   test("a leader that can send but not receive steps down: check-quorum", () => {
     const cluster = Cluster.of(ABC);
     cluster.elect("a");
-    for (const id of ["b", "c"]) cluster.cut.add(`${id}>a`);
+    for (const id of ["b", "c"]) cluster.cutLinks.add(`${id}>a`);
     cluster.tick(2 * TICKS + 1);
     expect(cluster.core("a").status().role).not.toBe("leader");
     cluster.tick(6 * TICKS);
@@ -107,8 +107,8 @@ describe("disruption", () => {
   });
 
   test("a membership change affects elections only once it is applied", () => {
-    const core = standaloneCore("a", withLog([2]));
-    electByHand(core);
+    const core = standaloneCore("a", savedStateWithLog([2]));
+    electManually(core);
     drain(core);
     const { term } = core.status();
     const ack = { rejected: false, hintIndex: 0, hintTerm: 0 } as const;
@@ -146,7 +146,7 @@ describe("snapshots", () => {
   test("a second snapshot replaces the first, even while the first is being saved (etcd #18055)", () => {
     for (const asyncStorageWrites of [false, true]) {
       const config = { ...RAFT_DEFAULTS, asyncStorageWrites, id: "a", random: seededRandom(1) };
-      const core = createRaft(config, startedWith(ABC));
+      const core = createRaft(config, initialSavedState(ABC));
       const from = { from: "b", to: "a", term: 2 } as const;
       core.step({ kind: "snapshot", ...from, snapshot: snapshotAt(5, 2) });
       const first = core.ready();
@@ -225,7 +225,7 @@ describe("stale and duplicate messages", () => {
   });
 
   test("a duplicate vote counts once", () => {
-    const core = standaloneCore("a", startedWith(["a", "b", "c", "d", "e"]));
+    const core = standaloneCore("a", initialSavedState(["a", "b", "c", "d", "e"]));
     core.campaign();
     drain(core);
     for (let i = 0; i < 5; i += 1) {
@@ -256,7 +256,7 @@ describe("a granted vote that arrives after the candidate has crashed", () => {
    */
   function lateGrant(voteRequestsAtOnce: boolean): string | null {
     const options = { asyncStorageWrites: true, preVote: false, checkQuorum: false };
-    const cluster = Cluster.of(ABC, 1, { ...options, voteRequestsAtOnce });
+    const cluster = Cluster.of(ABC, 1, { ...options, requestVotesBeforeSave: voteRequestsAtOnce });
     cluster.elect("b");
     cluster.propose("b", "committed by b and c");
     cluster.processReady("b");
@@ -264,7 +264,7 @@ describe("a granted vote that arrives after the candidate has crashed", () => {
     for (const m of cluster.network.filter(({ to }) => to === "a")) cluster.core("a").step(m);
     cluster.network = cluster.network.filter(({ to }) => to !== "a");
     cluster.processReady("a");
-    cluster.cut.add("b>a");
+    cluster.cutLinks.add("b>a");
     for (const id of ["b", "c"]) cluster.finishSave(id);
     for (let i = 0; i < 4; i += 1) {
       while (cluster.network.length > 0) cluster.deliver();

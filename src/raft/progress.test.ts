@@ -10,9 +10,9 @@ describe("Inflights", () => {
   test("enforces the message limit and frees entries up to an index", () => {
     const window = new Inflights(3, 1000);
     for (const index of [5, 7, 9]) window.add(index, 1);
-    expect(window.full()).toBe(true);
+    expect(window.isFull()).toBe(true);
     window.freeThrough(7);
-    expect([window.count, window.full()]).toEqual([1, false]);
+    expect([window.count, window.isFull()]).toEqual([1, false]);
     window.freeThrough(100);
     expect(window.count).toBe(0);
   });
@@ -20,16 +20,16 @@ describe("Inflights", () => {
   test("enforces the byte limit", () => {
     const window = new Inflights(10, 100);
     window.add(1, 99);
-    expect(window.full()).toBe(false);
+    expect(window.isFull()).toBe(false);
     window.add(2, 99);
-    expect(window.full()).toBe(true);
+    expect(window.isFull()).toBe(true);
     expect(() => window.add(3, 1)).toThrow("open window");
   });
 
   test("stays within its limits over a long stream", () => {
     const window = new Inflights(4, 1_000);
     for (let index = 1; index <= 1000; index += 1) {
-      if (window.full()) window.freeThrough(index - 3);
+      if (window.isFull()) window.freeThrough(index - 3);
       window.add(index, 10);
       expect(window.count).toBeLessThanOrEqual(4);
     }
@@ -39,7 +39,7 @@ describe("Inflights", () => {
 describe("Progress", () => {
   test("in probe sends one append with entries, then waits for an answer", () => {
     const peer = progress(0, 5);
-    peer.sent(2, 20);
+    peer.recordSent(2, 20);
     expect([peer.isPaused(), peer.next]).toEqual([true, 5]);
     expect(peer.maybeUpdate(6)).toBe(true);
     expect([peer.isPaused(), peer.match, peer.next]).toEqual([false, 6, 7]);
@@ -48,10 +48,10 @@ describe("Progress", () => {
   test("in replicate streams until its window is full", () => {
     const peer = progress(4, 5);
     peer.becomeReplicate();
-    peer.sent(1, 10);
-    peer.sent(1, 10);
+    peer.recordSent(1, 10);
+    peer.recordSent(1, 10);
     expect([peer.isPaused(), peer.next]).toEqual([false, 7]);
-    peer.sent(1, 10);
+    peer.recordSent(1, 10);
     expect([peer.isPaused(), peer.next]).toEqual([true, 8]);
   });
 

@@ -1,4 +1,7 @@
-/** The leader's view of one peer: how far its log matches, and how much may be sent before it answers. */
+/**
+ * The leader's view of one peer: how far its log matches, and how much may be sent before it
+ * responds.
+ */
 import { assert } from "../lib/assert.ts";
 import type { PeerProgress } from "./events.ts";
 import type { PeerId, RaftStatus } from "./types.ts";
@@ -26,13 +29,13 @@ export class Inflights {
     return this.#queue.length - this.#head;
   }
 
-  full(): boolean {
+  isFull(): boolean {
     return this.count >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }
 
   /** Records that an append ending at `index` was sent. The window must not be full. */
   add(index: number, bytes: number): void {
-    assert(!this.full(), "an append is sent only into an open window");
+    assert(!this.isFull(), "an append is sent only into an open window");
     const last = this.#queue.at(-1);
     assert(
       this.count === 0 || last === undefined || index > last.index,
@@ -84,7 +87,7 @@ export class Progress {
   /** The index of the snapshot in flight, in the "snapshot" state. */
   pendingSnapshot = 0;
   /** The number of election timeouts since the snapshot was sent. */
-  snapshotElections = 0;
+  snapshotAgeInTimeouts = 0;
   /**
    * True if new entries are deferred for this peer (raft/quorum-first.ts). It receives only
    * heartbeats until they are sent.
@@ -94,7 +97,7 @@ export class Progress {
    * The index of the last entry that this peer proposed. The peer waits for that entry, so it is
    * not deferred.
    */
-  proposed = 0;
+  lastProposedIndex = 0;
   /**
    * The last index that this peer acknowledged before it was committed. It is used to pick the
    * fastest peers for the minimal quorum.
@@ -139,7 +142,7 @@ export class Progress {
     this.appendFlowPaused = false;
     this.deferred = false;
     this.pendingSnapshot = 0;
-    this.snapshotElections = 0;
+    this.snapshotAgeInTimeouts = 0;
     this.inflights.clear();
   }
 
@@ -149,7 +152,7 @@ export class Progress {
   }
 
   /** Records that `count` entries with a total size of `bytes` were sent, starting at `next`. */
-  sent(count: number, bytes: number): void {
+  recordSent(count: number, bytes: number): void {
     assert(this.state !== "snapshot", "no entries are sent to a peer that gets a snapshot");
     if (this.state === "replicate") {
       if (count > 0) {
@@ -158,7 +161,7 @@ export class Progress {
       }
       // An empty append can be sent even if the window is full, because losing it is harmless. Then
       // pause until the peer answers.
-      this.appendFlowPaused = this.inflights.full();
+      this.appendFlowPaused = this.inflights.isFull();
     } else if (count > 0) {
       this.appendFlowPaused = true;
     }
@@ -216,6 +219,6 @@ export function toPeerProgress(peer: Progress): PeerProgress {
     paused: peer.isPaused(),
     pendingSnapshot: peer.pendingSnapshot,
     inflight: peer.inflights.count,
-    inflightFull: peer.inflights.full(),
+    inflightFull: peer.inflights.isFull(),
   };
 }

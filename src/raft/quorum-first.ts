@@ -21,7 +21,7 @@ export function deferAppends(r: RaftState): void {
   const quorum = minimalQuorum(r);
   for (const peer of r.peers.values()) {
     const lag = r.log.lastIndex - peer.match;
-    const awaitsOwnProposal = peer.proposed > peer.match;
+    const awaitsOwnProposal = peer.lastProposedIndex > peer.match;
     const sendsNow =
       quorum === null || quorum.includes(peer) || awaitsOwnProposal || lag > DEFERRED_LAG_MAX;
     const lacksEntries = peer.id !== r.id && peer.next <= r.log.lastIndex;

@@ -28,10 +28,10 @@ interface Round {
  * followed this leader at that time.
  */
 export class ReadRounds {
-  #collecting: ReadRequest[] = [];
+  #batch: ReadRequest[] = [];
   #rounds: Round[] = [];
   #lastId = 0;
-  #waiting = 0;
+  #waitingCount = 0;
   #confirmed = 0;
 
   /**
@@ -39,29 +39,29 @@ export class ReadRounds {
    * already waiting.
    */
   add(request: ReadRequest): boolean {
-    if (this.#waiting >= READS_WAITING_MAX) return false;
-    this.#collecting.push(request);
-    this.#waiting += 1;
+    if (this.#waitingCount >= READS_WAITING_MAX) return false;
+    this.#batch.push(request);
+    this.#waitingCount += 1;
     return true;
   }
 
-  collecting(): boolean {
-    return this.#collecting.length > 0;
+  hasBatchedReads(): boolean {
+    return this.#batch.length > 0;
   }
 
   /**
    * Ends the current batch and returns the ID of its round, which heartbeats carry. Returns null if
    * the batch is empty.
    */
-  close(): number | null {
-    return this.#collecting.length === 0 ? null : this.open();
+  closeBatch(): number | null {
+    return this.#batch.length === 0 ? null : this.startRound();
   }
 
   /** Starts a round with the collected reads, if any, and returns its ID. */
-  open(): number {
+  startRound(): number {
     this.#lastId += 1;
-    this.#rounds.push({ id: this.#lastId, requests: this.#collecting, acknowledged: new Set() });
-    this.#collecting = [];
+    this.#rounds.push({ id: this.#lastId, requests: this.#batch, acknowledged: new Set() });
+    this.#batch = [];
     // No read depends on an empty round, so drop the oldest one at the limit.
     if (this.#rounds.length > READ_ROUNDS_MAX && this.#rounds[0]?.requests.length === 0) {
       this.#rounds.shift();
@@ -78,7 +78,7 @@ export class ReadRounds {
    * Returns the newest unconfirmed round. Periodic heartbeats repeat it, so that a lost heartbeat
    * does not block reads.
    */
-  newest(): number | null {
+  newestRoundId(): number | null {
     return this.#rounds.at(-1)?.id ?? null;
   }
 
@@ -100,8 +100,8 @@ export class ReadRounds {
     }
     if (confirmed > 0) this.#confirmed = this.#rounds[confirmed - 1]?.id ?? this.#confirmed;
     const reads = this.#rounds.splice(0, confirmed).flatMap((round) => round.requests);
-    this.#waiting -= reads.length;
-    assert(this.#waiting >= 0, "no read is answered twice");
+    this.#waitingCount -= reads.length;
+    assert(this.#waitingCount >= 0, "no read is answered twice");
     return reads;
   }
 }

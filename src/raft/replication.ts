@@ -32,7 +32,7 @@ export function appendAsLeader(
   );
   for (const { data } of proposals) r.uncommittedBytes += data.length;
   r.selfAckDue = true;
-  if (r.config.appendsAtOnce) flushSelfAck(r);
+  if (r.config.sendAppendsImmediately) flushSelfAck(r);
   scheduleAppends(r);
   return first;
 }
@@ -59,7 +59,7 @@ export function flushSelfAck(r: RaftState): void {
 /** Schedules an append to every other member, to deliver new entries or a new commit index. */
 export function scheduleAppends(r: RaftState): void {
   r.appendsDue = true;
-  if (r.config.appendsAtOnce) flushAppends(r);
+  if (r.config.sendAppendsImmediately) flushAppends(r);
 }
 
 /** Sends the appends that are due, to every other member. */
@@ -86,7 +86,7 @@ export function sendAppend(r: RaftState, peer: Progress, sendIfEmpty: boolean): 
   const prevIndex = peer.next - 1;
   const prevTerm = r.log.term(prevIndex);
   if (prevTerm === null) return sendSnapshot(r, peer);
-  const windowOpen = peer.state !== "replicate" || !peer.inflights.full();
+  const windowOpen = peer.state !== "replicate" || !peer.inflights.isFull();
   const entries = windowOpen
     ? r.log.slice(peer.next, r.log.lastIndex, r.config.appendBytesMax)
     : [];
@@ -101,7 +101,7 @@ export function sendAppend(r: RaftState, peer: Progress, sendIfEmpty: boolean): 
     entries,
     commit: r.log.committed,
   });
-  peer.sent(entries.length, totalBytes(entries));
+  peer.recordSent(entries.length, totalBytes(entries));
   peer.sentCommitThrough(r.log.committed);
   return true;
 }
@@ -145,7 +145,7 @@ function sendSnapshot(r: RaftState, peer: Progress): boolean {
 export function broadcastHeartbeat(r: RaftState, readId: number | null): void {
   assert(r.role === "leader", "only a leader sends heartbeats");
   if (readId !== null && r.lease !== null && r.config.leaseClock !== undefined) {
-    r.lease.sent(readId, r.config.leaseClock.now());
+    r.lease.recordSent(readId, r.config.leaseClock.now());
   }
   for (const peer of r.peers.values()) {
     if (peer.id === r.id) continue;
@@ -170,7 +170,7 @@ export function commitByQuorum(r: RaftState): boolean {
   return true;
 }
 
-/** Whether a quorum answered since the last check. */
+/** Returns whether a quorum has responded since the last check. */
 export function quorumActive(r: RaftState): boolean {
   const result = jointVote(r.membership, (id) => id === r.id || (r.peers.get(id)?.active ?? false));
   return result === "won";
@@ -194,8 +194,8 @@ export function ageSnapshots(r: RaftState): void {
   for (const peer of r.peers.values()) {
     if (peer.state !== "snapshot") continue;
     assert(peer.pendingSnapshot > 0, "a snapshot in flight has an index");
-    peer.snapshotElections += 1;
-    if (peer.snapshotElections >= SNAPSHOT_WAIT_ELECTIONS_MAX) endSnapshot(peer, false);
+    peer.snapshotAgeInTimeouts += 1;
+    if (peer.snapshotAgeInTimeouts >= SNAPSHOT_WAIT_ELECTIONS_MAX) endSnapshot(peer, false);
   }
 }
 

@@ -85,7 +85,7 @@ export class RaftState {
    * acknowledgement to itself.
    */
   messagesAfterAppend: Message[] = [];
-  readsDone: Ready["reads"][number][] = [];
+  completedReads: Ready["reads"][number][] = [];
 
   constructor(config: RaftConfig, saved: SavedState) {
     this.config = config;
@@ -104,7 +104,7 @@ export class RaftState {
   }
 
   /** Returns whether this peer may campaign. It must be a voter without a pending snapshot. */
-  electable(): boolean {
+  canCampaign(): boolean {
     return isVoter(this.membership, this.id) && this.log.pendingSnapshot === null;
   }
 

@@ -1,9 +1,9 @@
 /** Dispatches a message according to its term, its kind and the peer's role (etcd's Step). */
 import { assert } from "../lib/assert.ts";
 import {
-  answerVoteRequest,
   campaign,
   countVote,
+  handleVoteRequest,
   inLeaderLease,
   learnCommitFromRefusal,
 } from "./election.ts";
@@ -31,7 +31,7 @@ export function step(r: RaftState, message: Message): void {
   switch (message.kind) {
     case "vote":
     case "prevote":
-      answerVoteRequest(r, message);
+      handleVoteRequest(r, message);
       return;
     case "vote-reply":
     case "prevote-reply":
@@ -41,7 +41,8 @@ export function step(r: RaftState, message: Message): void {
     case "append":
     case "heartbeat":
     case "snapshot":
-      if (r.role === "leader") assert(false, `a term has one leader: ${message.from} leads too`);
+      if (r.role === "leader")
+        assert(false, `a term has one leader (both this node and ${message.from} are leaders)`);
       if (r.role !== "follower") becomeFollower(r, r.term, message.from);
       if (message.kind === "append") onAppend(r, message);
       else if (message.kind === "heartbeat") onHeartbeat(r, message);
@@ -53,7 +54,7 @@ export function step(r: RaftState, message: Message): void {
       campaign(r, "transfer");
       return;
     case "read-index-reply":
-      r.readsDone.push({ readId: message.readId, index: message.index });
+      r.completedReads.push({ readId: message.readId, index: message.index });
       return;
     case "append-reply":
     case "heartbeat-reply": {
@@ -69,7 +70,7 @@ export function step(r: RaftState, message: Message): void {
       if (r.role === "leader" && message.entries.length > 0) {
         const accepted = acceptProposals(r, message.entries) === null;
         const proposer = r.peers.get(message.from);
-        if (accepted && proposer !== undefined) proposer.proposed = r.log.lastIndex;
+        if (accepted && proposer !== undefined) proposer.lastProposedIndex = r.log.lastIndex;
       }
       return;
     case "read-index":

@@ -53,7 +53,7 @@ function tickElection(r: RaftState): void {
       return;
     }
   }
-  if (r.electionElapsed < r.electionTimeout || !r.electable()) return;
+  if (r.electionElapsed < r.electionTimeout || !r.canCampaign()) return;
   r.electionElapsed = 0;
   campaign(r, "timeout");
 }

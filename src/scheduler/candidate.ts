@@ -81,10 +81,10 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
   };
 }
 
-export type Order = (a: Candidate, b: Candidate) => boolean;
+export type NodeOrder = (a: Candidate, b: Candidate) => boolean;
 
 /** Returns the order in which nodes are chosen for a group's tasks. */
-export function orderFor({ affinity }: TaskRequirements): Order {
+export function getNodeOrder({ affinity }: TaskRequirements): NodeOrder {
   return affinity.binpack ? packsBefore : ranksBefore;
 }
 

@@ -60,17 +60,17 @@ function meets(constraint: Constraint, node: Node): boolean {
 }
 
 /**
- * Returns whether `address` equals `wanted` or is in that CIDR block. Returns null if `wanted` is
- * malformed.
+ * Returns whether `address` equals `expected` or is in that CIDR block. Returns null if `expected`
+ * is malformed.
  */
-function addressEquals(wanted: string, address: string): boolean | null {
+function addressEquals(expected: string, address: string): boolean | null {
   const actual = parseIpv4(address);
-  const single = parseIpv4(wanted);
+  const single = parseIpv4(expected);
   if (single !== null) return actual === single;
-  const range = parseCidr(wanted);
+  const range = parseCidr(expected);
   if (range !== null) return actual !== null && contains(range.block, actual);
   // Nodes have IPv4 addresses, so a valid IPv6 address never matches.
-  return isIpv6(wanted.split("/")[0] ?? "") ? false : null;
+  return isIpv6(expected.split("/")[0] ?? "") ? false : null;
 }
 
 function isIpv6(text: string): boolean {

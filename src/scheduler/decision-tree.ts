@@ -2,7 +2,13 @@
  * Spreads tasks over label values. The tree has one level per label, and its branches get equal
  * shares of tasks while they have room (swarmkit manager/scheduler/nodeset.go).
  */
-import { type Candidate, isFirstChoice, type Order, orderFor, withTask } from "./candidate.ts";
+import {
+  type Candidate,
+  getNodeOrder,
+  isFirstChoice,
+  type NodeOrder,
+  withTask,
+} from "./candidate.ts";
 import { findRejectingFilter } from "./filters.ts";
 import { Heap } from "./heap.ts";
 import { groupByLabel, type NodePool, type PoolTree } from "./node-pool.ts";
@@ -23,7 +29,7 @@ export interface DecisionTree {
    */
   place(): Candidate | null;
   /** Finishes the group and returns the borrowed nodes to their pools. */
-  end(): void;
+  releaseNodes(): void;
 }
 
 /** The nodes on which a group can be placed. */
@@ -33,10 +39,10 @@ export interface CandidateSet {
    * The nodes that have tasks or repeated failures of the group. If there are no pools, it has all
    * nodes.
    */
-  readonly known: readonly Candidate[];
+  readonly trackedNodes: readonly Candidate[];
   /**
-   * All nodes, in the order in which nodes without tasks of the group are chosen. Null if `known`
-   * has all nodes.
+   * All nodes, in the order in which nodes without tasks of the group are chosen. Null if
+   * `trackedNodes` has all nodes.
    */
   readonly pools: PoolTree | null;
   toCandidate(view: NodeView): Candidate;
@@ -48,7 +54,7 @@ export interface CandidateSet {
 export function buildDecisionTree(candidates: CandidateSet): DecisionTree {
   return buildTree(
     candidates,
-    candidates.known,
+    candidates.trackedNodes,
     candidates.pools,
     candidates.requirements.spreadOver,
   );
@@ -56,24 +62,24 @@ export function buildDecisionTree(candidates: CandidateSet): DecisionTree {
 
 function buildTree(
   candidates: CandidateSet,
-  known: readonly Candidate[],
+  trackedNodes: readonly Candidate[],
   pools: PoolTree | null,
   labels: readonly string[],
 ): DecisionTree {
   const [label, ...remainingLabels] = labels;
-  if (label === undefined) return new TreeLeaf(candidates, known, pools?.pool ?? null);
-  const knownByValue = groupByLabel(known, label);
-  const values = new Set([...knownByValue.keys(), ...(pools?.byValue.keys() ?? [])]);
+  if (label === undefined) return new TreeLeaf(candidates, trackedNodes, pools?.pool ?? null);
+  const trackedByValue = groupByLabel(trackedNodes, label);
+  const values = new Set([...trackedByValue.keys(), ...(pools?.byValue.keys() ?? [])]);
   return new TreeBranch(
     [...values].map((value) =>
       buildTree(
         candidates,
-        knownByValue.get(value) ?? [],
+        trackedByValue.get(value) ?? [],
         pools?.byValue.get(value) ?? null,
         remainingLabels,
       ),
     ),
-    orderFor(candidates.requirements),
+    getNodeOrder(candidates.requirements),
   );
 }
 
@@ -81,21 +87,23 @@ function buildTree(
 class TreeLeaf implements DecisionTree {
   tasks = 0;
   readonly #candidates: CandidateSet;
-  /** Every known node that has room, and the next node from the pool. */
+  /** Every tracked node that has room, and the next node from the pool. */
   readonly #available: Heap<Candidate>;
   readonly #pool: NodePool | null;
-  readonly #known: ReadonlySet<string>;
+  readonly #trackedNodeIds: ReadonlySet<string>;
   readonly #borrowed: string[] = [];
 
-  constructor(candidates: CandidateSet, known: readonly Candidate[], pool: NodePool | null) {
+  constructor(candidates: CandidateSet, trackedNodes: readonly Candidate[], pool: NodePool | null) {
     this.#candidates = candidates;
-    for (const candidate of known) this.tasks += candidate.serviceTasks;
+    for (const candidate of trackedNodes) this.tasks += candidate.serviceTasks;
     this.#available = new Heap(
-      known.filter((candidate) => findRejectingFilter(candidates.requirements, candidate) === null),
-      orderFor(candidates.requirements),
+      trackedNodes.filter(
+        (candidate) => findRejectingFilter(candidates.requirements, candidate) === null,
+      ),
+      getNodeOrder(candidates.requirements),
     );
     this.#pool = pool;
-    this.#known = new Set(known.map(({ node }) => node.id));
+    this.#trackedNodeIds = new Set(trackedNodes.map(({ node }) => node.id));
   }
 
   best(): Candidate | null {
@@ -117,7 +125,7 @@ class TreeLeaf implements DecisionTree {
     return updated;
   }
 
-  end(): void {
+  releaseNodes(): void {
     for (const nodeId of this.#borrowed) this.#pool?.putBack(nodeId);
   }
 
@@ -125,14 +133,14 @@ class TreeLeaf implements DecisionTree {
     for (;;) {
       const view = pool.take();
       if (view === null) return null;
-      const isKnown = this.#known.has(view.node.id);
+      const isTracked = this.#trackedNodeIds.has(view.node.id);
       const candidate = this.#candidates.toCandidate(view);
-      // Drop a node from the pool if it rejects this kind of task. It only gets fuller, so it would
-      // reject later ones too.
-      if (!isKnown && findRejectingFilter(this.#candidates.requirements, candidate) !== null)
+      // Drop a node from the pool if it rejects this kind of task. The node only gets fuller, so it
+      // would reject later tasks too.
+      if (!isTracked && findRejectingFilter(this.#candidates.requirements, candidate) !== null)
         continue;
       this.#borrowed.push(view.node.id);
-      if (!isKnown) return candidate;
+      if (!isTracked) return candidate;
     }
   }
 }
@@ -142,7 +150,7 @@ class TreeBranch implements DecisionTree {
   readonly #branches: readonly DecisionTree[];
   readonly #available: Heap<DecisionTree>;
 
-  constructor(branches: readonly DecisionTree[], order: Order) {
+  constructor(branches: readonly DecisionTree[], order: NodeOrder) {
     this.#branches = branches;
     for (const branch of branches) this.tasks += branch.tasks;
     this.#available = new Heap(
@@ -164,8 +172,8 @@ class TreeBranch implements DecisionTree {
     return placed;
   }
 
-  end(): void {
-    for (const branch of this.#branches) branch.end();
+  releaseNodes(): void {
+    for (const branch of this.#branches) branch.releaseNodes();
   }
 }
 
@@ -173,7 +181,7 @@ class TreeBranch implements DecisionTree {
  * Prefers the branch with fewer tasks of the service. Ties go to the branch with the better node,
  * so that single-task services do not pile up in one branch.
  */
-function isEmptier(a: DecisionTree, b: DecisionTree, order: Order): boolean {
+function isEmptier(a: DecisionTree, b: DecisionTree, order: NodeOrder): boolean {
   if (a.tasks !== b.tasks) return a.tasks < b.tasks;
   const bestOfA = a.best();
   const bestOfB = b.best();

@@ -1,5 +1,5 @@
 /** Explains placement decisions, as a one-line summary and for each node. */
-import { type Candidate, createCandidate, orderFor, reservedShare } from "./candidate.ts";
+import { type Candidate, createCandidate, getNodeOrder, reservedShare } from "./candidate.ts";
 import { filters, findRejectingFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
 import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
@@ -23,7 +23,7 @@ export function noSuitableNode(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
 ): string {
-  const refusals = explainRefusals(requirements, candidates);
+  const refusals = summarizeRejections(requirements, candidates);
   return refusals === "" ? "no suitable node" : `no suitable node (${refusals})`;
 }
 
@@ -31,14 +31,15 @@ export function noSuitableNode(
  * Summarizes how many nodes each filter rejects, starting with the highest count. Each node counts
  * only for its first failing filter.
  */
-export function explainRefusals(
+export function summarizeRejections(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
 ): string {
   const counts = new Map<string, number>();
   for (const candidate of candidates) {
-    const refusing = findRejectingFilter(requirements, candidate);
-    if (refusing !== null) counts.set(refusing.name, (counts.get(refusing.name) ?? 0) + 1);
+    const rejectingFilter = findRejectingFilter(requirements, candidate);
+    if (rejectingFilter !== null)
+      counts.set(rejectingFilter.name, (counts.get(rejectingFilter.name) ?? 0) + 1);
   }
   return filters
     .map((filter) => ({ filter, nodes: counts.get(filter.name) ?? 0 }))
@@ -57,7 +58,7 @@ export function explainNodes(
   views: readonly NodeView[],
 ): readonly NodeVerdict[] {
   const requirements = taskRequirements(task);
-  const order = orderFor(requirements);
+  const order = getNodeOrder(requirements);
   const candidates = views.map((view) => createCandidate(view, requirements));
   const fitting = candidates
     .filter((candidate) => findRejectingFilter(requirements, candidate) === null)
@@ -95,7 +96,7 @@ function rejectedVerdict(requirements: TaskRequirements, candidate: Candidate): 
     ...nodeIdentity(candidate),
     fits: false,
     filter: filter?.name ?? null,
-    reason: filter?.refusal(requirements, candidate) ?? "",
+    reason: filter?.rejectionReason(requirements, candidate) ?? "",
   };
 }
 

@@ -22,7 +22,7 @@ export interface NodeFilter {
   /** Summarizes all rejected nodes, for example "insufficient resources on 2 nodes". */
   explain(nodeCount: number): string;
   /** Explains why one node is rejected, for example "it reserves 2 CPUs, 0.5 are free". */
-  refusal(requirements: TaskRequirements, candidate: Candidate): string;
+  rejectionReason(requirements: TaskRequirements, candidate: Candidate): string;
 }
 
 const ready: NodeFilter = {
@@ -30,7 +30,7 @@ const ready: NodeFilter = {
   admits: (_requirements, { node }) =>
     node.state === "ready" && node.spec.availability === "active",
   explain: (nodeCount) => `${formatNodeCount(nodeCount)} not available for new tasks`,
-  refusal: (_requirements, { node }) => {
+  rejectionReason: (_requirements, { node }) => {
     if (node.state === "ready") return `its availability is ${node.spec.availability}`;
     return `it is ${node.state}${node.stateMessage === "" ? "" : ` (${node.stateMessage})`}`;
   },
@@ -44,30 +44,30 @@ const resources: NodeFilter = {
     fits(reservations.memoryBytes, free.memoryBytes) &&
     (genericReservations.length === 0 || claimResources(freeGeneric, genericReservations) !== null),
   explain: (nodeCount) => `insufficient resources on ${formatNodeCount(nodeCount)}`,
-  refusal: ({ reservations, genericReservations }, { free, freeGeneric }) => {
-    const lacking: string[] = [];
+  rejectionReason: ({ reservations, genericReservations }, { free, freeGeneric }) => {
+    const shortages: string[] = [];
     if (!fits(reservations.nanoCpus, free.nanoCpus)) {
-      lacking.push(
+      shortages.push(
         `it reserves ${formatCpus(reservations.nanoCpus)} CPUs, ${formatCpus(free.nanoCpus)} are free`,
       );
     }
     if (!fits(reservations.memoryBytes, free.memoryBytes)) {
-      lacking.push(
+      shortages.push(
         `it reserves ${formatMebibytes(reservations.memoryBytes)} of memory, ${formatMebibytes(free.memoryBytes)} are free`,
       );
     }
     const named = namedReservations(genericReservations);
     for (const resource of named) {
       if (!includesResources(freeGeneric, [resource]))
-        lacking.push(`it reserves ${resource.kind} ${resource.name}, which is not free here`);
+        shortages.push(`it reserves ${resource.kind} ${resource.name}, which is not free here`);
     }
     for (const { kind, value, name } of genericReservations) {
       if (name !== undefined) continue;
       const available = Math.max(0, countResources(subtractResources(freeGeneric, named), kind));
       if (!fits(value, available))
-        lacking.push(`it reserves ${value} ${kind}, ${available} are free`);
+        shortages.push(`it reserves ${value} ${kind}, ${available} are free`);
     }
-    return lacking.join("; ");
+    return shortages.join("; ");
   },
 };
 
@@ -76,7 +76,7 @@ const constraints: NodeFilter = {
   admits: (requirements, { node }) =>
     requirements.constraintError === null && firstUnmet(requirements.constraints, node) === null,
   explain: (nodeCount) => `scheduling constraints not satisfied on ${formatNodeCount(nodeCount)}`,
-  refusal: (requirements, { node }) => {
+  rejectionReason: (requirements, { node }) => {
     if (requirements.constraintError !== null) return requirements.constraintError;
     const unmet = firstUnmet(requirements.constraints, node);
     if (unmet === null) return "";
@@ -91,13 +91,15 @@ const platform: NodeFilter = {
   admits: ({ platforms }, { node }) => {
     if (platforms.length === 0) return true;
     const { description } = node;
-    return description !== null && platforms.some((wanted) => runsOn(wanted, description));
+    return (
+      description !== null && platforms.some((required) => matchesPlatform(required, description))
+    );
   },
   explain: (nodeCount) => `unsupported platform on ${formatNodeCount(nodeCount)}`,
-  refusal: ({ platforms }, { node }) => {
-    const wanted = platforms.map((p) => `${p.os || "any"}/${p.architecture || "any"}`).join(", ");
+  rejectionReason: ({ platforms }, { node }) => {
+    const required = platforms.map((p) => `${p.os || "any"}/${p.architecture || "any"}`).join(", ");
     const actual = node.description;
-    return `the image is for ${wanted}, the node is ${actual === null ? "unknown" : `${actual.os}/${actual.architecture}`}`;
+    return `the image is for ${required}, the node is ${actual === null ? "unknown" : `${actual.os}/${actual.architecture}`}`;
   },
 };
 
@@ -106,7 +108,7 @@ const hostPort: NodeFilter = {
   admits: (requirements, { hostPorts }) =>
     !requirements.hostPorts.some((port) => hostPorts.has(port)),
   explain: (nodeCount) => `host-mode port already in use on ${formatNodeCount(nodeCount)}`,
-  refusal: (requirements, { hostPorts }) =>
+  rejectionReason: (requirements, { hostPorts }) =>
     `another task on it has port ${requirements.hostPorts.filter((port) => hostPorts.has(port)).join(", ")}`,
 };
 
@@ -114,7 +116,7 @@ const encryption: NodeFilter = {
   name: "encryption",
   admits: ({ isEncrypted }, { node }) => !isEncrypted || canEncrypt(node),
   explain: (nodeCount) => `encrypted networks not supported on ${formatNodeCount(nodeCount)}`,
-  refusal: (_requirements, { node }) =>
+  rejectionReason: (_requirements, { node }) =>
     `it has an encrypted network, and ${node.description?.encryptionProblem ?? "the node runs an earlier release"}`,
 };
 
@@ -123,7 +125,7 @@ const maxReplicas: NodeFilter = {
   admits: (requirements, { serviceTasks }) =>
     requirements.maxReplicas === 0 || serviceTasks < requirements.maxReplicas,
   explain: () => "max replicas per node limit exceed",
-  refusal: (requirements, { serviceTasks }) =>
+  rejectionReason: (requirements, { serviceTasks }) =>
     `it has ${serviceTasks} tasks of the service, at most ${requirements.maxReplicas} are allowed`,
 };
 
@@ -137,7 +139,7 @@ const affinity: NodeFilter = {
     !avoidedServices.some((name) => services.has(name)) &&
     !excludedServices.has(serviceName),
   explain: (nodeCount) => `service affinity not satisfied on ${formatNodeCount(nodeCount)}`,
-  refusal: ({ affinity: { requiredServices, avoidedServices } }, { services }) => {
+  rejectionReason: ({ affinity: { requiredServices, avoidedServices } }, { services }) => {
     const missing = requiredServices.find((name) => !services.has(name));
     if (missing !== undefined) return `it has no task of ${missing}`;
     const present = avoidedServices.find((name) => services.has(name));
@@ -177,11 +179,11 @@ const architectureNames: ReadonlyMap<string, string> = new Map([
   ["aarch64", "arm64"],
 ]);
 
-function runsOn(wanted: Platform, actual: Platform): boolean {
-  const os = wanted.os === "" || wanted.os.toLowerCase() === actual.os.toLowerCase();
+function matchesPlatform(required: Platform, actual: Platform): boolean {
+  const os = required.os === "" || required.os.toLowerCase() === actual.os.toLowerCase();
   const architecture =
-    wanted.architecture === "" ||
-    goArchitecture(wanted.architecture) === goArchitecture(actual.architecture);
+    required.architecture === "" ||
+    goArchitecture(required.architecture) === goArchitecture(actual.architecture);
   return os && architecture;
 }
 

@@ -1,15 +1,15 @@
 /** A binary heap: a priority queue with logarithmic push and pop. */
 export class Heap<T> {
   readonly #items: T[];
-  readonly #before: (a: T, b: T) => boolean;
+  readonly #hasPriority: (a: T, b: T) => boolean;
 
   /**
-   * `before` returns whether `a` is popped before `b`. An item's priority must not change while it
-   * is in the heap.
+   * `hasPriority` returns whether `a` is popped before `b`. An item's priority must not change
+   * while it is in the heap.
    */
-  constructor(items: Iterable<T>, before: (a: T, b: T) => boolean) {
+  constructor(items: Iterable<T>, hasPriority: (a: T, b: T) => boolean) {
     this.#items = [...items];
-    this.#before = before;
+    this.#hasPriority = hasPriority;
     for (let position = (this.#items.length >>> 1) - 1; position >= 0; position--)
       this.#siftDown(position);
   }
@@ -47,7 +47,7 @@ export class Heap<T> {
       const left = 2 * position + 1;
       const right = left + 1;
       let least = left;
-      if (right < this.#items.length && this.#before(this.#at(right), this.#at(left))) {
+      if (right < this.#items.length && this.#hasPriority(this.#at(right), this.#at(left))) {
         least = right;
       }
       if (least >= this.#items.length || !this.#swapIfBefore(least, position)) return;
@@ -58,7 +58,7 @@ export class Heap<T> {
   #swapIfBefore(child: number, parent: number): boolean {
     const lower = this.#at(child);
     const upper = this.#at(parent);
-    if (!this.#before(lower, upper)) return false;
+    if (!this.#hasPriority(lower, upper)) return false;
     this.#items[child] = upper;
     this.#items[parent] = lower;
     return true;

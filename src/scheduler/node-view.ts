@@ -12,7 +12,7 @@ import { isBefore, stateRank } from "../model/task-state.ts";
  * How long a task failure counts against its node (monitorFailures in swarmkit's
  * scheduler/scheduler.go).
  */
-export const failureMemoryMs: number = 5 * 60 * 1000;
+export const failureWindowMs: number = 5 * 60 * 1000;
 
 export interface NodeView {
   readonly node: Node;
@@ -29,7 +29,7 @@ export interface NodeView {
   /** The names of the services with which the active tasks have anti-affinity. */
   readonly excludedServices: ReadonlySet<string>;
   /**
-   * The number of tasks that failed or were rejected on the node within `failureMemoryMs`, by
+   * The number of tasks that failed or were rejected on the node within `failureWindowMs`, by
    * `groupKey`.
    */
   readonly failuresByGroup: ReadonlyMap<string, number>;
@@ -72,7 +72,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
     return { node, free: total, freeGeneric: node.description?.genericResources ?? [], ...noTasks };
   }
   let { nanoCpus, memoryBytes } = total;
-  const taken: GenericResource[] = [];
+  const assignedGeneric: GenericResource[] = [];
   let activeTasks = 0;
   const tasksByService = new Map<string, number>();
   const failuresByGroup = new Map<string, number>();
@@ -85,7 +85,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
     if (occupiesNode(task)) {
       nanoCpus -= task.spec.reservations?.nanoCpus ?? 0;
       memoryBytes -= task.spec.reservations?.memoryBytes ?? 0;
-      taken.push(...task.genericResources);
+      assignedGeneric.push(...task.genericResources);
       for (const port of hostPortKeys(task)) hostPorts.add(port);
       // The suspended tasks of a node that has returned are about to resume.
       if (isMeantToRun(task) || (node.state !== "down" && isSuspended(task))) {
@@ -96,7 +96,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
           excludedServices.add(name);
       }
     } else if (isFailure(task)) {
-      const expiresAt = after(task.status.appliedAt ?? task.status.at, failureMemoryMs);
+      const expiresAt = after(task.status.appliedAt ?? task.status.at, failureWindowMs);
       if (expiresAt <= now) continue;
       incrementCount(failuresByGroup, groupKey(task));
       if (validUntil === null || expiresAt < validUntil) validUntil = expiresAt;
@@ -105,7 +105,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
   return {
     node,
     free: { nanoCpus, memoryBytes },
-    freeGeneric: subtractResources(node.description?.genericResources ?? [], taken),
+    freeGeneric: subtractResources(node.description?.genericResources ?? [], assignedGeneric),
     activeTasks,
     tasksByService,
     services,

@@ -8,7 +8,7 @@ import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { aDescription, aNode, aStatus, aTask, aTaskSpec, instant } from "../model/testing/rows.ts";
 import { explainNodes } from "./explain.ts";
-import { buildNodeView, failureMemoryMs, type NodeView } from "./node-view.ts";
+import { buildNodeView, failureWindowMs, type NodeView } from "./node-view.ts";
 import { schedule } from "./place.ts";
 
 const now = instant(10_000_000);
@@ -286,7 +286,7 @@ describe("ranking", () => {
     ["four failures say nothing", 4, 1000, 1, "a"],
     ["five send tasks elsewhere", 5, 1000, 1, "b"],
     ["five of another spec say nothing", 5, 1000, 2, "a"],
-    ["five that are five minutes old are forgotten", 5, failureMemoryMs, 1, "a"],
+    ["five that are five minutes old are forgotten", 5, failureWindowMs, 1, "a"],
   ])("with failures on a node: %s", (_name, failures, ageMs, specVersion, expected) => {
     const appliedAt = instant(now - ageMs);
     const failed = Array.from({ length: failures }, (_, i) => {

@@ -7,7 +7,7 @@ import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { type Candidate, createCandidate, isFirstChoice, withTask } from "./candidate.ts";
 import { buildDecisionTree } from "./decision-tree.ts";
-import { explainRefusals, noSuitableNode } from "./explain.ts";
+import { noSuitableNode, summarizeRejections } from "./explain.ts";
 import { findRejectingFilter } from "./filters.ts";
 import { buildPoolTree, type PoolTree } from "./node-pool.ts";
 import { groupKey, type NodeView } from "./node-view.ts";
@@ -41,15 +41,15 @@ export function* scheduleInSteps(
   nodes: readonly NodeView[],
 ): Steps<ScheduleResult> {
   // One task per group is enough, because the plan needs only their common fields.
-  const examples = new Map<string, Task>();
-  yield* eachInSteps(tasks, (task) => examples.set(groupKey(task), task));
-  const plan = new Plan([...examples.values()], nodes);
+  const representativeTasks = new Map<string, Task>();
+  yield* eachInSteps(tasks, (task) => representativeTasks.set(groupKey(task), task));
+  const plan = new Plan([...representativeTasks.values()], nodes);
   yield* eachInSteps(tasks, (task) => {
-    if (task.nodeId !== null) plan.confirm(task, task.nodeId);
+    if (task.nodeId !== null) plan.placeOnAssignedNode(task, task.nodeId);
   });
   const rest = yield* filterInSteps(
     tasks,
-    (task) => task.nodeId === null && !plan.placeWithData(task),
+    (task) => task.nodeId === null && !plan.placeOnDataNode(task),
   );
   for (const group of orderByAffinity(yield* groupTasks(rest))) {
     yield* plan.spread(group);
@@ -130,7 +130,7 @@ class Plan implements ScheduleResult {
     this.#servicesInRules = servicesInAffinityRules(tasks, nodes);
   }
 
-  confirm(task: Task, nodeId: string): void {
+  placeOnAssignedNode(task: Task, nodeId: string): void {
     const view = this.#nodes.get(nodeId);
     if (view === undefined) {
       this.unplaced.push({ taskId: task.id, reason: `node ${nodeId} is no longer in the cluster` });
@@ -141,7 +141,10 @@ class Plan implements ScheduleResult {
     if (findRejectingFilter(requirements, candidate) === null) {
       this.#assign(task, withTask(candidate, requirements), requirements);
     } else {
-      this.unplaced.push({ taskId: task.id, reason: explainRefusals(requirements, [candidate]) });
+      this.unplaced.push({
+        taskId: task.id,
+        reason: summarizeRejections(requirements, [candidate]),
+      });
     }
   }
 
@@ -149,7 +152,7 @@ class Plan implements ScheduleResult {
    * Places a task on the node that has its data. Returns false if there is no such node or a filter
    * rejects it.
    */
-  placeWithData(task: Task): boolean {
+  placeOnDataNode(task: Task): boolean {
     const view = task.data === undefined ? undefined : this.#nodes.get(task.data.nodeId);
     if (view === undefined) return false;
     const requirements = taskRequirements(task);
@@ -164,16 +167,19 @@ class Plan implements ScheduleResult {
     const failures = ({ pastFailures }: Task): number => pastFailures?.length ?? 0;
     // The tasks differ only in their slots' past failures. The task with the most failures
     // represents the group.
-    let [first] = group;
+    let [representative] = group;
     yield* eachInSteps(group, (task) => {
-      if (first === undefined || failures(task) > failures(first)) first = task;
+      if (representative === undefined || failures(task) > failures(representative))
+        representative = task;
     });
-    if (first === undefined) return;
-    const requirements = taskRequirements(first);
+    if (representative === undefined) return;
+    const requirements = taskRequirements(representative);
     const usesPools = this.#canUsePools(requirements);
     const tree = buildDecisionTree({
       requirements,
-      known: usesPools ? this.#nodesUsedByGroup(requirements) : this.#candidates(requirements),
+      trackedNodes: usesPools
+        ? this.#nodesUsedByGroup(requirements)
+        : this.#candidates(requirements),
       pools: usesPools ? this.#poolsFor(requirements) : null,
       toCandidate: (view) => this.#toCandidate(view, requirements),
     });
@@ -188,7 +194,7 @@ class Plan implements ScheduleResult {
         this.#assign(task, chosen, requirements);
       }
     });
-    tree.end();
+    tree.releaseNodes();
   }
 
   /**

@@ -5,7 +5,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
-import { nextRun, type Service, specVersionOfThisWrite } from "../../model/service.ts";
+import { nextJobStatus, type Service, specVersionOfThisWrite } from "../../model/service.ts";
 import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -73,7 +73,7 @@ function updateServiceFiles(
     previousSpecVersion: service.specVersion,
     updateStatus: null,
     renewedAt: now,
-    ...nextRun(nextSpec, service, now),
+    ...nextJobStatus(nextSpec, service, now),
   });
 }
 

@@ -10,7 +10,7 @@ import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   isJob,
-  nextRun,
+  nextJobStatus,
   type Service,
   type ServiceSpec,
   specVersionOfThisWrite,
@@ -60,7 +60,7 @@ export function createService(
     previousSpec: null,
     previousSpecVersion: null,
     updateStatus: null,
-    ...nextRun(spec, null, now),
+    ...nextJobStatus(spec, null, now),
     endpoint: planEndpoint(view, { id, spec: resolved, endpoint: null }),
   };
   return { id, group: [insertRow("services", row), ...checks, ...fileChecks] };
@@ -99,7 +99,7 @@ export function updateService(
     ...rollbackTarget(service, now),
     updateStatus: null,
     renewedAt: null,
-    ...nextRun(spec, service, now),
+    ...nextJobStatus(spec, service, now),
   };
   return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }
@@ -173,7 +173,7 @@ export function rollBackService(
     previousSpecVersion: service.specVersion,
     updateStatus: isJob(service.spec) ? null : rollbackStarted(view, now),
     renewedAt: null,
-    ...nextRun(service.previousSpec, service, now),
+    ...nextJobStatus(service.previousSpec, service, now),
   };
   return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }

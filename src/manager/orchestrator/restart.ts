@@ -9,7 +9,7 @@ import { restartDelayMs } from "../../model/restart-delay.ts";
 import { compareCreation } from "../../model/stored.ts";
 import type { PastFailure, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { failureMemoryMs, isFailure } from "../../scheduler/node-view.ts";
+import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -116,7 +116,7 @@ function inheritedFailures(
   const { nodeId, pastFailures = [] } = task;
   const ownFailure = nodeId !== null && isFailure(task) ? [{ nodeId, at: endedAt(task) }] : [];
   return [...pastFailures, ...ownFailure]
-    .filter(({ at }) => after(at, failureMemoryMs) > now)
+    .filter(({ at }) => after(at, failureWindowMs) > now)
     .slice(-pastFailuresMax);
 }
 

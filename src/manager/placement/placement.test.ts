@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { aNode, aStatus, aTask, aTaskSpec, instant } from "../../model/testing/rows.ts";
-import { failureMemoryMs } from "../../scheduler/node-view.ts";
+import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Committed, Store } from "../../store/types.ts";
 import { explainTask } from "./explain-task.ts";
@@ -176,7 +176,7 @@ test("a cached node view is rebuilt when its tasks change or a failure expires",
   const first = nodeViews(store.view(), instant(1));
   expect(at(1)).toEqual([5, 0]);
   expect(nodeViews(store.view(), instant(2))[0]).toBe(first[0]);
-  expect(at(failureMemoryMs)).toEqual([0, 0]);
+  expect(at(failureWindowMs)).toEqual([0, 0]);
   commit(store, [putTask(pending("t"))]);
   expect(nodeViews(store.view(), now)[1]).toBe(first[1]);
   commit(store, ...decide(store));

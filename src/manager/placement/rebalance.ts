@@ -9,7 +9,7 @@ import { defaultUpdate } from "../../model/defaults.ts";
 import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
-import { failureMemoryMs } from "../../scheduler/node-view.ts";
+import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Change, View } from "../../store/types.ts";
@@ -129,7 +129,7 @@ function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): 
       other.replaces !== undefined &&
       !isLive(other) &&
       (other.runningAt ?? null) === null &&
-      after(other.meta.createdAt, failureMemoryMs) > now,
+      after(other.meta.createdAt, failureWindowMs) > now,
   );
   return failedRecently ? null : task;
 }

@@ -6,7 +6,7 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Node } from "../../model/node.ts";
 import {
-  nextRun,
+  nextJobStatus,
   type Service,
   type ServiceSpec,
   specVersionOfThisWrite,
@@ -141,7 +141,7 @@ class SimulatedCluster implements ClusterFixture {
         previousSpec: old.spec,
         previousSpecVersion: old.specVersion,
         updateStatus: null,
-        ...nextRun(spec, old, this.clock.now()),
+        ...nextJobStatus(spec, old, this.clock.now()),
       }),
     ]);
   }

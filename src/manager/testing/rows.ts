@@ -2,7 +2,7 @@
 import { defaultClusterSpec } from "../../model/defaults.ts";
 import type { Node, NodeDescription } from "../../model/node.ts";
 import {
-  nextRun,
+  nextJobStatus,
   type Service,
   type ServiceSpec,
   specVersionOfThisWrite,
@@ -37,7 +37,7 @@ export function testService(id: string, spec: ServiceSpec): Omit<Service, "meta"
     previousSpec: null,
     previousSpecVersion: null,
     updateStatus: null,
-    ...nextRun(spec, null, 0 as Task["status"]["at"]),
+    ...nextJobStatus(spec, null, 0 as Task["status"]["at"]),
     endpoint: null,
   };
 }

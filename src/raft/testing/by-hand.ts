@@ -3,7 +3,7 @@ import { assert } from "../../lib/assert.ts";
 import { createRaft } from "../core.ts";
 import { RAFT_DEFAULTS } from "../limits.ts";
 import type { Entry, MembershipChange, Message, PeerId, RaftCore, SavedState } from "../types.ts";
-import { startedWith } from "./cluster.ts";
+import { initialSavedState } from "./cluster.ts";
 import { seededRandom } from "./seeded-random.ts";
 
 export const ABC: readonly PeerId[] = ["a", "b", "c"];
@@ -36,16 +36,16 @@ export function drain(core: RaftCore): Message[] {
  * Returns the saved state of a voter in the cluster a, b, c. Its entries start at index 2 and have
  * the given terms.
  */
-export function withLog(terms: readonly number[], commit = 1): SavedState {
+export function savedStateWithLog(terms: readonly number[], commit = 1): SavedState {
   const entries = terms.map(
     (term, i): Entry => ({ index: 2 + i, term, kind: "normal", data: new Uint8Array(1) }),
   );
   const hardState = { term: Math.max(1, ...terms), vote: null, commit };
-  return { ...startedWith(ABC), hardState, entries };
+  return { ...initialSavedState(ABC), hardState, entries };
 }
 
 /** Makes `core` (peer a) the leader by simulating b's pre-vote and vote. */
-export function electByHand(core: RaftCore): void {
+export function electManually(core: RaftCore): void {
   core.campaign();
   drain(core);
   const { term } = core.status();
@@ -53,5 +53,8 @@ export function electByHand(core: RaftCore): void {
   drain(core);
   core.step({ kind: "vote-reply", from: "b", to: "a", term: term + 1, granted: true });
   const { role, term: currentTerm } = core.status();
-  assert(role === "leader" && currentTerm === term + 1, "elected by hand");
+  assert(
+    role === "leader" && currentTerm === term + 1,
+    "the core is the leader after the simulated votes",
+  );
 }

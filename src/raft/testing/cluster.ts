@@ -75,7 +75,7 @@ export class Cluster {
   /** The messages in flight. Tests may drop, duplicate and reorder them. */
   network: Message[] = [];
   /** The links that drop all messages, in the form "from>to". */
-  readonly cut: Set<string> = new Set();
+  readonly cutLinks: Set<string> = new Set();
   readonly #options: Partial<RaftConfig>;
   readonly #leaders = new Map<number, PeerId>();
   /** Every entry that any peer has seen committed, by index. No peer may ever contradict it. */
@@ -90,7 +90,7 @@ export class Cluster {
   /** Creates a cluster whose initial voters are `ids`. */
   static of(ids: readonly PeerId[], seed = 1, options: Partial<RaftConfig> = {}): Cluster {
     const cluster = new Cluster(seed, options);
-    for (const id of ids) cluster.add(id, startedWith(ids));
+    for (const id of ids) cluster.add(id, initialSavedState(ids));
     cluster.committedMax = 1;
     return cluster;
   }
@@ -124,13 +124,13 @@ export class Cluster {
   isolate(...ids: PeerId[]): void {
     for (const a of this.peers.keys()) {
       for (const b of this.peers.keys()) {
-        if (ids.includes(a) !== ids.includes(b)) this.cut.add(`${a}>${b}`);
+        if (ids.includes(a) !== ids.includes(b)) this.cutLinks.add(`${a}>${b}`);
       }
     }
   }
 
   heal(): void {
-    this.cut.clear();
+    this.cutLinks.clear();
   }
 
   /** Handles one Ready of peer `id` as a driver does: save, send, apply and advance. */
@@ -191,7 +191,7 @@ export class Cluster {
 
   #apply(peer: Peer, entry: Entry): void {
     assert(entry.index === peer.appliedIndex + 1, "entries are applied in order, without gaps");
-    const text = describe(entry);
+    const text = formatEntry(entry);
     const before = this.committed.get(entry.index);
     assert(
       before === undefined || before === text,
@@ -211,7 +211,7 @@ export class Cluster {
     if (other !== undefined) return;
     this.#leaders.set(term, peer.id);
     const { snapshot, entries } = peer.disk.state;
-    const saved = new Map(entries.map((entry) => [entry.index, describe(entry)]));
+    const saved = new Map(entries.map((entry) => [entry.index, formatEntry(entry)]));
     for (const [index, text] of this.committed) {
       if (index <= (snapshot?.index ?? 0)) continue;
       assert(saved.get(index) === text, `the leader of term ${term} has committed entry ${index}`);
@@ -232,7 +232,7 @@ export class Cluster {
           if (counterpart === undefined) continue;
           if (counterpart.term === entry.term) agreed = true;
           if (agreed)
-            assert(describe(counterpart) === describe(entry), `logs match at ${entry.index}`);
+            assert(formatEntry(counterpart) === formatEntry(entry), `logs match at ${entry.index}`);
         }
       }
     }
@@ -243,7 +243,7 @@ export class Cluster {
     const [message] = this.network.splice(at, 1);
     if (message === undefined) return;
     const peer = this.peers.get(message.to);
-    if (peer?.core == null || this.cut.has(`${message.from}>${message.to}`)) {
+    if (peer?.core == null || this.cutLinks.has(`${message.from}>${message.to}`)) {
       this.#reportSnapshot(message, false);
       return;
     }
@@ -341,7 +341,7 @@ export class Cluster {
 }
 
 /** Returns the saved state of a peer in a cluster whose initial voters are `voters`. */
-export function startedWith(voters: readonly PeerId[]): SavedState {
+export function initialSavedState(voters: readonly PeerId[]): SavedState {
   const membership: Membership = {
     voters: [...voters].sort(),
     outgoing: [],
@@ -356,6 +356,6 @@ export function startedWith(voters: readonly PeerId[]): SavedState {
   };
 }
 
-function describe(entry: Entry): string {
+function formatEntry(entry: Entry): string {
   return `${entry.term} ${entry.kind} ${new TextDecoder().decode(entry.data)}`;
 }

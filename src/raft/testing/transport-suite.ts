@@ -59,11 +59,11 @@ export function transportSuite(name: string, createFixture: () => Promise<Transp
       const b = await open("b");
       await sendUntilReceived(a, b, heartbeat("a", "b", 0));
       b.messages.length = 0;
-      const sent = everyKind("a", "b");
+      const sent = messagesOfEveryKind("a", "b");
       a.transport.send(sent);
       await until(() => b.messages.some(({ kind }) => kind === "read-index-reply"), "the last one");
-      const got = new Map(b.messages.map((message) => [message.kind, message]));
-      for (const message of sent) expect(got.get(message.kind)).toEqual(message);
+      const received = new Map(b.messages.map((message) => [message.kind, message]));
+      for (const message of sent) expect(received.get(message.kind)).toEqual(message);
     });
 
     test("send() delivers each message only to its recipient", async () => {
@@ -108,8 +108,8 @@ export function transportSuite(name: string, createFixture: () => Promise<Transp
       const snapshot = makeSnapshot(9, 3 * 1024 * 1024 + 17);
       a.transport.send([snapshotMessage("a", "b", snapshot)]);
       await until(() => a.snapshots.length > 0, "the snapshot result");
-      const got = b.messages.find(({ kind }) => kind === "snapshot");
-      expectSameSnapshot(got, snapshotMessage("a", "b", snapshot));
+      const received = b.messages.find(({ kind }) => kind === "snapshot");
+      expectSameSnapshot(received, snapshotMessage("a", "b", snapshot));
       await sendUntilReceived(b, a, heartbeat("b", "a", 0));
       expect(a.snapshots).toEqual([{ peer: "b", ok: true }]);
     });
@@ -188,7 +188,7 @@ function listenTo(transport: Transport): RecordingPeer {
 }
 
 /** Returns one message of each kind. */
-export function everyKind(from: PeerId, to: PeerId): readonly Message[] {
+export function messagesOfEveryKind(from: PeerId, to: PeerId): readonly Message[] {
   const envelope = { from, to, term: 7 };
   return [
     append(from, to, [entry(1, 3), entry(2, 34_000), entry(3, 0)]),
@@ -243,15 +243,15 @@ export function snapshotMessage(from: PeerId, to: PeerId, snapshot: Snapshot): M
  * Compares two snapshot messages. It replaces toEqual, which takes half a minute for megabytes of
  * data.
  */
-export function expectSameSnapshot(got: Message | undefined, want: Message): void {
-  if (got?.kind !== "snapshot" || want.kind !== "snapshot") {
-    throw new Error(`must be snapshots: ${got?.kind} and ${want.kind}`);
+export function expectSameSnapshot(received: Message | undefined, expected: Message): void {
+  if (received?.kind !== "snapshot" || expected.kind !== "snapshot") {
+    throw new Error(`expected two snapshot messages, got ${received?.kind} and ${expected.kind}`);
   }
-  const withoutData = (message: typeof got) => ({
+  const withoutData = (message: typeof received) => ({
     ...message,
     snapshot: { ...message.snapshot, data: message.snapshot.data.byteLength },
   });
-  expect(withoutData(got)).toEqual(withoutData(want));
-  const { data } = want.snapshot;
-  expect(got.snapshot.data.findIndex((byte, at) => byte !== data[at])).toBe(-1);
+  expect(withoutData(received)).toEqual(withoutData(expected));
+  const { data } = expected.snapshot;
+  expect(received.snapshot.data.findIndex((byte, at) => byte !== data[at])).toBe(-1);
 }
