@@ -326,7 +326,7 @@ describe("the controller loop", () => {
     t.loop.start();
     await t.clock.advance(0);
     expect(t.bugs.map(({ message }) => message)).toEqual([
-      "controller nodes reconciles n1 at index 1: boom",
+      "controller nodes failed to reconcile n1 at index 1: boom",
     ]);
   });
 });

@@ -159,7 +159,10 @@ class Leadership {
           this.#markKeysReady(controller, controller.keysForChange(change, view));
         }
       } catch (error) {
-        this.#fail(`keys of controller ${controller.name} at index ${view.index}`, error);
+        this.#fail(
+          `computing the keys of controller ${controller.name} at index ${view.index}`,
+          error,
+        );
         return;
       }
     }
@@ -316,7 +319,10 @@ class Leadership {
       if (inSteps === undefined) return controller.reconcile(key, view, now, random);
       return yield* readPinned(store, (pinned) => inSteps(key, pinned, now, random));
     } catch (error) {
-      this.#fail(`controller ${controller.name} reconciles ${key} at index ${view.index}`, error);
+      this.#fail(
+        `controller ${controller.name} failed to reconcile ${key} at index ${view.index}`,
+        error,
+      );
       return null;
     }
   }
@@ -377,12 +383,12 @@ class Leadership {
     if (this.#ended) return;
     this.#inFlight -= 1;
     if (!(error instanceof ShoalError)) {
-      this.#fail("proposing what the controllers decided", error);
+      this.#fail("proposing the controllers' actions", error);
       return;
     }
     this.#options.log.warn(
       { error: errorMessage(error), groups: entry.groups.length },
-      "the controllers' entry was not committed; deciding again",
+      "the controllers' entry was not committed; reconciling again",
     );
     const cancel = this.#options.clock.wakeAt(
       after(this.#options.clock.now(), proposeRetryMs),

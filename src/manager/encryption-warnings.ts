@@ -1,11 +1,17 @@
-/** The warnings of `docker info` about tasks that an encrypted network cannot connect to other nodes. */
+/**
+ * The warnings in `docker info` about tasks that cannot reach other nodes over an encrypted
+ * network.
+ */
 import { isEncrypted } from "../model/encryption.ts";
 import { isTerminal } from "../model/task-state.ts";
 import type { View } from "../store/types.ts";
 
 const warningsMax = 10;
 
-/** The scheduler avoids such nodes, but tasks may have started while the node was alone or ran an earlier release. */
+/**
+ * Returns a warning for each node that runs such a task. The scheduler avoids nodes that cannot
+ * encrypt, but a task may have started while its node was the only one or ran an earlier release.
+ */
 export function encryptionWarnings(view: View): readonly string[] {
   const warnings: string[] = [];
   for (const { id, description } of view.table("nodes").all()) {

@@ -53,17 +53,19 @@ export function requireManagerCandidate(view: View, level: number, name: string)
 
 function unsupportedFeature(view: View, level: number): string | undefined {
   for (const table of tableNames) {
-    const { level: needed, feature } = tableDefinitions[table];
-    if (level >= needed) continue;
+    const { level: requiredLevel, feature } = tableDefinitions[table];
+    if (level >= requiredLevel) continue;
     // Even an empty table counts if all managers support it, because the log may contain rows that
     // were since removed.
-    if (view.table(table).size > 0 || managersHaveLevel(view, needed)) return feature;
+    if (view.table(table).size > 0 || managersHaveLevel(view, requiredLevel)) return feature;
   }
-  const newer = allLabels.filter((definition) => definition.level > level);
-  if (newer.length === 0) return undefined;
+  const unsupportedLabels = allLabels.filter((definition) => definition.level > level);
+  if (unsupportedLabels.length === 0) return undefined;
   for (const { spec } of [...view.table("clusters").all(), ...view.table("services").all()]) {
-    const used = newer.find((definition) => labelText(definition, spec.labels) !== undefined);
-    if (used !== undefined) return `the label ${used.key}, which this swarm uses`;
+    const usedLabel = unsupportedLabels.find(
+      (definition) => labelText(definition, spec.labels) !== undefined,
+    );
+    if (usedLabel !== undefined) return `the label ${usedLabel.key}, which this swarm uses`;
   }
   return undefined;
 }

@@ -64,14 +64,15 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
 function targetWarnings(view: View, target: LabelTarget, labels: Labels): string[] {
   const warnings = labelWarnings(target, labels);
   for (const { key, spellings, targets, level } of allLabels) {
-    const used = spellings.find((spelling) => labels[spelling] !== undefined);
-    if (used === undefined || !targets.includes(target)) continue;
+    const usedSpelling = spellings.find((spelling) => labels[spelling] !== undefined);
+    if (usedSpelling === undefined || !targets.includes(target)) continue;
     // Earlier releases know only one spelling of each label.
-    const needed = used === key ? level : Math.max(level, featureLevels.stagedFailover);
-    const outdatedManager = managerBelowLevel(view, needed)?.description?.hostname;
+    const requiredLevel =
+      usedSpelling === key ? level : Math.max(level, featureLevels.stagedFailover);
+    const outdatedManager = managerBelowLevel(view, requiredLevel)?.description?.hostname;
     if (outdatedManager === undefined) continue;
     warnings.push(
-      `${target} label "${used}" has no effect while manager ${outdatedManager} is the leader, because it runs an earlier release; upgrade it`,
+      `${target} label "${usedSpelling}" has no effect while manager ${outdatedManager} is the leader, because it runs an earlier release; upgrade it`,
     );
   }
   return warnings;

@@ -61,6 +61,6 @@ export const deferAppendsMs = 20;
  * Deferred entries are sent after this time if the minimal quorum has not committed them. It is
  * about ten times a typical commit.
  */
-export const hedgeMs = 2;
+export const deferredCommitTimeoutMs = 2;
 /** A snapshot from the leader that is larger than this is decoded in time slices. */
 export const snapshotSyncDecodeBytesMax: number = 1024 * 1024;

@@ -53,16 +53,16 @@ export interface Manager {
   /** Accepts a follower's relay connection. Only the leader keeps it open. */
   acceptRelay(channel: RelayChannel, peer: Identity): void;
   /** Admits a node that presents a valid join token. Any manager can handle this request. */
-  join(request: JoinRequest, seenAddress: string): Promise<JoinReply>;
+  join(request: JoinRequest, remoteAddress: string): Promise<JoinReply>;
   /** Issues a new certificate with the node's current role in the store. */
   renew(request: RenewRequest, peer: Identity): Promise<RenewReply>;
   /**
    * Issues a certificate for this manager's own node from the local store. Returns null if the node
    * is not in the store.
    */
-  certifyOwn(csrPem: string, nodeId: string): Promise<string | null>;
+  issueOwnCertificate(csrPem: string, nodeId: string): Promise<string | null>;
   /** Handles an AttachmentRequest. Any manager can handle it. */
-  attachment(request: unknown, peer: Identity): Promise<unknown>;
+  handleAttachment(request: unknown, peer: Identity): Promise<unknown>;
   /** The cluster's certificate authority. */
   readonly authority: CertificateAuthority;
   /** Returns the leader's `host:port`, or null if it is unknown. */
@@ -134,19 +134,19 @@ class ClusterManager implements Manager {
     this.#sessions.acceptRelay(channel, peer.nodeId);
   }
 
-  join(request: JoinRequest, seenAddress: string): Promise<JoinReply> {
-    return admitNode(this.#options, request, seenAddress);
+  join(request: JoinRequest, remoteAddress: string): Promise<JoinReply> {
+    return admitNode(this.#options, request, remoteAddress);
   }
 
   renew(request: RenewRequest, peer: Identity): Promise<RenewReply> {
     return renewCertificate(this.#options, request, peer);
   }
 
-  certifyOwn(csrPem: string, nodeId: string): Promise<string | null> {
+  issueOwnCertificate(csrPem: string, nodeId: string): Promise<string | null> {
     return issueOwnCertificate(this.#options, csrPem, nodeId);
   }
 
-  attachment(request: unknown, peer: Identity): Promise<unknown> {
+  handleAttachment(request: unknown, peer: Identity): Promise<unknown> {
     return handleAttachmentRequest(this.#options, request, peer);
   }
 
@@ -168,8 +168,9 @@ class ClusterManager implements Manager {
     const isLeader = this.#running && this.raft.isLeader();
     if (isLeader && this.#leadership === null) {
       const { store, raft, clock, random, log } = this.#options;
-      // Bind proposals to this term. The next leader makes its own decisions, and no version check
-      // would prevent a duplicate new task.
+      // Bind proposals to this term, so that they cannot be committed under the next leader. That
+      // leader makes its own decisions, and no version check would prevent both from creating the
+      // same task.
       const { term } = raft.status();
       const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
       const dependencies = { store, proposer, clock, random, log };
@@ -179,7 +180,7 @@ class ClusterManager implements Manager {
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();
-      this.#sessions.lead(dispatcher);
+      this.#sessions.startLeading(dispatcher);
       log.info({ term }, "this manager is now the leader");
     } else if (!isLeader && this.#leadership !== null) {
       const { loop, dispatcher } = this.#leadership;

@@ -11,7 +11,7 @@ import { type Controller, noChange } from "./controller.ts";
 
 /**
  * An MTU is lowered immediately. It is raised only after all nodes have been ready and have
- * supported it for this long.
+ * supported the higher value for this long.
  */
 export const mtuRaiseDelayMs: number = 10 * 60 * 1000;
 /** A warning names at most this many networks. */
@@ -30,7 +30,7 @@ export const networkMtuController: Controller = {
   reconcile(_key, view, now) {
     const nodes = [...view.table("nodes").all()];
     const underlay = smallestUnderlay(nodes);
-    if (underlay.hostname === null || nodes.some(recreatesNetworks)) return noChange;
+    if (underlay.hostname === null || nodes.some(lacksLiveMtuSupport)) return noChange;
     // A node that is not connected would keep the smaller MTU and drop the larger packets.
     const mayRaise = nodes.every(({ state }) => state === "ready");
     const groups: ActionGroup[] = [];
@@ -53,7 +53,7 @@ export function mtuWarnings(view: View): readonly string[] {
   const nodes = [...view.table("nodes").all()];
   const { mtu, hostname } = smallestUnderlay(nodes);
   if (hostname === null) return [];
-  const outdatedNode = nodes.find(recreatesNetworks)?.description?.hostname;
+  const outdatedNode = nodes.find(lacksLiveMtuSupport)?.description?.hostname;
   const remedyFor = (network: Network): string => {
     if (hasMtuOption(network)) {
       return `Create them again without the option ${mtuOption}, or set it to ${mtu} or less.`;
@@ -81,26 +81,29 @@ export function mtuWarnings(view: View): readonly string[] {
 
 function nextMtu(
   { mtu, mtuRaiseAt }: Network,
-  wanted: number,
+  targetMtu: number,
   mayRaise: boolean,
   now: InstantMs,
 ): { readonly mtu: number; readonly mtuRaiseAt: InstantMs | null } {
-  if (wanted <= mtu || !mayRaise) return { mtu: Math.min(mtu, wanted), mtuRaiseAt: null };
-  const due = mtuRaiseAt ?? after(now, mtuRaiseDelayMs);
-  return due <= now ? { mtu: wanted, mtuRaiseAt: null } : { mtu, mtuRaiseAt: due };
+  if (targetMtu <= mtu || !mayRaise) return { mtu: Math.min(mtu, targetMtu), mtuRaiseAt: null };
+  const raiseAt = mtuRaiseAt ?? after(now, mtuRaiseDelayMs);
+  return raiseAt <= now ? { mtu: targetMtu, mtuRaiseAt: null } : { mtu, mtuRaiseAt: raiseAt };
 }
 
 function hasMtuOption({ spec }: Network): boolean {
   return spec.driverOptions[mtuOption] !== undefined;
 }
 
-/** Earlier releases apply a new MTU by recreating the network, which disconnects its containers. */
-function recreatesNetworks(node: Node): boolean {
+/**
+ * Returns true if the node runs an earlier release. Those releases apply a new MTU by recreating
+ * the network, which disconnects its containers.
+ */
+function lacksLiveMtuSupport(node: Node): boolean {
   return isBelowLevel(node, featureLevels.liveMtu);
 }
 
 /** Returns the fields of a node that the controller reads, as a value that can be compared. */
 function mtuInputs(node: Node | null): string {
   if (node === null) return "";
-  return `${node.description?.underlayMtu} ${node.state === "ready"} ${recreatesNetworks(node)}`;
+  return `${node.description?.underlayMtu} ${node.state === "ready"} ${lacksLiveMtuSupport(node)}`;
 }

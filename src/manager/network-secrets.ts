@@ -14,8 +14,8 @@ import { findCluster } from "./dispatcher/node-rows.ts";
 /** How long one secret is used for sending, as in Docker. */
 const rotationIntervalMs: number = 12 * 60 * 60 * 1000;
 /**
- * How long a secret that a removed node knows is still used for sending. By then, all other nodes
- * have received the next one.
+ * The rotation interval after a node has been removed, because that node knows the current secret.
+ * It is long enough for all other nodes to receive the next secret.
  */
 const exposedRotationIntervalMs: number = 60 * 1000;
 const secretBytes = 32;
@@ -28,29 +28,29 @@ const secretsMax = 3;
  */
 export function rotateSecrets(
   current: StoredNetworkSecrets | null,
-  removals: number,
+  removedNodeCount: number,
   now: InstantMs,
   random: Random,
 ): StoredNetworkSecrets {
   const createSecret = (number: number): NetworkSecret => ({ number, secret: newSecret(random) });
   const last = current?.secrets.at(-1);
-  const all =
+  const secrets =
     current === null || last === undefined
       ? [createSecret(1), createSecret(2)]
       : [...current.secrets, createSecret(last.number + 1)].slice(-secretsMax);
   return {
-    secrets: all,
-    sending: all.at(-2)?.number ?? 0,
+    secrets: secrets,
+    sending: secrets.at(-2)?.number ?? 0,
     changedAt: now,
     removals: Object.fromEntries(
-      all.map(({ number }) => [number, current?.removals[number] ?? removals]),
+      secrets.map(({ number }) => [number, current?.removals[number] ?? removedNodeCount]),
     ),
   };
 }
 
 /** Returns the time of the next rotation. */
-export function nextRotationAt(current: StoredNetworkSecrets, removals: number): InstantMs {
-  const isExposed = Object.values(current.removals).some((count) => count !== removals);
+export function nextRotationAt(current: StoredNetworkSecrets, removedNodeCount: number): InstantMs {
+  const isExposed = Object.values(current.removals).some((count) => count !== removedNodeCount);
   return after(current.changedAt, isExposed ? exposedRotationIntervalMs : rotationIntervalMs);
 }
 
@@ -69,10 +69,10 @@ export const networkSecretsController: Controller = {
     const current = cluster.networkSecrets ?? null;
     if (!hasEncryptedNetwork(view))
       return current === null ? noChange : writeSecrets(cluster, null);
-    const removals = cluster.removedNodes.length;
-    const due = current === null ? now : nextRotationAt(current, removals);
-    if (due > now) return { groups: [], requeueAt: due };
-    return writeSecrets(cluster, rotateSecrets(current, removals, now, random));
+    const removedNodeCount = cluster.removedNodes.length;
+    const rotationAt = current === null ? now : nextRotationAt(current, removedNodeCount);
+    if (rotationAt > now) return { groups: [], requeueAt: rotationAt };
+    return writeSecrets(cluster, rotateSecrets(current, removedNodeCount, now, random));
   },
 };
 

@@ -8,7 +8,7 @@ import {
   appliesPerTurnMax,
   commitNoticeMs,
   deferAppendsMs,
-  hedgeMs,
+  deferredCommitTimeoutMs,
   savesBytesMax,
   savesInFlightMax,
   tickMs,
@@ -274,8 +274,8 @@ test("each commit notice has the same delay, and is dropped if an append has car
 test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, all together`, async () => {
   const bench = await new DriverHarness().started();
   for (const [index, waitMs] of [
-    [1, hedgeMs],
-    [2, deferAppendsMs - hedgeMs - 1],
+    [1, deferredCommitTimeoutMs],
+    [2, deferAppendsMs - deferredCommitTimeoutMs - 1],
   ] as const) {
     bench.deferred = index;
     await bench.turn(saving([entry(index)], { messages: [append([entry(index)], index - 1)] }));
@@ -285,7 +285,7 @@ test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, al
     expect(bench.takeEvents()).toEqual([]);
   }
   bench.readys.push({ ...emptyReady, messages: [append([entry(1), entry(2)], 2)] });
-  await bench.clock.advance(hedgeMs);
+  await bench.clock.advance(deferredCommitTimeoutMs);
   expect(bench.takeEvents()).toEqual(["send deferred"]);
   expect(await bench.turn()).toEqual(["send append 2 commit 2"]);
   await bench.clock.advance(2 * deferAppendsMs);
@@ -297,18 +297,18 @@ test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, al
   expect(bench.takeEvents()).toEqual(["send deferred"]);
 });
 
-test(`flushes deferred entries that are not committed after ${hedgeMs} ms`, async () => {
+test(`flushes deferred entries that are not committed after ${deferredCommitTimeoutMs} ms`, async () => {
   const bench = await new DriverHarness().started();
   bench.deferred = 1;
   await bench.turn(emptyReady);
   await bench.turn({ ...emptyReady, committed: [entry(1)] });
-  await bench.clock.advance(hedgeMs - 1);
+  await bench.clock.advance(deferredCommitTimeoutMs - 1);
   // The first entry was committed in time, but this one is not. Its timeout starts when it is
   // deferred.
   bench.deferred = 2;
   await bench.turn(emptyReady);
   bench.takeEvents();
-  await bench.clock.advance(hedgeMs - 1);
+  await bench.clock.advance(deferredCommitTimeoutMs - 1);
   expect(bench.takeEvents()).toEqual([]);
   await bench.clock.advance(1);
   expect(bench.takeEvents()).toEqual(["send deferred"]);

@@ -1,7 +1,7 @@
 /**
- * Executes the work that a Raft core requests, for any state machine. A synchronous pump runs at
- * the end of each event loop iteration (a "turn"), and saves run asynchronously. Neither a slow
- * disk nor a long apply delays heartbeats.
+ * Executes the work that a Raft core requests, for any state machine. A synchronous function, the
+ * pump, processes that work at the end of each event loop iteration (a "turn"). Saves run
+ * asynchronously. Neither a slow disk nor a long apply delays heartbeats.
  */
 import { assert } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
@@ -22,7 +22,7 @@ import {
   appliesPerTurnBytesMax,
   appliesPerTurnMax,
   deferAppendsMs,
-  hedgeMs,
+  deferredCommitTimeoutMs,
   savesBytesMax,
   savesInFlightMax,
 } from "./limits.ts";
@@ -32,7 +32,7 @@ import type { RaftTiming } from "./raft-timing.ts";
  * The replicated state machine. Its methods are called synchronously from the pump and may call
  * wake().
  */
-export interface RaftMachine {
+export interface RaftStateMachine {
   /**
    * Applies entries of every kind, in order and exactly once. Many entries are split into slices,
    * one per turn.
@@ -68,7 +68,7 @@ export interface RaftDriverOptions {
   readonly tickMs: number;
   /** If absent, the election timeout does not adapt. */
   readonly timing?: RaftTiming;
-  readonly machine: RaftMachine;
+  readonly machine: RaftStateMachine;
   /**
    * Runs `work` after all input of the current turn has been handled, in the order of the calls.
    * Production code uses setImmediate, which runs after all sockets were read.
@@ -118,7 +118,7 @@ interface Save {
   change: SaveChange | null;
   bytes: number;
   durable: boolean;
-  readonly awaiting: PendingAck[];
+  readonly pendingAcks: PendingAck[];
 }
 
 /** Creates a driver for `options.core`. It does nothing until start() is called. */
@@ -133,10 +133,10 @@ class CoreDriver implements RaftDriver {
   readonly #transport: Transport;
   readonly #clock: Clock;
   readonly #tickMs: number;
-  readonly #machine: RaftMachine;
+  readonly #machine: RaftStateMachine;
   readonly #notices: CommitNotices;
   #running = false;
-  #woken = false;
+  #isPumpScheduled = false;
   #pumping = false;
   #compacting = false;
   #applied: number;
@@ -150,13 +150,13 @@ class CoreDriver implements RaftDriver {
   #savingBytes = 0;
   /** A hard state in which only the commit index changed. It is written with the next save. */
   #unsavedHardState: HardState | null = null;
-  /** The committed entries to apply. The first `#applyFrom` of them are already applied. */
-  #toApply: Entry[] = [];
-  #applyFrom = 0;
+  /** The committed entries to apply. The first `#applyOffset` of them are already applied. */
+  #entriesToApply: Entry[] = [];
+  #applyOffset = 0;
   /** True if a slice of entries was applied in this turn. */
   #appliedThisTurn = false;
   /** True if a snapshot was installed since the state machine's last `onTurnEnd` call. */
-  #installed = false;
+  #snapshotInstalled = false;
   /** Confirmed reads whose index is not applied yet. */
   #reads: Ready["reads"][number][] = [];
   /** True if this peer is a follower without a known leader. */
@@ -200,19 +200,19 @@ class CoreDriver implements RaftDriver {
     this.#running = true;
     this.#subscriptions.push(
       this.#transport.onMessage((message) => {
-        this.#guarded(() => {
+        this.#runOrFail(() => {
           this.#options.timing?.noteMessage(message);
           this.#core.step(message);
           // Most acknowledgements produce no work, so the pump is woken only if there is a Ready.
-          if (!this.#woken && this.#core.hasReady()) this.wake();
+          if (!this.#isPumpScheduled && this.#core.hasReady()) this.wake();
         });
       }),
       this.#transport.onClosed((peer) => {
-        this.#guarded(() => this.#core.peerUnreachable(peer));
+        this.#runOrFail(() => this.#core.peerUnreachable(peer));
         this.wake();
       }),
       this.#transport.onSnapshotSent((peer, ok) => {
-        this.#guarded(() => this.#core.snapshotSent(peer, ok));
+        this.#runOrFail(() => this.#core.snapshotSent(peer, ok));
         this.wake();
       }),
     );
@@ -222,7 +222,7 @@ class CoreDriver implements RaftDriver {
   async stop(): Promise<void> {
     if (this.#running && this.#unsavedHardState !== null && this.#batchedSave === null) {
       const change = { hardState: this.#unsavedHardState, entries: [], snapshot: null };
-      this.#startSave({ change, bytes: 0, durable: false, awaiting: [] });
+      this.#startSave({ change, bytes: 0, durable: false, pendingAcks: [] });
     }
     this.#halt();
     this.#batchedSave = null;
@@ -234,12 +234,12 @@ class CoreDriver implements RaftDriver {
   }
 
   async compact(snapshot: Snapshot, keepFrom: number): Promise<boolean> {
-    assert(!this.#compacting, "one compaction at a time");
+    assert(!this.#compacting, "no other compaction is running");
     assert(snapshot.index <= this.#applied, "a snapshot contains only applied entries");
     this.#compacting = true;
     try {
       await this.#storage.compact(snapshot, keepFrom);
-      if (this.#running) this.#guarded(() => this.#core.compact(snapshot, keepFrom));
+      if (this.#running) this.#runOrFail(() => this.#core.compact(snapshot, keepFrom));
       return true;
     } catch (error) {
       // A full disk is recoverable. Any other log failure is fatal.
@@ -261,7 +261,7 @@ class CoreDriver implements RaftDriver {
     const now = this.#clock.now();
     const countTick = (): void => {
       if (!this.#running) return;
-      this.#guarded(() => {
+      this.#runOrFail(() => {
         if (this.#options.timing?.countTick() === false) this.#core.tickHeartbeat();
         else this.#core.tick();
         if (this.#leaderless) this.#campaignIfOnlyVoter();
@@ -288,8 +288,8 @@ class CoreDriver implements RaftDriver {
   }
 
   readonly wake = (): void => {
-    if (this.#woken || !this.#running) return;
-    this.#woken = true;
+    if (this.#isPumpScheduled || !this.#running) return;
+    this.#isPumpScheduled = true;
     this.#options.endOfTurn(this.#pump);
   };
 
@@ -298,10 +298,10 @@ class CoreDriver implements RaftDriver {
    * endOfTurn().
    */
   readonly #pump = (): void => {
-    this.#woken = false;
+    this.#isPumpScheduled = false;
     if (!this.#running || this.#pumping) return;
     this.#pumping = true;
-    this.#guarded(() => {
+    this.#runOrFail(() => {
       this.#appliedThisTurn = false;
       let isMachineUpdated = false;
       while (this.#running && this.#canProcessReady())
@@ -309,7 +309,7 @@ class CoreDriver implements RaftDriver {
       if (!this.#running) return;
       if (!isMachineUpdated) this.#updateMachine();
       this.#scheduleDeferred();
-      if (this.#applyFrom < this.#toApply.length || this.#canProcessReady()) this.wake();
+      if (this.#applyOffset < this.#entriesToApply.length || this.#canProcessReady()) this.wake();
     });
     this.#pumping = false;
   };
@@ -326,7 +326,7 @@ class CoreDriver implements RaftDriver {
    * Runs `work`. An exception from the core or the state machine is a bug, so the driver stops
    * before it sends anything else.
    */
-  #guarded(work: () => void): void {
+  #runOrFail(work: () => void): void {
     try {
       work();
     } catch (error) {
@@ -343,18 +343,18 @@ class CoreDriver implements RaftDriver {
     for (const read of ready.reads) this.#reads.push(read);
     // Send new entries first, so that peers can save them in parallel. If there are only committed
     // entries, answer the proposer first and then send the commit index.
-    const answersFirst = ready.entries.length === 0 && ready.committed.length > 0;
-    if (!answersFirst) this.#notices.send(ready.messages);
+    const appliesFirst = ready.entries.length === 0 && ready.committed.length > 0;
+    if (!appliesFirst) this.#notices.send(ready.messages);
     if (!ready.mustSync) this.#unsavedHardState = ready.hardState ?? this.#unsavedHardState;
     if (ready.mustSync || ready.save !== null) this.#save(ready);
     if (!this.#running) return true;
     if (ready.committed.length > 0) {
-      if (this.#applyFrom === this.#toApply.length) {
-        this.#toApply = [...ready.committed];
-        this.#applyFrom = 0;
-      } else for (const entry of ready.committed) this.#toApply.push(entry);
+      if (this.#applyOffset === this.#entriesToApply.length) {
+        this.#entriesToApply = [...ready.committed];
+        this.#applyOffset = 0;
+      } else for (const entry of ready.committed) this.#entriesToApply.push(entry);
     }
-    if (!answersFirst) return false;
+    if (!appliesFirst) return false;
     this.#updateMachine();
     this.#notices.send(ready.messages);
     return true;
@@ -362,12 +362,18 @@ class CoreDriver implements RaftDriver {
 
   /** Sets a timer for the entries that the core defers. */
   #scheduleDeferred(): void {
-    const through = this.#core.deferredThrough();
-    if (through === null) this.#deferred = null;
-    else if (this.#deferred === null || this.#deferred.through < through) {
+    const lastDeferredIndex = this.#core.deferredThrough();
+    if (lastDeferredIndex === null) this.#deferred = null;
+    else if (this.#deferred === null || this.#deferred.through < lastDeferredIndex) {
       const now = this.#clock.now();
-      this.#deferred = { sinceMs: this.#deferred?.sinceMs ?? now, through, newestMs: now };
-      this.#cancelDeferred ??= this.#clock.wakeAt(after(now, hedgeMs), () => this.#sendDeferred());
+      this.#deferred = {
+        sinceMs: this.#deferred?.sinceMs ?? now,
+        through: lastDeferredIndex,
+        newestMs: now,
+      };
+      this.#cancelDeferred ??= this.#clock.wakeAt(after(now, deferredCommitTimeoutMs), () =>
+        this.#sendDeferred(),
+      );
     }
   }
 
@@ -380,16 +386,22 @@ class CoreDriver implements RaftDriver {
     if (!this.#running || this.#deferred === null) return;
     const now = this.#clock.now();
     const newestMs = now - this.#deferred.newestMs;
-    const inTime = this.#applied >= this.#deferred.through || (newestMs < hedgeMs && newestMs >= 0);
+    const isOnTime =
+      this.#applied >= this.#deferred.through ||
+      (newestMs < deferredCommitTimeoutMs && newestMs >= 0);
     const waitedMs = now - this.#deferred.sinceMs;
-    if (inTime && waitedMs < deferAppendsMs && waitedMs >= 0) {
-      const leftMs =
-        this.#applied >= this.#deferred.through ? hedgeMs : Math.max(1, hedgeMs - newestMs);
-      this.#cancelDeferred = this.#clock.wakeAt(after(now, leftMs), () => this.#sendDeferred());
+    if (isOnTime && waitedMs < deferAppendsMs && waitedMs >= 0) {
+      const remainingMs =
+        this.#applied >= this.#deferred.through
+          ? deferredCommitTimeoutMs
+          : Math.max(1, deferredCommitTimeoutMs - newestMs);
+      this.#cancelDeferred = this.#clock.wakeAt(after(now, remainingMs), () =>
+        this.#sendDeferred(),
+      );
       return;
     }
     this.#deferred = null;
-    this.#guarded(() => {
+    this.#runOrFail(() => {
       this.#core.sendDeferred();
       if (this.#core.hasReady()) this.wake();
     });
@@ -399,22 +411,22 @@ class CoreDriver implements RaftDriver {
   #updateMachine(): void {
     this.#applySlice();
     this.#answerReads();
-    this.#installed = false;
+    this.#snapshotInstalled = false;
     this.#machine.onTurnEnd();
   }
 
   /** Saves a Ready's changes, or batches them if `savesInFlightMax` saves are already in flight. */
   #save(ready: Ready): void {
-    const awaiting: PendingAck | null =
+    const pendingAck: PendingAck | null =
       ready.save === null
         ? null
         : { token: ready.save, snapshot: ready.snapshot, messages: ready.messagesAfterAppend };
     if (!ready.mustSync) {
       // This Ready has nothing to save, so it only waits for the earlier saves.
-      assert(awaiting !== null, "a Ready without changes has a save token");
+      assert(pendingAck !== null, "a Ready without changes has a save token");
       const last = this.#batchedSave ?? this.#savesInFlight.at(-1);
-      if (last === undefined) this.#acknowledge(awaiting);
-      else last.awaiting.push(awaiting);
+      if (last === undefined) this.#acknowledge(pendingAck);
+      else last.pendingAcks.push(pendingAck);
       return;
     }
     const change = {
@@ -428,31 +440,33 @@ class CoreDriver implements RaftDriver {
     if (this.#batchedSave !== null && this.#batchedSave.change !== null) {
       this.#batchedSave.change = mergeSaves(this.#batchedSave.change, change);
       this.#batchedSave.bytes += bytes;
-      if (awaiting !== null) this.#batchedSave.awaiting.push(awaiting);
+      if (pendingAck !== null) this.#batchedSave.pendingAcks.push(pendingAck);
       return;
     }
-    const job: Save = {
+    const save: Save = {
       change,
       bytes,
       durable: false,
-      awaiting: awaiting === null ? [] : [awaiting],
+      pendingAcks: pendingAck === null ? [] : [pendingAck],
     };
-    if (this.#savesInFlight.length >= savesInFlightMax) this.#batchedSave = job;
-    else this.#startSave(job);
+    if (this.#savesInFlight.length >= savesInFlightMax) this.#batchedSave = save;
+    else this.#startSave(save);
   }
 
-  #startSave(job: Save): void {
-    assert(job.change !== null, "a save is begun once");
-    const change = job.change;
-    job.change = null;
+  #startSave(save: Save): void {
+    assert(save.change !== null, "a save is started only once");
+    const change = save.change;
+    save.change = null;
     const blocksReply =
-      this.#savesInFlight.length === 0 && job.awaiting.some(({ messages }) => messages.length > 0);
-    this.#savesInFlight.push(job);
+      this.#savesInFlight.length === 0 &&
+      save.pendingAcks.some(({ messages }) => messages.length > 0);
+    this.#savesInFlight.push(save);
     const prepared = change.snapshot === null ? null : this.#machine.prepare?.(change.snapshot);
     if (prepared != null) {
-      // To Raft, the preparation looks like a slow disk.
+      // The save counts as finished only when the snapshot has also been prepared. Raft treats the
+      // wait like a slow disk.
       Promise.all([this.#storage.save(change), prepared]).then(
-        () => this.#finishSave(job),
+        () => this.#finishSave(save),
         this.fail,
       );
       return;
@@ -460,27 +474,27 @@ class CoreDriver implements RaftDriver {
     // A follower is idle until it can reply. With a fast disk, it saves synchronously and replies
     // before it applies entries.
     if (blocksReply && this.#storage.saveNow?.(change) === true) {
-      this.#finishSave(job);
+      this.#finishSave(save);
       return;
     }
     const startedAt = this.#clock.now();
     this.#storage.save(change).then(() => {
       this.#options.timing?.noteSave(startedAt);
-      this.#finishSave(job);
+      this.#finishSave(save);
     }, this.fail);
   }
 
-  #finishSave(job: Save): void {
-    job.durable = true;
+  #finishSave(save: Save): void {
+    save.durable = true;
     for (;;) {
       const first = this.#savesInFlight[0];
       if (first === undefined || !first.durable) break;
       this.#savesInFlight.shift();
       this.#savingBytes -= first.bytes;
-      assert(this.#savingBytes >= 0, "no save ends twice");
+      assert(this.#savingBytes >= 0, "each save finishes only once");
       if (this.#running) {
-        this.#guarded(() => {
-          for (const awaiting of first.awaiting) this.#acknowledge(awaiting);
+        this.#runOrFail(() => {
+          for (const pendingAck of first.pendingAcks) this.#acknowledge(pendingAck);
         });
       }
     }
@@ -491,11 +505,12 @@ class CoreDriver implements RaftDriver {
     ) {
       const next = this.#batchedSave;
       this.#batchedSave = null;
-      this.#guarded(() => this.#startSave(next));
+      this.#runOrFail(() => this.#startSave(next));
     }
     // Most saves produce no further work, so the pump is woken only if needed. A running pump
     // checks for itself.
-    if (this.#running && !this.#pumping && (this.#installed || this.#core.hasReady())) this.wake();
+    if (this.#running && !this.#pumping && (this.#snapshotInstalled || this.#core.hasReady()))
+      this.wake();
     this.#notifyIdle();
   }
 
@@ -509,28 +524,33 @@ class CoreDriver implements RaftDriver {
   #install(snapshot: Snapshot): void {
     assert(snapshot.index > this.#applied, "a snapshot is newer than what is applied");
     // The snapshot covers all entries that were still to be applied.
-    this.#toApply = [];
-    this.#applyFrom = 0;
+    this.#entriesToApply = [];
+    this.#applyOffset = 0;
     this.#applied = snapshot.index;
-    this.#installed = true;
+    this.#snapshotInstalled = true;
     this.#machine.install(snapshot);
   }
 
   #applySlice(): void {
-    if (this.#appliedThisTurn || this.#applyFrom === this.#toApply.length) return;
+    if (this.#appliedThisTurn || this.#applyOffset === this.#entriesToApply.length) return;
     this.#appliedThisTurn = true;
-    const first = this.#applyFrom;
+    const first = this.#applyOffset;
     let bytes = 0;
-    while (this.#applyFrom < this.#toApply.length && this.#applyFrom - first < appliesPerTurnMax) {
-      bytes += this.#toApply[this.#applyFrom]?.data.length ?? 0;
-      if (bytes > appliesPerTurnBytesMax && this.#applyFrom > first) break;
-      this.#applyFrom += 1;
+    while (
+      this.#applyOffset < this.#entriesToApply.length &&
+      this.#applyOffset - first < appliesPerTurnMax
+    ) {
+      bytes += this.#entriesToApply[this.#applyOffset]?.data.length ?? 0;
+      if (bytes > appliesPerTurnBytesMax && this.#applyOffset > first) break;
+      this.#applyOffset += 1;
     }
-    const isWholeBatch = first === 0 && this.#applyFrom === this.#toApply.length;
-    const slice = isWholeBatch ? this.#toApply : this.#toApply.slice(first, this.#applyFrom);
-    if (this.#applyFrom === this.#toApply.length) {
-      this.#toApply = [];
-      this.#applyFrom = 0;
+    const isWholeBatch = first === 0 && this.#applyOffset === this.#entriesToApply.length;
+    const slice = isWholeBatch
+      ? this.#entriesToApply
+      : this.#entriesToApply.slice(first, this.#applyOffset);
+    if (this.#applyOffset === this.#entriesToApply.length) {
+      this.#entriesToApply = [];
+      this.#applyOffset = 0;
     }
     assert(slice[0]?.index === this.#applied + 1, "entries are applied in order, each once");
     this.#applied += slice.length;

@@ -21,9 +21,10 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
   if (status.role !== "leader" || status.transferee !== null) return { kind: "none" };
   const { voters, learners, outgoing } = status.membership;
   if (outgoing.length > 0) return { kind: "none" };
-  const wanted = new Set<PeerId>();
+  const desiredMembers = new Set<PeerId>();
   for (const node of view.table("nodes").by("manager", "yes")) {
-    if (node.manager !== null && node.spec.role === "manager") wanted.add(node.manager.raftId);
+    if (node.manager !== null && node.spec.role === "manager")
+      desiredMembers.add(node.manager.raftId);
   }
   const singleChange = (
     kind: MembershipChange["changes"][number]["kind"],
@@ -32,29 +33,30 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
     kind: "change",
     change: { changes: [{ kind, id }], transition: "auto" },
   });
-  for (const id of learners) if (!wanted.has(id)) return singleChange("remove", id);
+  for (const id of learners) if (!desiredMembers.has(id)) return singleChange("remove", id);
   for (const progress of status.progress) {
-    // Promote only a learner that has responded. With a short log, even an unreachable one has
-    // little lag, and it could cost the quorum.
+    // Promote only a learner that has responded. With a short log, even an unreachable learner has
+    // little lag, and promoting it could break the quorum.
     const isResponding = progress.state === "replicate" && progress.match > 0;
     const caughtUp = isResponding && status.lastIndex - progress.match <= learnerLagMax;
-    if (progress.learner && progress.active && caughtUp && wanted.has(progress.id)) {
+    if (progress.learner && progress.active && caughtUp && desiredMembers.has(progress.id)) {
       return singleChange("add-voter", progress.id);
     }
   }
-  for (const id of wanted) {
+  for (const id of desiredMembers) {
     if (!voters.includes(id) && !learners.includes(id)) return singleChange("add-learner", id);
   }
-  const excess = voters.filter((id) => !wanted.has(id));
-  const other = excess.find((id) => id !== status.id);
-  if (other !== undefined && quorumWithout(status, other)) return singleChange("remove", other);
+  const excess = voters.filter((id) => !desiredMembers.has(id));
+  const excessPeer = excess.find((id) => id !== status.id);
+  if (excessPeer !== undefined && quorumWithout(status, excessPeer))
+    return singleChange("remove", excessPeer);
   if (excess.includes(status.id) && voters.length > 1) {
     const successors = status.progress.filter(
       (progress) =>
         progress.active &&
         !progress.learner &&
         progress.id !== status.id &&
-        wanted.has(progress.id),
+        desiredMembers.has(progress.id),
     );
     const best = successors.sort((a, b) => b.match - a.match || (a.id < b.id ? -1 : 1))[0];
     if (best !== undefined) return { kind: "transfer", to: best.id };
@@ -80,14 +82,16 @@ export function chooseSuccessor(view: View, status: RaftStatus): PeerId | null {
 }
 
 /**
- * Returns whether the reachable voters still form a quorum without `leaving` (swarmkit's
+ * Returns whether the reachable voters still form a quorum without the peer `leavingId` (swarmkit's
  * CanRemoveMember).
  */
-export function quorumWithout(status: RaftStatus, leaving: PeerId): boolean {
-  const rest = status.membership.voters.filter((id) => id !== leaving);
-  const reachable = rest.filter(
+export function quorumWithout(status: RaftStatus, leavingId: PeerId): boolean {
+  const remainingVoters = status.membership.voters.filter((id) => id !== leavingId);
+  const reachable = remainingVoters.filter(
     (id) =>
       id === status.id || status.progress.some((progress) => progress.id === id && progress.active),
   );
-  return rest.length > 0 && reachable.length >= Math.floor(rest.length / 2) + 1;
+  return (
+    remainingVoters.length > 0 && reachable.length >= Math.floor(remainingVoters.length / 2) + 1
+  );
 }

@@ -70,9 +70,9 @@ export interface RaftNode extends Proposer {
   /** Returns the time since the last Raft message from another manager, or 0 for the only voter. */
   peersSilentMs(): number;
   /** Registers a callback for changes of isLeader() or of the leader's ID. */
-  onLeadership(observe: () => void): () => void;
+  onLeadership(listener: () => void): () => void;
   /** Registers a callback that runs after a membership entry is applied. */
-  onMembership(observe: () => void): () => void;
+  onMembership(listener: () => void): () => void;
   proposeMembership(change: MembershipChange): ProposeResult;
   transferLeadership(to: PeerId): void;
   /**
@@ -101,7 +101,7 @@ class StoreRaftNode implements RaftNode {
   readonly #timing: RaftTiming;
   readonly #leadershipObservers = new Set<() => void>();
   readonly #membershipObservers = new Set<() => void>();
-  #leading = false;
+  #isLeader = false;
   #knownLeader: PeerId | null = null;
   /**
    * The term of the last applied entry. A leader is fully established once it has applied an entry
@@ -111,10 +111,10 @@ class StoreRaftNode implements RaftNode {
   #membershipApplied = false;
   #started = false;
   #diskFull = false;
-  #encoding = false;
+  #isEncodingSnapshot = false;
   #lastSnapshotIndex: number;
   /** Functions that complete the loading of a snapshot that was decoded in slices. */
-  readonly #prepared = new WeakMap<Snapshot, () => void>();
+  readonly #preparedSnapshots = new WeakMap<Snapshot, () => void>();
   #cancelDiskCheck: () => void = () => {};
 
   constructor(options: RaftNodeOptions) {
@@ -142,7 +142,7 @@ class StoreRaftNode implements RaftNode {
         onTurnEnd: () => this.#onTurnEnd(),
       },
       endOfTurn,
-      onFatal: (reason) => this.#fatal(reason),
+      onFatal: (reason) => this.#handleFatalError(reason),
     });
     const dependencies = { core, clock, random, timeouts, wake: () => this.#driver.wake() };
     this.#proposals = createProposals({ ...dependencies, clock: options.clock });
@@ -161,8 +161,8 @@ class StoreRaftNode implements RaftNode {
     const stopped = this.#driver.stop();
     this.#rejectAll(failure("unavailable", "this manager is stopping"));
     await stopped;
-    this.#leading = false;
-    for (const observe of this.#leadershipObservers) observe();
+    this.#isLeader = false;
+    for (const listener of this.#leadershipObservers) listener();
     await this.#options.storage.close();
   }
 
@@ -171,7 +171,7 @@ class StoreRaftNode implements RaftNode {
   }
 
   isLeader(): boolean {
-    return this.#leading && this.#driver.running;
+    return this.#isLeader && this.#driver.running;
   }
 
   peersSilentMs(): number {
@@ -179,14 +179,14 @@ class StoreRaftNode implements RaftNode {
     return silentMs > tickMs && this.status().membership.voters.length === 1 ? 0 : silentMs;
   }
 
-  onLeadership(observe: () => void): () => void {
-    this.#leadershipObservers.add(observe);
-    return () => this.#leadershipObservers.delete(observe);
+  onLeadership(listener: () => void): () => void {
+    this.#leadershipObservers.add(listener);
+    return () => this.#leadershipObservers.delete(listener);
   }
 
-  onMembership(observe: () => void): () => void {
-    this.#membershipObservers.add(observe);
-    return () => this.#membershipObservers.delete(observe);
+  onMembership(listener: () => void): () => void {
+    this.#membershipObservers.add(listener);
+    return () => this.#membershipObservers.delete(listener);
   }
 
   proposeMembership(change: MembershipChange): ProposeResult {
@@ -253,15 +253,15 @@ class StoreRaftNode implements RaftNode {
     return (async () => {
       while (this.#driver.running) {
         const step = steps.next();
-        if (step.done === true) return void this.#prepared.set(snapshot, step.value);
+        if (step.done === true) return void this.#preparedSnapshots.set(snapshot, step.value);
         await sleep(clock, 0);
       }
     })();
   }
 
   #loadSnapshot(snapshot: Snapshot): void {
-    const load = this.#prepared.get(snapshot);
-    this.#prepared.delete(snapshot);
+    const load = this.#preparedSnapshots.get(snapshot);
+    this.#preparedSnapshots.delete(snapshot);
     if (load === undefined) loadSnapshot(this.#options.store, snapshot);
     else load();
     this.#appliedTerm = Math.max(this.#appliedTerm, snapshot.term);
@@ -275,21 +275,21 @@ class StoreRaftNode implements RaftNode {
     // before this call.
     if (this.#membershipApplied) {
       this.#membershipApplied = false;
-      for (const observe of this.#membershipObservers) observe();
+      for (const listener of this.#membershipObservers) listener();
     }
     this.#noteLeadership(status);
-    if (!this.#driver.compacting && !this.#encoding) this.#snapshotWhenDue(status);
+    if (!this.#driver.compacting && !this.#isEncodingSnapshot) this.#snapshotWhenDue(status);
   }
 
   #noteLeadership(status: RaftStatus): void {
     const isLeader = status.role === "leader" && this.#appliedTerm === status.term;
-    if (isLeader === this.#leading && status.leader === this.#knownLeader) return;
-    if (isLeader !== this.#leading) {
+    if (isLeader === this.#isLeader && status.leader === this.#knownLeader) return;
+    if (isLeader !== this.#isLeader) {
       this.#options.log.info({ term: status.term, leading: isLeader }, "leadership changed");
     }
-    this.#leading = isLeader;
+    this.#isLeader = isLeader;
     this.#knownLeader = status.leader;
-    for (const observe of this.#leadershipObservers) observe();
+    for (const listener of this.#leadershipObservers) listener();
   }
 
   #snapshotWhenDue(status: RaftStatus): void {
@@ -315,9 +315,9 @@ class StoreRaftNode implements RaftNode {
         this.#compact({ index: applied, term, membership, data }, Math.max(applied - keep, 0) + 1);
         return;
       }
-      this.#encoding = true;
+      this.#isEncodingSnapshot = true;
       clock.wakeAt(clock.now(), () => {
-        this.#encoding = false;
+        this.#isEncodingSnapshot = false;
         // Abort if a newer snapshot from the leader has arrived in the meantime.
         if (this.#driver.running && this.status().firstIndex <= applied) encodeSlice();
         else slices.return(new Uint8Array());
@@ -329,8 +329,8 @@ class StoreRaftNode implements RaftNode {
   #compact(snapshot: Snapshot, keepFrom: number): void {
     const { log } = this.#options;
     this.#driver.compact(snapshot, keepFrom).then(
-      (room) => {
-        if (room || !this.#driver.running) return;
+      (hasSpace) => {
+        if (hasSpace || !this.#driver.running) return;
         // The log is intact and still usable. The next attempt follows after another interval.
         log.warn(
           { index: snapshot.index },
@@ -338,7 +338,7 @@ class StoreRaftNode implements RaftNode {
         );
         this.#diskFull = true;
       },
-      (error: Error) => this.#fatal(error),
+      (error: Error) => this.#handleFatalError(error),
     );
   }
 
@@ -349,14 +349,14 @@ class StoreRaftNode implements RaftNode {
     const { storage, clock, log } = this.#options;
     if (!this.#driver.running || storage.hasSpaceFor === undefined) return;
     storage.hasSpaceFor(diskReserveBytes).then(
-      (room) => {
-        if (room === this.#diskFull) {
+      (hasSpace) => {
+        if (hasSpace === this.#diskFull) {
           log.warn(
-            { room },
-            room ? "the log's disk has free space again" : "the log's disk is full",
+            { room: hasSpace },
+            hasSpace ? "the log's disk has free space again" : "the log's disk is full",
           );
         }
-        this.#diskFull = !room;
+        this.#diskFull = !hasSpace;
         if (!this.#driver.running) return;
         const next = after(clock.now(), diskCheckMs);
         this.#cancelDiskCheck = clock.wakeAt(next, () => this.#checkDisk());
@@ -365,7 +365,7 @@ class StoreRaftNode implements RaftNode {
     );
   }
 
-  #fatal(reason: Error): void {
+  #handleFatalError(reason: Error): void {
     this.#cancelDiskCheck();
     this.#options.log.error({ error: reason.message }, "this manager's Raft stopped");
     this.#rejectAll(failure("unavailable", `this manager stopped: ${reason.message}`, reason));

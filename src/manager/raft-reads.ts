@@ -23,8 +23,8 @@ export interface Reads {
   rejectAll(error: ShoalError): void;
 }
 
-interface Read {
-  readonly settle: ((error: Error | null) => void)[];
+interface ReadRound {
+  readonly callbacks: ((error: Error | null) => void)[];
   cancelTimer: () => void;
 }
 
@@ -44,12 +44,12 @@ export function createReads(options: {
   readonly timeouts?: Timeouts;
 }): Reads {
   const { core, clock, random, wake, timeouts } = options;
-  const reads = new Map<number, Read>();
+  const reads = new Map<number, ReadRound>();
   let nextReadId = 1 + random.below(READ_ID_START_MAX);
   /** The round that the core has not started yet, which more reads can join. */
-  let openRound: Read | null = null;
+  let openRound: ReadRound | null = null;
 
-  function request(readId: number, read: Read, deadline: InstantMs): void {
+  function request(readId: number, read: ReadRound, deadline: InstantMs): void {
     core.readIndex(readId);
     read.cancelTimer = clock.wakeAt(after(clock.now(), readRetryMs), () => {
       if (!reads.has(readId)) return;
@@ -60,7 +60,7 @@ export function createReads(options: {
         return;
       }
       reads.delete(readId);
-      for (const settle of read.settle) settle(failure("unavailable", noLeaderText));
+      for (const settle of read.callbacks) settle(failure("unavailable", noLeaderText));
     });
     wake();
   }
@@ -70,10 +70,10 @@ export function createReads(options: {
       return new Promise<void>((resolve, reject) => {
         const settle = (error: Error | null): void => (error === null ? resolve() : reject(error));
         if (openRound !== null) {
-          openRound.settle.push(settle);
+          openRound.callbacks.push(settle);
           return;
         }
-        const read: Read = { settle: [settle], cancelTimer: () => {} };
+        const read: ReadRound = { callbacks: [settle], cancelTimer: () => {} };
         const readId = nextReadId;
         nextReadId += 1;
         reads.set(readId, read);
@@ -87,7 +87,7 @@ export function createReads(options: {
         if (read === undefined) continue;
         reads.delete(readId);
         read.cancelTimer();
-        for (const settle of read.settle) settle(null);
+        for (const settle of read.callbacks) settle(null);
       }
     },
     onTurnEnd() {
@@ -96,7 +96,7 @@ export function createReads(options: {
     rejectAll(error) {
       for (const read of reads.values()) {
         read.cancelTimer();
-        for (const settle of read.settle) settle(error);
+        for (const settle of read.callbacks) settle(error);
       }
       reads.clear();
       openRound = null;

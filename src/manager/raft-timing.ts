@@ -23,22 +23,22 @@ export class RaftTiming {
   readonly #clock: Clock;
   readonly #timeouts: Timeouts;
   #term = -1;
-  #heardAt: InstantMs;
+  #lastMessageAt: InstantMs;
   #stalledMsAtLastMessage = 0;
   #savedAt: InstantMs;
   /** The fraction of a tick that has accumulated toward the election timeout. */
-  #credit = 0;
+  #tickFraction = 0;
 
   constructor(clock: Clock, timeouts: Timeouts) {
     this.#clock = monotonic(clock);
     this.#timeouts = timeouts;
-    this.#heardAt = this.#clock.now();
-    this.#savedAt = this.#heardAt;
+    this.#lastMessageAt = this.#clock.now();
+    this.#savedAt = this.#lastMessageAt;
   }
 
   /** Time since the last regular message from any other manager. */
   get silentMs(): number {
-    return this.#clock.now() - this.#heardAt;
+    return this.#clock.now() - this.#lastMessageAt;
   }
 
   /**
@@ -47,11 +47,12 @@ export class RaftTiming {
    */
   noteMessage({ kind, term }: Message): void {
     if (!regularKinds.has(kind)) return;
-    const { stalledMs, minimumFactor: floor } = this.#timeouts;
+    const { stalledMs, minimumFactor: minimumFactor } = this.#timeouts;
     const gapMs = this.silentMs - (stalledMs - this.#stalledMsAtLastMessage);
-    if (term === this.#term) this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * floor);
+    if (term === this.#term)
+      this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * minimumFactor);
     this.#term = term;
-    this.#heardAt = this.#clock.now();
+    this.#lastMessageAt = this.#clock.now();
     this.#stalledMsAtLastMessage = stalledMs;
   }
 
@@ -64,9 +65,9 @@ export class RaftTiming {
 
   /** Called once for each tick. Returns false if the tick must not count towards the election timeout. */
   countTick(): boolean {
-    this.#credit += this.#timeouts.minimumFactor / this.#timeouts.factor;
-    if (this.#credit < 1) return false;
-    this.#credit -= 1;
+    this.#tickFraction += this.#timeouts.minimumFactor / this.#timeouts.factor;
+    if (this.#tickFraction < 1) return false;
+    this.#tickFraction -= 1;
     return true;
   }
 }

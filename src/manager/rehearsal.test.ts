@@ -27,7 +27,7 @@ async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<C
 const tried = (world: ClusterFixture, ...lost: readonly string[]) =>
   simulateNodeLoss({
     rows: world.store.save(),
-    lost: new Set(lost),
+    lostNodeIds: new Set(lost),
     losesLeader: false,
     now: world.clock.now(),
     random: createTestRandom(99),

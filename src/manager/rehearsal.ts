@@ -18,7 +18,7 @@ import type { ActionGroup, Committed, Store, StoreSnapshot } from "../store/type
 import { allocatorController } from "./allocator/allocator.ts";
 import { createControllerLoop } from "./controller-loop.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
-import { heartbeatScale, silenceMs } from "./dispatcher/session.ts";
+import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import { createSilenceController } from "./silence-controller.ts";
@@ -29,9 +29,9 @@ const simulatedMsMax = 10 * 60_000;
 const defaultStartMs = 1_000;
 const defaultStopMs = 100;
 
-export interface RehearsalOptions {
+export interface NodeLossSimulationOptions {
   readonly rows: StoreSnapshot;
-  readonly lost: ReadonlySet<string>;
+  readonly lostNodeIds: ReadonlySet<string>;
   /**
    * True if the leader is among the lost nodes. The other nodes then get time to find the next
    * leader.
@@ -43,8 +43,16 @@ export interface RehearsalOptions {
   readonly yieldToEventLoop: () => Promise<void>;
 }
 
-export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossForecast["tasks"]> {
-  const { rows, lost, losesLeader, random, yieldToEventLoop: yieldToEventLoop } = options;
+export async function simulateNodeLoss(
+  options: NodeLossSimulationOptions,
+): Promise<LossForecast["tasks"]> {
+  const {
+    rows,
+    lostNodeIds: lost,
+    losesLeader,
+    random,
+    yieldToEventLoop: yieldToEventLoop,
+  } = options;
   const clock = new SimulatedClock(options.now);
   const store = createStore();
   (await runInSlices(store.prepareLoad(rows)))();
@@ -86,7 +94,7 @@ export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossF
   const scale = heartbeatScale(store.view());
   const detectionMs = losesLeader
     ? leaderGraceMs * scale
-    : silenceMs(cluster, { heartbeatMs: 0, scale });
+    : silenceTimeoutMs(cluster, { heartbeatMs: 0, scale });
   clock.wakeAt(after(options.now, detectionMs), () => {
     const view = store.view();
     const lostNodes = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
@@ -101,8 +109,8 @@ export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossF
   do {
     await yieldToEventLoop();
     // A paused pass continues through a timer that is already due.
-    if (!loop.isIdle()) clock.next(clock.now());
-  } while (!isDone() && (!loop.isIdle() || clock.next(end)));
+    if (!loop.isIdle()) clock.advance(clock.now());
+  } while (!isDone() && (!loop.isIdle() || clock.advance(end)));
   loop.stop();
   nodes.stop();
   return await runInSlices(
@@ -111,20 +119,24 @@ export async function simulateNodeLoss(options: RehearsalOptions): Promise<LossF
 }
 
 /** Returns the task that has replaced a lost task, if any. */
-function findReplacement(store: Store, task: Task, lost: ReadonlySet<string>): Task | undefined {
+function findReplacement(
+  store: Store,
+  task: Task,
+  lostNodeIds: ReadonlySet<string>,
+): Task | undefined {
   const slotIndexKey = `${task.serviceId}/${slotKey(task)}`;
   return [...store.view().table("tasks").by("slot", slotIndexKey)].find(
-    ({ nodeId, desired }) => isBefore(desired, "complete") && !lost.has(nodeId ?? ""),
+    ({ nodeId, desired }) => isBefore(desired, "complete") && !lostNodeIds.has(nodeId ?? ""),
   );
 }
 
 function taskOutcome(
   store: Store,
   task: Task,
-  lost: ReadonlySet<string>,
+  lostNodeIds: ReadonlySet<string>,
   startedAt: InstantMs,
 ): LossForecast["tasks"][number] {
-  const replacement = findReplacement(store, task, lost);
+  const replacement = findReplacement(store, task, lostNodeIds);
   const isRunning = replacement?.status.state === "running";
   const volumes = task.spec.container.mounts.flatMap(({ kind, source }) =>
     kind === "volume" && source !== null ? [source] : [],
@@ -163,7 +175,7 @@ class SimulatedNodes {
   readonly #store: Store;
   readonly #clock: SimulatedClock;
   readonly #write: ReturnType<typeof createWriter>;
-  readonly #lost: ReadonlySet<string>;
+  readonly #lostNodeIds: ReadonlySet<string>;
   readonly #startMs = new Map<string, number>();
   readonly stop: () => void;
 
@@ -171,19 +183,19 @@ class SimulatedNodes {
     store: Store,
     clock: SimulatedClock,
     write: ReturnType<typeof createWriter>,
-    lost: ReadonlySet<string>,
+    lostNodeIds: ReadonlySet<string>,
   ) {
     this.#store = store;
     this.#clock = clock;
     this.#write = write;
-    this.#lost = lost;
+    this.#lostNodeIds = lostNodeIds;
     this.stop = store.watch(({ changes }) => {
       for (const change of changes) {
         if (change.table !== "tasks" || change.after === null) continue;
         const { before, after: task } = change;
         const hasChanged =
           before?.status.state !== task.status.state || before.desired !== task.desired;
-        if (hasChanged && !lost.has(task.nodeId ?? "")) this.#handleTask(task);
+        if (hasChanged && !lostNodeIds.has(task.nodeId ?? "")) this.#handleTask(task);
       }
     });
   }
@@ -213,7 +225,7 @@ class SimulatedNodes {
   #scheduleState({ id }: Task, delayMs: number, state: TaskState): void {
     this.#clock.wakeAt(after(this.#clock.now(), delayMs), () => {
       const task = this.#store.view().table("tasks").get(id);
-      if (task === undefined || this.#lost.has(task.nodeId ?? "")) return;
+      if (task === undefined || this.#lostNodeIds.has(task.nodeId ?? "")) return;
       if (!isBefore(task.status.state, state)) return;
       // The task's desired state has changed in the meantime.
       if (isTerminal(task.desired) !== isTerminal(state)) return;
@@ -248,7 +260,7 @@ class SimulatedClock implements Clock {
    * Advances to the next timer and fires the timers that are due, for one time slice. Returns false
    * if none is due by `end`.
    */
-  next(end: InstantMs): boolean {
+  advance(end: InstantMs): boolean {
     let first = Number.POSITIVE_INFINITY;
     for (const { at } of this.#timers) first = Math.min(first, at);
     if (first > end) return false;
@@ -267,10 +279,10 @@ class SimulatedClock implements Clock {
 export function keepsMajority(
   nodes: readonly Node[],
   voters: readonly string[],
-  lost: ReadonlySet<string>,
+  lostNodeIds: ReadonlySet<string>,
 ): boolean {
-  const gone = nodes.filter(
-    ({ id, manager }) => lost.has(id) && manager !== null && voters.includes(manager.raftId),
+  const lostVoters = nodes.filter(
+    ({ id, manager }) => lostNodeIds.has(id) && manager !== null && voters.includes(manager.raftId),
   );
-  return voters.length - gone.length > voters.length / 2;
+  return voters.length - lostVoters.length > voters.length / 2;
 }

@@ -44,7 +44,7 @@ export function clusterHandlers(options: {
     renew: (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
       requireManager().renew(body as RenewRequest, peer),
     attachments: async (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
-      await requireManager().attachment(body, peer),
+      await requireManager().handleAttachment(body, peer),
     session(
       socket: Parameters<typeof createWebSocketChannel>[0],
       peer: Parameters<Manager["renew"]>[1],

@@ -109,7 +109,7 @@ export class SwarmMembership {
       },
       request: requestRenewal,
       certifyLocally: async (csrPem) =>
-        (await this.#opened?.manager.certifyOwn(csrPem, this.#state.nodeId)) ?? null,
+        (await this.#opened?.manager.issueOwnCertificate(csrPem, this.#state.nodeId)) ?? null,
       onChange: (changed) => {
         this.#listener?.setIdentity(changed);
         this.#agent?.describe();

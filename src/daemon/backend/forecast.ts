@@ -24,7 +24,7 @@ export async function forecastLoss(
   const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
     rows: await runInSlices(saveInSteps(store)),
-    lost,
+    lostNodeIds: lost,
     losesLeader: nodes.some(({ id, manager }) => lost.has(id) && manager?.raftId === leader),
     now: options.clock.now(),
     random: options.random,

@@ -11,7 +11,7 @@ import type { Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import { countMoves, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
-import { tryService } from "../../manager/placement/trial.ts";
+import { predictPlacement } from "../../manager/placement/trial.ts";
 import type { Service } from "../../model/service.ts";
 import { formatSlot } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -47,7 +47,7 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
       trials.run(() =>
         read(function* (view) {
           const named = withName(view, spec, random);
-          const { placed, waiting } = yield* tryService(view, named, random, clock.now());
+          const { placed, waiting } = yield* predictPlacement(view, named, random, clock.now());
           return {
             nodes: [...placed].map(([nodeId, tasks]) => ({
               name: getNodeName(view, nodeId),

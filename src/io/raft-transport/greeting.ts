@@ -50,7 +50,7 @@ export function performHandshake(
   const waitMs = Math.round(self.limits.greetingMsMax * self.limits.timeoutFactor());
   const timeout = setTimeout(() => {
     socket.terminate();
-    finish({ refused: `no greeting in ${waitMs} ms` });
+    finish({ refused: `the handshake timed out after ${waitMs} ms` });
   }, waitMs);
 
   function finish(outcome: HandshakeResult | { readonly refused: string }): void {
@@ -87,7 +87,7 @@ export function performHandshake(
     try {
       const frame = decodeLinkFrame(data as Buffer);
       if (frame?.kind !== "hello") {
-        refuse("the first frame is not a greeting");
+        refuse("the first frame is not a hello message");
         return;
       }
       hello = frame;
@@ -103,7 +103,7 @@ export function performHandshake(
     }
     const isInitialHello = expectedPeer === null && firstHello === null;
     if (!isInitialHello && hello.echo !== nonce) {
-      refuse("the greeting echoes another connection");
+      refuse("the hello message echoes the nonce of another connection");
       return;
     }
     if (isInitialHello || expectedPeer !== null) sendHello(hello.from, hello.nonce);
@@ -130,17 +130,19 @@ function validateHello(
   firstHello: Hello | null,
 ): string | null {
   const { versionMin, versionMax } = self.limits;
-  if (hello.to !== self.id) return `here is ${self.id}, not ${hello.to}`;
-  if (hello.from === self.id) return "that is this manager itself";
-  if (expectedPeer !== null && hello.from !== expectedPeer) return `there is ${hello.from}`;
+  if (hello.to !== self.id)
+    return `the hello message is addressed to ${hello.to}, but reached ${self.id}`;
+  if (hello.from === self.id) return "the manager connected to itself";
+  if (expectedPeer !== null && hello.from !== expectedPeer)
+    return `the dialed address belongs to a different peer, ${hello.from}`;
   if (
     firstHello !== null &&
     (hello.from !== firstHello.from || hello.incarnation !== firstHello.incarnation)
   ) {
-    return "two greetings differ";
+    return "the peer's identity changed during the handshake";
   }
   if (hello.versionMax < versionMin || hello.versionMin > versionMax) {
-    return `it speaks raft wire versions ${hello.versionMin} to ${hello.versionMax}, this manager ${versionMin} to ${versionMax}: upgrade the older one`;
+    return `the peer supports raft wire versions ${hello.versionMin} to ${hello.versionMax}, but this manager supports ${versionMin} to ${versionMax}: upgrade the older one`;
   }
   return null;
 }

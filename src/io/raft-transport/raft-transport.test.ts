@@ -279,7 +279,7 @@ describe("connections", () => {
     const [code, reason] = await once(peer, "close");
     expect([code, String(reason)]).toEqual([
       4000,
-      "it speaks raft wire versions 2 to 2, this manager 4 to 5: upgrade the older one",
+      "the peer supports raft wire versions 2 to 2, but this manager supports 4 to 5: upgrade the older one",
     ]);
   });
 

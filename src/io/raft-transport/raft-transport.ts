@@ -367,7 +367,10 @@ class WebSocketTransport implements RaftTransport {
         this.#sender.handleProgress(link.peer, frame, link);
         break;
       case "hello":
-        this.#log.warn({ peer: link.peer }, "raft connection closed: a second greeting");
+        this.#log.warn(
+          { peer: link.peer },
+          "raft connection closed: received a hello message after the handshake",
+        );
         link.terminate();
         break;
       default:

@@ -277,7 +277,7 @@ class LevelWorkerDb implements WorkerDb {
     if (head === "" && this.#records.size === 0) return;
     const [sequence = "", sum = ""] = head.split(" ");
     if (!/^\d+$/.test(sequence) || sum !== this.#checksum.toString("hex")) {
-      throw this.#corruptionError("some of its records are missing or old");
+      throw this.#corruptionError("some of its records are missing or outdated");
     }
     this.#sequence = Number(sequence);
   }

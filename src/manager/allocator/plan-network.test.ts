@@ -137,12 +137,12 @@ test.each<[string, Partial<NetworkSpec>, string]>([
   [
     "a VNI too low",
     { driverOptions: { [vniOption]: "4095" } },
-    'invalid: network new: VNI "4095" is not one number from 4096 to 16777215',
+    'invalid: network new: VNI "4095" is not a single number from 4096 to 16777215',
   ],
   [
     "several VNIs",
     { driverOptions: { [vniOption]: "5000,5001" } },
-    'invalid: network new: VNI "5000,5001" is not one number',
+    'invalid: network new: VNI "5000,5001" is not a single number',
   ],
 ])("%s is rejected", (_name, over, expected) => {
   expect(planned(busy, over)).toContain(expected);

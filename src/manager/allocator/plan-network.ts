@@ -105,7 +105,7 @@ function checkVni(
   if (!/^\d{1,8}$/.test(text) || vni < vniMin || vni > vniMax) {
     return failure(
       "invalid",
-      `network ${spec.name}: VNI "${text}" is not one number from ${vniMin} to ${vniMax}; change or leave out ${vniOption}`,
+      `network ${spec.name}: VNI "${text}" is not a single number from ${vniMin} to ${vniMax}; change or leave out ${vniOption}`,
     );
   }
   const networkName = networkNamesByVni.get(vni);

@@ -62,7 +62,7 @@ export class PublishedPorts {
     const unallocated = ports.find(({ mode, published }) => mode === "ingress" && published === 0);
     if (unallocated !== undefined) {
       const range = `${dynamicPortMin} to ${dynamicPortMax}`;
-      const reason = `no free ${unallocated.protocol} port is left from ${range} for target port ${unallocated.target}; name the published port`;
+      const reason = `no free ${unallocated.protocol} port is left from ${range} for target port ${unallocated.target}; specify the published port explicitly`;
       return { kind: "waits", reason };
     }
     for (const port of ports) if (port.mode === "ingress") this.#allocatedPorts.add(portKey(port));

@@ -7,7 +7,7 @@ import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
 import type { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { leaderGraceMs, reconnectGraceMs } from "./limits.ts";
-import { absenceMs, heartbeatScale, type SessionPeer } from "./session.ts";
+import { absenceTimeoutMs, heartbeatScale, type SessionPeer } from "./session.ts";
 
 export interface AbsentNodesOptions {
   readonly store: Store;
@@ -107,7 +107,7 @@ export class AbsentNodes {
   #deadline(baseMs: number): InstantMs {
     return after(
       this.#clock.now(),
-      absenceMs(this.#store.view(), baseMs, this.#timeouts.minimumFactor),
+      absenceTimeoutMs(this.#store.view(), baseMs, this.#timeouts.minimumFactor),
     );
   }
 

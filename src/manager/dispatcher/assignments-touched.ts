@@ -8,14 +8,14 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
-import { isJsonEqual, isSameNetwork, type Stale } from "./assignments.ts";
+import { isJsonEqual, isSameNetwork, type StaleParts } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
 
 /**
  * The endpoints of one row that may have changed. They affect every node on one of their networks.
  */
 export interface TouchedEndpoints {
-  readonly table: Exclude<keyof Stale, "own">;
+  readonly table: Exclude<keyof StaleParts, "own">;
   readonly id: string;
   readonly networkIds: readonly string[];
 }

@@ -17,7 +17,7 @@ import {
   assignmentsFor,
   diffAssignments,
   emptyStale,
-  type Stale,
+  type StaleParts,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
 
@@ -248,7 +248,7 @@ test("the parts that a change marks as stale cover all differences", async () =>
       ]);
       const ids = ["n1", "n2"];
       const sent = new Map(ids.map((id) => [id, assignmentsFor(t.store.view(), id, notHeld)]));
-      const stale = new Map<string, Stale>(ids.map((id) => [id, emptyStale()]));
+      const stale = new Map<string, StaleParts>(ids.map((id) => [id, emptyStale()]));
       let ofAll: string | undefined;
       t.store.watch(({ changes }) => {
         const view = t.store.view();

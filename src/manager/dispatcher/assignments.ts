@@ -34,7 +34,7 @@ export interface AssignmentDiff {
 }
 
 /** The parts of a node's assignments that may differ from what it was sent. */
-export interface Stale {
+export interface StaleParts {
   /** True if the node's own tasks, their secrets and configs, or its networks may have changed. */
   own: boolean;
   /** The IDs of the rows whose endpoints may have changed. */
@@ -42,7 +42,7 @@ export interface Stale {
   readonly nodes: Set<string>;
   readonly services: Set<string>;
 }
-export function emptyStale(): Stale {
+export function emptyStale(): StaleParts {
   return { own: false, tasks: new Set(), nodes: new Set(), services: new Set() };
 }
 
@@ -54,7 +54,7 @@ export type IsHeld = (taskId: string) => boolean;
  * services on its networks.
  */
 export function assignmentsFor(view: View, nodeId: string, isHeld: IsHeld): MutableAssignments {
-  const sent = { ...noTasks(), peers: new Map(), endpoints: new Map() };
+  const sent = { ...emptyTasksAndDependencies(), peers: new Map(), endpoints: new Map() };
   const diff = diffAssignments(sent, view, nodeId, { ...emptyStale(), own: true }, isHeld);
   if (diff !== null) applyDiff(sent, diff);
   return sent;
@@ -67,13 +67,13 @@ export function assignmentsFor(view: View, nodeId: string, isHeld: IsHeld): Muta
 export function activeIngressNetwork(view: View): Network | null {
   const ingress = ingressNetwork(view);
   if (ingress === null) return null;
-  const published = view.table("services").by("network", ingress.id).next().done !== true;
-  return published ? ingress : null;
+  const isPublished = view.table("services").by("network", ingress.id).next().done !== true;
+  return isPublished ? ingress : null;
 }
 
 type TasksAndDependencies = Pick<MutableAssignments, "tasks" | "networks" | "secrets" | "configs">;
 
-function noTasks(): TasksAndDependencies {
+function emptyTasksAndDependencies(): TasksAndDependencies {
   return { tasks: new Map(), networks: new Map(), secrets: new Map(), configs: new Map() };
 }
 
@@ -83,11 +83,11 @@ function noTasks(): TasksAndDependencies {
  * kept.
  */
 function tasksAndDependencies(view: View, nodeId: string, isHeld: IsHeld): TasksAndDependencies {
-  const set = noTasks();
+  const set = emptyTasksAndDependencies();
   for (const task of view.table("tasks").by("node", nodeId)) {
     if (isBefore(task.status.state, "assigned")) continue;
     const hasEnded = isTerminal(task.status.state);
-    const assigned = assignedTask(task);
+    const assigned = toAssignedTask(task);
     set.tasks.set(
       task.id,
       !hasEnded && isHeld(task.id) ? { ...assigned, desired: "running" } : assigned,
@@ -131,34 +131,34 @@ export function diffAssignments(
   sent: Assignments,
   view: View,
   nodeId: string,
-  stale: Stale,
+  stale: StaleParts,
   isHeld: IsHeld,
 ): AssignmentDiff | null {
-  const own = stale.own ? tasksAndDependencies(view, nodeId, isHeld) : sent;
+  const current = stale.own ? tasksAndDependencies(view, nodeId, isHeld) : sent;
   const networkChanges: NetworkChanges = {
-    added: stale.own ? missingKeys(own.networks, sent.networks) : [],
-    removed: stale.own ? missingKeys(sent.networks, own.networks) : [],
-    now: own.networks,
+    added: stale.own ? missingKeys(current.networks, sent.networks) : [],
+    removed: stale.own ? missingKeys(sent.networks, current.networks) : [],
+    now: current.networks,
   };
   const peers = diffPeers(sent, view, stale, networkChanges);
   const endpoints = diffEndpoints(sent, view, stale, networkChanges);
   const diff: AssignmentDiff = {
     put: {
-      tasks: changedValues(sent.tasks, own.tasks, isSameTask),
-      networks: changedValues(sent.networks, own.networks, isSameNetwork),
+      tasks: changedValues(sent.tasks, current.tasks, isSameTask),
+      networks: changedValues(sent.networks, current.networks, isSameNetwork),
       peers: peers.put,
       endpoints: endpoints.put,
       // The content of a secret or config never changes, and nodes do not use the labels.
-      secrets: changedValues(sent.secrets, own.secrets, () => true),
-      configs: changedValues(sent.configs, own.configs, () => true),
+      secrets: changedValues(sent.secrets, current.secrets, () => true),
+      configs: changedValues(sent.configs, current.configs, () => true),
     },
     remove: {
-      tasks: missingKeys(sent.tasks, own.tasks),
+      tasks: missingKeys(sent.tasks, current.tasks),
       networks: networkChanges.removed,
       peers: peers.remove,
       endpoints: endpoints.remove,
-      secrets: missingKeys(sent.secrets, own.secrets),
-      configs: missingKeys(sent.configs, own.configs),
+      secrets: missingKeys(sent.secrets, current.secrets),
+      configs: missingKeys(sent.configs, current.configs),
     },
   };
   return isEmpty(diff) ? null : diff;
@@ -178,19 +178,19 @@ interface MapDiff<V> {
 function diffPeers(
   sent: Assignments,
   view: View,
-  stale: Stale,
+  stale: StaleParts,
   networkChanges: NetworkChanges,
 ): MapDiff<NetworkPeer> {
   const mapDiff: MapDiff<NetworkPeer> = { put: [], remove: [] };
-  const kept = [...networkChanges.now.keys()].filter((id) => sent.networks.has(id));
+  const keptNetworkIds = [...networkChanges.now.keys()].filter((id) => sent.networks.has(id));
   const compare = (wanted: readonly NetworkPeer[], keys: readonly string[]): void => {
     const found = new Map(wanted.map((peer) => [peer.key, peer]));
     for (const key of keys) {
-      const old = sent.peers.get(key);
+      const previous = sent.peers.get(key);
       const latest = found.get(key);
       if (latest === undefined) {
-        if (old !== undefined) mapDiff.remove.push(key);
-      } else if (old === undefined || !isSamePeer(old, latest)) mapDiff.put.push(latest);
+        if (previous !== undefined) mapDiff.remove.push(key);
+      } else if (previous === undefined || !isSamePeer(previous, latest)) mapDiff.put.push(latest);
     }
   };
   for (const id of stale.tasks) {
@@ -198,11 +198,11 @@ function diffPeers(
     const wanted = task === undefined ? [] : taskPeers(task, view);
     compare(
       wanted,
-      kept.map((networkId) => peerKey(networkId, id)),
+      keptNetworkIds.map((networkId) => peerKey(networkId, id)),
     );
   }
   const ingress =
-    stale.nodes.size === 0 ? undefined : kept.find((id) => isIngress(networkChanges, id));
+    stale.nodes.size === 0 ? undefined : keptNetworkIds.find((id) => isIngress(networkChanges, id));
   for (const id of ingress === undefined ? [] : stale.nodes) {
     const node = view.table("nodes").get(id);
     const wanted = node === undefined || ingress === undefined ? [] : nodePeers(node, ingress);
@@ -227,7 +227,7 @@ function isIngress({ now }: NetworkChanges, networkId: string): boolean {
 function diffEndpoints(
   sent: Assignments,
   view: View,
-  stale: Stale,
+  stale: StaleParts,
   networkChanges: NetworkChanges,
 ): MapDiff<ServiceEndpoint> {
   const mapDiff: MapDiff<ServiceEndpoint> = { put: [], remove: [] };
@@ -244,10 +244,10 @@ function diffEndpoints(
   for (const id of ids) {
     const service = view.table("services").get(id);
     const latest = service === undefined ? null : serviceEndpoint(service, networkChanges.now);
-    const old = sent.endpoints.get(id);
+    const previous = sent.endpoints.get(id);
     if (latest === null) {
-      if (old !== undefined) mapDiff.remove.push(id);
-    } else if (old === undefined || !isJsonEqual(old, latest)) mapDiff.put.push(latest);
+      if (previous !== undefined) mapDiff.remove.push(id);
+    } else if (previous === undefined || !isJsonEqual(previous, latest)) mapDiff.put.push(latest);
   }
   return mapDiff;
 }
@@ -273,7 +273,7 @@ function patchMap<V>(
 }
 
 /** Converts a task to the form that is sent to its node. The result is cached per row. */
-function assignedTask(task: Task): AssignedTask {
+function toAssignedTask(task: Task): AssignedTask {
   const found = assigned.get(task);
   if (found !== undefined) return found;
   const result: AssignedTask = {
@@ -305,7 +305,9 @@ function desiredOnNode(task: Task): Task["desired"] {
   return task.status.state === "running" ? "running" : "ready";
 }
 
-/** A task's spec, name and slot never change, so they are not compared. */
+/**
+ * Compares the fields of an assigned task that can change. Its spec, name and slot never change.
+ */
 function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
     sent === current ||
@@ -355,8 +357,8 @@ function changedValues<V>(
 ): V[] {
   const found: V[] = [];
   for (const [key, wanted] of current) {
-    const old = sent.get(key);
-    if (old === undefined || !isSame(old, wanted)) found.push(wanted);
+    const previous = sent.get(key);
+    if (previous === undefined || !isSame(previous, wanted)) found.push(wanted);
   }
   return found;
 }

@@ -33,13 +33,13 @@ import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
 import {
   type AgentChannel,
-  adjustPace,
   buildMembershipMessage,
   chooseHeartbeatMs,
   isMessage,
   type Session,
   type SessionInfo,
   type SessionPeer,
+  syncHeartbeatScale,
 } from "./session.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
@@ -69,7 +69,7 @@ export interface Dispatcher {
   sessions(): readonly SessionInfo[];
 }
 
-type Goodbye = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
+type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
 
 /** Creates a dispatcher, which does nothing until it is started. */
 export function createDispatcher(options: DispatcherOptions): Dispatcher {
@@ -90,14 +90,14 @@ class LeaderDispatcher implements Dispatcher {
   readonly #sessions = new Map<string, Session>();
   readonly #arrivals: Arrivals;
   /** The sessions that have each network, by network ID. */
-  readonly #byNetwork = new Map<string, Set<Session>>();
-  readonly #absent: AbsentNodes;
+  readonly #sessionsByNetwork = new Map<string, Set<Session>>();
+  readonly #absentNodes: AbsentNodes;
   readonly #timeouts: Timeouts;
   readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
-  readonly #stale = new Set<Session>();
-  readonly #leaving = new LeavingTasks();
-  readonly #isHeld = (taskId: string): boolean => this.#leaving.isHeld(taskId);
+  readonly #staleSessions = new Set<Session>();
+  readonly #leavingTasks = new LeavingTasks();
+  readonly #isHeld = (taskId: string): boolean => this.#leavingTasks.isHeld(taskId);
   /** The ID of the ingress network, while every node needs it. */
   #ingressNetworkId: string | null = null;
   #membershipStale = false;
@@ -123,7 +123,7 @@ class LeaderDispatcher implements Dispatcher {
     );
     this.#timeouts = timeouts;
     this.#heartbeats = heartbeats;
-    this.#absent = new AbsentNodes({ ...options, timeouts, heartbeats }, (nodeId) =>
+    this.#absentNodes = new AbsentNodes({ ...options, timeouts, heartbeats }, (nodeId) =>
       this.#states.declareDown(nodeId),
     );
     this.#arrivals = new Arrivals({
@@ -139,12 +139,12 @@ class LeaderDispatcher implements Dispatcher {
     this.#unwatch = this.#options.store.watch((committed) => this.#observe(committed));
     const view = this.#options.store.view();
     this.#ingressNetworkId = activeIngressNetwork(view)?.id ?? null;
-    this.#absent.expectAll();
+    this.#absentNodes.expectAll();
     this.#states.start();
-    // The previous leader may have been delaying these stops, or may not have sent the changes at
-    // all.
+    // Hold the pending stop requests again. The previous leader may have been delaying them, or may
+    // not have told the other nodes to stop routing to these tasks.
     const running = [...view.table("tasks").by("state", "running")];
-    this.#hold(running.filter(({ desired }) => isTerminal(desired)));
+    this.#holdTaskStops(running.filter(({ desired }) => isTerminal(desired)));
   }
 
   stop(leader: string | null): void {
@@ -154,7 +154,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#unwatch?.();
     this.#cancelFlush?.();
     this.#writer.stop();
-    this.#absent.forgetAll();
+    this.#absentNodes.forgetAll();
     this.#heartbeats.stop();
     this.#states.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
@@ -201,8 +201,8 @@ class LeaderDispatcher implements Dispatcher {
       this.#arrivals.remove(channel);
       if (session === null || this.#sessions.get(session.nodeId) !== session) return;
       this.#options.log.info({ nodeId: peer.nodeId, reason }, "session closed");
-      this.#drop(session);
-      this.#absent.expect(session.nodeId, peer.relay);
+      this.#removeSession(session);
+      this.#absentNodes.expect(session.nodeId, peer.relay);
     });
   }
 
@@ -224,7 +224,7 @@ class LeaderDispatcher implements Dispatcher {
     }
     const previous = this.#sessions.get(node.id);
     if (previous !== undefined) this.#closeSession(previous, "superseded");
-    this.#absent.markConnected(node.id);
+    this.#absentNodes.markConnected(node.id);
 
     this.#holdNodeTasks(node.id, view);
     const session: Session = {
@@ -249,11 +249,11 @@ class LeaderDispatcher implements Dispatcher {
       registered: false,
     };
     this.#sessions.set(node.id, session);
-    this.#leaving.sessionOpened(node.id, session.revision);
+    this.#leavingTasks.sessionOpened(node.id, session.revision);
     for (const id of session.sent.networks.keys()) this.#joinNetwork(session, id);
     this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
-    adjustPace(session, view, this.#timeouts.minimumFactor);
+    syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);
     channel.send({
       kind: "assign-all",
@@ -278,7 +278,7 @@ class LeaderDispatcher implements Dispatcher {
         if (session.peer.relay === undefined) {
           session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
         }
-        adjustPace(session, this.#options.store.view(), this.#timeouts.minimumFactor);
+        syncHeartbeatScale(session, this.#options.store.view(), this.#timeouts.minimumFactor);
         return;
       case "status":
         this.#storeStatuses(session, message.updates);
@@ -287,7 +287,9 @@ class LeaderDispatcher implements Dispatcher {
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
           this.#pruneLeftNetworks(session);
-          this.#release(this.#leaving.applied(session.nodeId, session.appliedRevision));
+          this.#releaseTaskStops(
+            this.#leavingTasks.markApplied(session.nodeId, session.appliedRevision),
+          );
         }
         return;
       case "describe":
@@ -317,9 +319,9 @@ class LeaderDispatcher implements Dispatcher {
     const { clock, log } = this.#options;
     const silentMs = clock.now() - session.lastMessageAt;
     log.warn({ nodeId: session.nodeId, silentMs }, "heartbeats missed");
-    this.#drop(session);
+    this.#removeSession(session);
     session.channel.close("heartbeats missed");
-    this.#absent.markOverdue(session.nodeId);
+    this.#absentNodes.markOverdue(session.nodeId);
   }
 
   // Statuses.
@@ -356,13 +358,14 @@ class LeaderDispatcher implements Dispatcher {
       const touched = touchedBy(change, view);
       for (const nodeId of touched.nodes) this.#markStale(this.#sessions.get(nodeId));
       for (const networkId of touched.networks) {
-        for (const session of this.#byNetwork.get(networkId) ?? []) this.#markStale(session);
+        for (const session of this.#sessionsByNetwork.get(networkId) ?? [])
+          this.#markStale(session);
       }
-      for (const { table: of, id, networkIds } of touched.endpoints) {
+      for (const { table: table, id, networkIds } of touched.endpoints) {
         for (const networkId of networkIds) {
-          for (const session of this.#byNetwork.get(networkId) ?? []) {
-            session.stale[of].add(id);
-            this.#stale.add(session);
+          for (const session of this.#sessionsByNetwork.get(networkId) ?? []) {
+            session.stale[table].add(id);
+            this.#staleSessions.add(session);
             this.#scheduleFlush();
           }
         }
@@ -371,7 +374,7 @@ class LeaderDispatcher implements Dispatcher {
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
     }
-    this.#hold(leaving);
+    this.#holdTaskStops(leaving);
     const ingressId = activeIngressNetwork(view)?.id ?? null;
     if (ingressId === this.#ingressNetworkId) return;
     this.#ingressNetworkId = ingressId;
@@ -379,23 +382,25 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   /** Delays the stop of tasks until no node on their networks routes clients to them. */
-  #hold(tasks: readonly Task[]): void {
+  #holdTaskStops(tasks: readonly Task[]): void {
     if (tasks.length === 0) return;
     const { clock } = this.#options;
     const until = after(clock.now(), leavingMsMax);
     for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdFor(id, this.#routingNodes(attachments), until);
+      if (attachments.length > 0) this.#holdTaskStop(id, this.#routingNodes(attachments), until);
     }
     this.#scheduleFlush();
   }
 
   #routingNodes(attachments: Task["attachments"]): Set<string> {
-    return nodesOnNetworks(attachments, this.#byNetwork, this.#absent.ids());
+    return nodesOnNetworks(attachments, this.#sessionsByNetwork, this.#absentNodes.ids());
   }
 
-  #holdFor(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
-    if (!this.#leaving.hold(taskId, nodeIds, until)) return;
-    this.#options.clock.wakeAt(until, () => this.#release(this.#leaving.expired(until)));
+  #holdTaskStop(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
+    if (!this.#leavingTasks.hold(taskId, nodeIds, until)) return;
+    this.#options.clock.wakeAt(until, () =>
+      this.#releaseTaskStops(this.#leavingTasks.releaseExpired(until)),
+    );
   }
 
   /**
@@ -407,13 +412,13 @@ class LeaderDispatcher implements Dispatcher {
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
       if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
-      this.#holdFor(id, this.#routingNodes(attachments).add(nodeId), until);
+      this.#holdTaskStop(id, this.#routingNodes(attachments).add(nodeId), until);
       this.#scheduleFlush();
     }
   }
 
   /** Lets the stop requests for these tasks be sent to their nodes. */
-  #release(taskIds: readonly string[]): void {
+  #releaseTaskStops(taskIds: readonly string[]): void {
     if (taskIds.length === 0 || this.#stopped) return;
     const tasks = this.#options.store.view().table("tasks");
     for (const id of taskIds) {
@@ -424,14 +429,14 @@ class LeaderDispatcher implements Dispatcher {
   #observeNode({ before, after: after }: Extract<Change, { readonly table: "nodes" }>): void {
     if (after === null) {
       const id = before?.id ?? "";
-      this.#absent.forget(id);
+      this.#absentNodes.forget(id);
       this.#heartbeats.forget(id);
-      this.#release(this.#leaving.lost(id));
+      this.#releaseTaskStops(this.#leavingTasks.markNodeLost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
     } else if (after.state === "down") {
-      this.#absent.forget(after.id);
-      this.#release(this.#leaving.lost(after.id));
+      this.#absentNodes.forget(after.id);
+      this.#releaseTaskStops(this.#leavingTasks.markNodeLost(after.id));
     }
     if (before !== null) this.#states.observe(before.id, after);
     if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(after?.manager ?? null)) {
@@ -447,7 +452,7 @@ class LeaderDispatcher implements Dispatcher {
   #markStale(session: Session | undefined): void {
     if (session === undefined) return;
     session.stale.own = true;
-    this.#stale.add(session);
+    this.#staleSessions.add(session);
     this.#scheduleFlush();
   }
 
@@ -462,10 +467,12 @@ class LeaderDispatcher implements Dispatcher {
 
   #flush(): void {
     const view = this.#options.store.view();
-    const stale = [...this.#stale];
-    this.#stale.clear();
+    const stale = [...this.#staleSessions];
+    this.#staleSessions.clear();
     for (const session of stale) this.#sendDiff(session, view);
-    this.#release(this.#leaving.sent((nodeId) => this.#sessions.get(nodeId) ?? null));
+    this.#releaseTaskStops(
+      this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null),
+    );
     if (!this.#membershipStale) return;
     this.#membershipStale = false;
     const managers = managerAddresses(view);
@@ -509,9 +516,9 @@ class LeaderDispatcher implements Dispatcher {
 
   #joinNetwork(session: Session, networkId: string): void {
     session.leftNetworks.delete(networkId);
-    const found = this.#byNetwork.get(networkId);
-    if (found === undefined) this.#byNetwork.set(networkId, new Set([session]));
-    else found.add(session);
+    const sessions = this.#sessionsByNetwork.get(networkId);
+    if (sessions === undefined) this.#sessionsByNetwork.set(networkId, new Set([session]));
+    else sessions.add(session);
   }
 
   /** Unsubscribes the session from the networks that its node has confirmed leaving. */
@@ -524,27 +531,27 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #leaveNetwork(session: Session, networkId: string): void {
-    const found = this.#byNetwork.get(networkId);
-    found?.delete(session);
-    if (found?.size === 0) this.#byNetwork.delete(networkId);
+    const sessions = this.#sessionsByNetwork.get(networkId);
+    sessions?.delete(session);
+    if (sessions?.size === 0) this.#sessionsByNetwork.delete(networkId);
   }
 
   // Session teardown.
 
-  #closeSession(session: Session, reason: Goodbye): void {
-    this.#drop(session);
+  #closeSession(session: Session, reason: GoodbyeReason): void {
+    this.#removeSession(session);
     this.#closeChannel(session.channel, reason);
   }
 
-  #drop(session: Session): void {
+  #removeSession(session: Session): void {
     this.#heartbeats.unwatch(session);
     const networks = [...session.sent.networks.keys(), ...session.leftNetworks.keys()];
     for (const id of networks) this.#leaveNetwork(session, id);
-    this.#stale.delete(session);
+    this.#staleSessions.delete(session);
     this.#sessions.delete(session.nodeId);
   }
 
-  #closeChannel(channel: AgentChannel, reason: Goodbye): null {
+  #closeChannel(channel: AgentChannel, reason: GoodbyeReason): null {
     channel.send({ kind: "goodbye", reason, leader: this.#leader });
     channel.close(reason);
     return null;

@@ -1,6 +1,6 @@
 /**
- * Decides when a node with a session has been silent for too long. Silence that the leader or a
- * relay caused is not counted.
+ * Decides when a node with a session has been silent for too long. Time during which the leader or
+ * a relay was stalled does not count.
  */
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
@@ -15,7 +15,7 @@ import {
   suspectAfterMs,
 } from "./limits.ts";
 import { findCluster } from "./node-rows.ts";
-import { type Session, silenceMs } from "./session.ts";
+import { type Session, silenceTimeoutMs } from "./session.ts";
 import { Suspects } from "./suspects.ts";
 
 export interface HeartbeatMonitorOptions {
@@ -30,12 +30,12 @@ export interface HeartbeatMonitorOptions {
 interface LinkHistory {
   readonly instance: string | undefined;
   /** The multiplier derived from how late the agent's heartbeats arrive. */
-  readonly observed: TimeoutMultiplier;
+  readonly observedMultiplier: TimeoutMultiplier;
   /** The multiplier that the agent reports, derived from how late the replies arrive. */
-  reported: number;
+  reportedMultiplier: number;
   heartbeatAt: InstantMs;
-  /** The value of `#excusedMs` at the last heartbeat. */
-  excusedMs: number;
+  /** The value of `#stalledMs` at the last heartbeat. */
+  stalledMs: number;
   /** When the agent last resumed after a silence. */
   returnedAt: InstantMs | null;
   /** Until this time the link counts as flapping. */
@@ -57,14 +57,14 @@ export class HeartbeatMonitor {
   /** Watches a new session until `unwatch` is called. */
   watch(session: Session, reportedMultiplier: unknown): void {
     const now = this.#options.clock.now();
-    const before = this.#histories.get(session.nodeId);
-    const sameInstance = before?.instance === session.instance ? before : undefined;
+    const previous = this.#histories.get(session.nodeId);
+    const sameInstance = previous?.instance === session.instance ? previous : undefined;
     const history: LinkHistory = {
       instance: session.instance,
-      observed: sameInstance?.observed ?? new TimeoutMultiplier(),
-      reported: clampTimeoutMultiplier(reportedMultiplier),
+      observedMultiplier: sameInstance?.observedMultiplier ?? new TimeoutMultiplier(),
+      reportedMultiplier: clampTimeoutMultiplier(reportedMultiplier),
       heartbeatAt: now,
-      excusedMs: this.#excusedMs(session),
+      stalledMs: this.#stalledMs(session),
       returnedAt: sameInstance?.returnedAt ?? null,
       flappingUntil: sameInstance?.flappingUntil ?? (0 as InstantMs),
     };
@@ -92,12 +92,12 @@ export class HeartbeatMonitor {
     const history = this.#histories.get(session.nodeId);
     if (history === undefined) return;
     const now = this.#options.clock.now();
-    const excusedMs = this.#excusedMs(session);
-    const gapMs = now - history.heartbeatAt - (excusedMs - history.excusedMs);
-    history.observed.noteInterval(gapMs, session.heartbeatMs * session.scale);
-    history.reported = clampTimeoutMultiplier(heartbeat.patience);
+    const stalledMs = this.#stalledMs(session);
+    const gapMs = now - history.heartbeatAt - (stalledMs - history.stalledMs);
+    history.observedMultiplier.noteInterval(gapMs, session.heartbeatMs * session.scale);
+    history.reportedMultiplier = clampTimeoutMultiplier(heartbeat.patience);
     history.heartbeatAt = now;
-    history.excusedMs = excusedMs;
+    history.stalledMs = stalledMs;
     this.#noteGap(session, history, gapMs);
     this.#suspects.remove(session.nodeId);
   }
@@ -107,7 +107,9 @@ export class HeartbeatMonitor {
     const { clock, timeouts } = this.#options;
     const history = this.#histories.get(nodeId);
     const linkMultiplier =
-      history === undefined ? 1 : Math.max(history.observed.factor, history.reported);
+      history === undefined
+        ? 1
+        : Math.max(history.observedMultiplier.factor, history.reportedMultiplier);
     const multiplier = Math.max(minMultiplier, timeouts.patience, linkMultiplier);
     const isFlapping = history !== undefined && clock.now() < history.flappingUntil;
     const allowedMs = Math.round(baseMs + (multiplier - 1) * multiplierStepMs);
@@ -133,14 +135,14 @@ export class HeartbeatMonitor {
   }
 
   #baseSilenceMs(session: Session): number {
-    return silenceMs(findCluster(this.#options.store.view()), session);
+    return silenceTimeoutMs(findCluster(this.#options.store.view()), session);
   }
 
   /**
    * Returns the total time during which the node's messages were blocked by a stall of this process
    * or of a relay. A relay connection's stall time includes that of this process.
    */
-  #excusedMs({ nodeId, peer: { relay } }: Session): number {
+  #stalledMs({ nodeId, peer: { relay } }: Session): number {
     const isRelayed = relay !== undefined && relay.nodeId !== nodeId;
     return isRelayed ? relay.connection.stalledMs : this.#options.timeouts.stalledMs;
   }
@@ -167,8 +169,9 @@ export class HeartbeatMonitor {
     const { nodeId, peer, heartbeatMs } = session;
     const now = clock.now();
     const baseMs = this.#baseSilenceMs(session);
-    const relayMultiplier = peer.relay?.nodeId === nodeId ? peer.relay.connection.patience : 1;
-    const silentMs = now - session.lastMessageAt - (this.#excusedMs(session) - history.excusedMs);
+    const relayMultiplier =
+      peer.relay?.nodeId === nodeId ? peer.relay.connection.timeoutMultiplier : 1;
+    const silentMs = now - session.lastMessageAt - (this.#stalledMs(session) - history.stalledMs);
     const remainingMs = this.allowedMs(nodeId, baseMs, relayMultiplier) - silentMs;
     // If this timer fired late, the node's messages may still be waiting in the socket.
     const isLate = now - dueAt >= heartbeatMs;

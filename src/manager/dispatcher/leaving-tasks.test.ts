@@ -15,12 +15,12 @@ const sessions = (...list: [string, number, number][]) => {
 test("waits until every node has applied the revision without the task", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a", "b"], until);
-  expect(leaving.applied("a", 6)).toEqual([]);
-  expect(leaving.sent(sessions(["a", 7, 6], ["b", 3, 2]))).toEqual([]);
-  expect(leaving.applied("a", 6)).toEqual([]);
-  expect(leaving.applied("b", 4)).toEqual([]);
+  expect(leaving.markApplied("a", 6)).toEqual([]);
+  expect(leaving.markSent(sessions(["a", 7, 6], ["b", 3, 2]))).toEqual([]);
+  expect(leaving.markApplied("a", 6)).toEqual([]);
+  expect(leaving.markApplied("b", 4)).toEqual([]);
   expect(leaving.isHeld("t")).toBe(true);
-  expect(leaving.applied("a", 7)).toEqual(["t"]);
+  expect(leaving.markApplied("a", 7)).toEqual(["t"]);
   expect(leaving.isHeld("t")).toBe(false);
 });
 
@@ -28,25 +28,25 @@ test("is released immediately if no node routes to it", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a"], until);
   leaving.hold("u", [], until);
-  expect(leaving.sent(sessions(["a", 7, 7]))).toEqual(["t", "u"]);
+  expect(leaving.markSent(sessions(["a", 7, 7]))).toEqual(["t", "u"]);
 });
 
 test("waits for a node without a session until it reconnects or the deadline passes", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a", "b"], until);
-  expect(leaving.sent(sessions(["a", 1, 1]))).toEqual([]);
+  expect(leaving.markSent(sessions(["a", 1, 1]))).toEqual([]);
   leaving.sessionOpened("b", 1);
-  expect(leaving.applied("b", 1)).toEqual(["t"]);
+  expect(leaving.markApplied("b", 1)).toEqual(["t"]);
   leaving.hold("u", ["c"], until);
-  leaving.sent(sessions());
-  expect(leaving.expired((until - 1) as InstantMs)).toEqual([]);
-  expect(leaving.expired(until)).toEqual(["u"]);
+  leaving.markSent(sessions());
+  expect(leaving.releaseExpired((until - 1) as InstantMs)).toEqual([]);
+  expect(leaving.releaseExpired(until)).toEqual(["u"]);
 });
 
 test("does not wait for a node that is down", () => {
   const leaving = new LeavingTasks();
   leaving.hold("t", ["a", "b"], until);
-  leaving.sent(sessions(["a", 2, 1], ["b", 2, 1]));
-  expect(leaving.lost("a")).toEqual([]);
-  expect(leaving.applied("b", 2)).toEqual(["t"]);
+  leaving.markSent(sessions(["a", 2, 1], ["b", 2, 1]));
+  expect(leaving.markNodeLost("a")).toEqual([]);
+  expect(leaving.markApplied("b", 2)).toEqual(["t"]);
 });

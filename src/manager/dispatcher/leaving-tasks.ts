@@ -13,7 +13,7 @@ interface Batch {
   readonly tasks: Set<string>;
   /**
    * The nodes that may still route to the tasks, each with the revision that removes the routes.
-   * Null means that it was not sent yet.
+   * Null means that this revision has not been sent yet.
    */
   readonly nodes: Map<string, number | null>;
   readonly until: InstantMs;
@@ -57,20 +57,20 @@ export class LeavingTasks {
   readonly #batches = new Set<Batch>();
   readonly #batchByTask = new Map<string, Batch>();
   /** The batch of tasks that were added since assignments were last sent. */
-  #open: Batch | null = null;
+  #openBatch: Batch | null = null;
 
   isHeld(taskId: string): boolean {
     return this.#batchByTask.has(taskId);
   }
 
   /**
-   * Holds a task until these nodes have stopped routing to it, or until `until`. Returns true if it
-   * starts a new batch.
+   * Holds a task until the given nodes have stopped routing to it, or until `deadline`. Returns
+   * true if this call starts a new batch.
    */
   hold(taskId: string, nodeIds: Iterable<string>, until: InstantMs): boolean {
-    const isFirst = this.#open === null;
-    const batch = this.#open ?? { tasks: new Set(), nodes: new Map(), until };
-    this.#open = batch;
+    const isFirst = this.#openBatch === null;
+    const batch = this.#openBatch ?? { tasks: new Set(), nodes: new Map(), until };
+    this.#openBatch = batch;
     this.#batches.add(batch);
     // A suspended task can return to service and be stopped again while an earlier batch still has it.
     this.#batchByTask.get(taskId)?.tasks.delete(taskId);
@@ -84,10 +84,10 @@ export class LeavingTasks {
    * Records that all sessions have been sent their assignments. Returns the tasks that no node
    * routes to anymore.
    */
-  sent(getRevisions: GetRevisions): readonly string[] {
-    const batch = this.#open;
+  markSent(getRevisions: GetRevisions): readonly string[] {
+    const batch = this.#openBatch;
     if (batch === null) return [];
-    this.#open = null;
+    this.#openBatch = null;
     for (const id of batch.nodes.keys()) {
       const revisions = getRevisions(id);
       if (revisions === null) continue;
@@ -108,22 +108,26 @@ export class LeavingTasks {
   /**
    * Records that a node has applied a revision. Returns the tasks that no node routes to anymore.
    */
-  applied(nodeId: string, revision: number): readonly string[] {
+  markApplied(nodeId: string, revision: number): readonly string[] {
     for (const { nodes } of this.#batches) {
-      const wanted = nodes.get(nodeId) ?? null;
-      if (wanted !== null && revision >= wanted) nodes.delete(nodeId);
+      const requiredRevision = nodes.get(nodeId) ?? null;
+      if (requiredRevision !== null && revision >= requiredRevision) nodes.delete(nodeId);
     }
-    return this.#releaseIf((candidate) => candidate !== this.#open && candidate.nodes.size === 0);
+    return this.#releaseIf(
+      (candidate) => candidate !== this.#openBatch && candidate.nodes.size === 0,
+    );
   }
 
   /** Records that a node is down or removed. Returns the tasks that no node routes to anymore. */
-  lost(nodeId: string): readonly string[] {
+  markNodeLost(nodeId: string): readonly string[] {
     for (const { nodes } of this.#batches) nodes.delete(nodeId);
-    return this.#releaseIf((candidate) => candidate !== this.#open && candidate.nodes.size === 0);
+    return this.#releaseIf(
+      (candidate) => candidate !== this.#openBatch && candidate.nodes.size === 0,
+    );
   }
 
   /** Releases and returns the tasks whose deadline has passed. */
-  expired(now: InstantMs): readonly string[] {
+  releaseExpired(now: InstantMs): readonly string[] {
     return this.#releaseIf(({ until }) => until <= now);
   }
 
@@ -132,7 +136,7 @@ export class LeavingTasks {
     for (const batch of this.#batches) {
       if (!isDue(batch)) continue;
       this.#batches.delete(batch);
-      if (this.#open === batch) this.#open = null;
+      if (this.#openBatch === batch) this.#openBatch = null;
       for (const id of batch.tasks) {
         this.#batchByTask.delete(id);
         released.push(id);

@@ -18,7 +18,7 @@ export const heartbeatMsMin = 100;
  * The jitter of the heartbeat interval in each direction, so that nodes do not send heartbeats at
  * the same time.
  */
-export const heartbeatSpread = 0.1;
+export const heartbeatJitter = 0.1;
 /** A node is down after it has been silent for this many of the cluster's heartbeat periods. */
 export const missedHeartbeatsMax = 3;
 /**
@@ -32,8 +32,8 @@ export const reconnectGraceMs = 3_000;
  */
 export const suspectAfterMs = 300;
 /**
- * A suspect that lost its session remains a suspect for this long, so that its tasks get no clients
- * until "down" is committed.
+ * A suspect that lost its session remains a suspect for this long, so that no clients are routed to
+ * its tasks before the node is marked down.
  */
 export const suspectLingerMs = 1_000;
 /**
@@ -55,14 +55,20 @@ export const helloTimeoutMs = 5_000;
  * It exceeds the heartbeat interval.
  */
 export const duplicateCheckMs = 1_500;
-/** Assignment changes within this time of the first one are sent together. */
+/**
+ * The batching window for assignment changes. Changes within this time of the first change are sent
+ * together.
+ */
 export const assignWindowMs = 2;
 /** The maximum delay of a task's stop while unresponsive nodes may still route clients to it. */
 export const leavingMsMax = 2_000;
-/** Task statuses and node states within this time of the first one are proposed together. */
+/**
+ * The batching window for task statuses and node states. Writes within this time of the first write
+ * are proposed together.
+ */
 export const writeWindowMs = 4;
 /** After this long without a proposal, the next write skips the batching window. */
-export const writeQuietMs = 50;
+export const writeIdleMs = 50;
 /** Maximum number of rows in one proposal. */
 export const writesPerProposalMax = 1_000;
 /**

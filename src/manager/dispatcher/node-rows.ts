@@ -27,29 +27,30 @@ export function trustedRootField(cluster: Cluster | null): { readonly root?: Tru
 
 /** Returns the `host:port` of every manager. */
 export function managerAddresses(view: View): readonly string[] {
-  const found: string[] = [];
+  const addresses: string[] = [];
   for (const node of view.table("nodes").by("manager", "yes")) {
-    if (node.manager !== null) found.push(node.manager.address);
+    if (node.manager !== null) addresses.push(node.manager.address);
   }
-  return found;
+  return addresses;
 }
 
 /**
  * Returns the address that the node reports, or its source address if it listens on all addresses.
  */
 export function resolveNodeAddress(
-  listening: string,
+  listenAddress: string,
   sourceAddress: string,
   node: Node,
 ): Pick<Node, "address" | "clusterAddress"> {
-  const colon = listening.lastIndexOf(":");
+  const colon = listenAddress.lastIndexOf(":");
   if (colon < 0) return { address: node.address, clusterAddress: node.clusterAddress };
-  const host = listening.slice(0, colon);
-  if (!["", "0.0.0.0", "[::]"].includes(host)) return { address: host, clusterAddress: listening };
+  const host = listenAddress.slice(0, colon);
+  if (!["", "0.0.0.0", "[::]"].includes(host))
+    return { address: host, clusterAddress: listenAddress };
   // An agent on a manager's host connects from a loopback address, which other nodes cannot use.
   const address =
     sourceAddress === "" || sourceAddress.startsWith("127.") ? node.address : sourceAddress;
-  return { address: address, clusterAddress: address + listening.slice(colon) };
+  return { address: address, clusterAddress: address + listenAddress.slice(colon) };
 }
 
 /** Returns the action that updates a node, or null if no field would change. */

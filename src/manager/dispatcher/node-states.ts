@@ -28,7 +28,9 @@ export class NodeStates {
     this.#options = options;
     this.#stoppedDaemons = new StoppedDaemons(options, (nodeId, reason) =>
       this.#write(nodeId, (node) =>
-        node.state === "disconnected" && !this.#isPresent(nodeId) ? markDown(node, reason) : null,
+        node.state === "disconnected" && !this.#hasActiveSession(nodeId)
+          ? markDown(node, reason)
+          : null,
       ),
     );
   }
@@ -49,7 +51,8 @@ export class NodeStates {
     const { getSession: getSession, writer } = this.#options;
     const session = getSession(nodeId);
     if (node === null || node.state === "ready" || session === undefined) return;
-    // A previous leader's "down" was committed after the node reconnected.
+    // The node is connected, but its row is not ready. A previous leader's write that marked it
+    // down was committed after the node reconnected.
     if (!writer.isPending(`node/${nodeId}`)) this.#declareReady(session);
   }
 
@@ -75,7 +78,7 @@ export class NodeStates {
   declareStopping(session: Session, leavesSwarm: boolean): void {
     this.#stopping.add(session);
     const write = (node: Node): Action | null => {
-      if (this.#isPresent(node.id)) return null;
+      if (this.#hasActiveSession(node.id)) return null;
       if (leavesSwarm) return markDown(node, "the node has left the swarm", { hasLeft: true });
       if (node.state !== "ready") return null;
       return updateNodeIfChanged(node, {
@@ -91,7 +94,7 @@ export class NodeStates {
   declareShuttingDown(session: Session): void {
     this.#stopping.add(session);
     this.#writeNotice(session, (node) => {
-      if (this.#isPresent(node.id)) return null;
+      if (this.#hasActiveSession(node.id)) return null;
       return updateNodeIfChanged(node, {
         state: "disconnected",
         stateMessage: "the host is shutting down",
@@ -112,7 +115,8 @@ export class NodeStates {
     const description = this.#descriptions.get(session);
     if (description === undefined || !this.#isCurrent(session)) return;
     if (this.#stopping.has(session)) return;
-    // The orchestrator stops replacements once the node is ready, so it must first know which tasks survived.
+    // Wait until the node's task statuses are stored. The orchestrator stops the replacement tasks
+    // once the node is ready, so it must first know which original tasks survived.
     if (this.#hasUnstoredStatuses(session.nodeId, store.view())) {
       clock.wakeAt(after(clock.now(), statusesStoredPollMs), () => this.#declareReady(session));
       return;
@@ -149,17 +153,17 @@ export class NodeStates {
   }
 
   /** Returns true if the node has a session and has not announced that it is stopping. */
-  #isPresent(nodeId: string): boolean {
+  #hasActiveSession(nodeId: string): boolean {
     const session = this.#options.getSession(nodeId);
     return session !== undefined && !this.#stopping.has(session);
   }
 
-  #write(nodeId: string, write: (node: Node) => Action | null, done = (): void => {}): void {
+  #write(nodeId: string, write: (node: Node) => Action | null, onStored = (): void => {}): void {
     const writeRow = (view: View): Action | null => {
       const node = view.table("nodes").get(nodeId);
       return node === undefined ? null : write(node);
     };
-    this.#options.writer.write(`node/${nodeId}`, writeRow, done);
+    this.#options.writer.write(`node/${nodeId}`, writeRow, onStored);
   }
 }
 

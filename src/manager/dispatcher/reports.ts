@@ -11,7 +11,7 @@ import type { StatusReport } from "../../wire/session.ts";
 import { descriptionLengthMax, idLengthMax, portsMax, statusTextLengthMax } from "./limits.ts";
 
 /** The states that an agent may report. Only managers set the other states. */
-const reportable: ReadonlySet<TaskState> = new Set<TaskState>([
+const reportableStates: ReadonlySet<TaskState> = new Set<TaskState>([
   "accepted",
   "preparing",
   "ready",
@@ -49,7 +49,7 @@ export function storeStatus(
 export function parseStatusReport(report: unknown): StatusReport | null {
   if (!isRecord(report) || typeof report["taskId"] !== "string") return null;
   const status = report["status"];
-  if (!isRecord(status) || !reportable.has(status["state"] as TaskState)) return null;
+  if (!isRecord(status) || !reportableStates.has(status["state"] as TaskState)) return null;
   const { state, message, error, exitCode, containerId, pid, at } = status;
   const ports = status["ports"] ?? [];
   if (!Array.isArray(ports) || ports.length > portsMax || !ports.every(isPort)) return null;

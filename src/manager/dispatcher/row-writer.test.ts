@@ -6,7 +6,7 @@ import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { testNode } from "../testing/rows.ts";
-import { writeQuietMs, writeWindowMs } from "./limits.ts";
+import { writeIdleMs, writeWindowMs } from "./limits.ts";
 import { createRowWriter } from "./row-writer.ts";
 
 test("a write is batched only if another was proposed recently", async () => {
@@ -32,7 +32,7 @@ test("a write is batched only if another was proposed recently", async () => {
   for (const [id, thenMs] of [
     ["a", 1],
     ["b", 1],
-    ["c", 2 * writeQuietMs],
+    ["c", 2 * writeIdleMs],
     ["d", 1],
   ] as const) {
     writer.write(
@@ -45,6 +45,6 @@ test("a write is batched only if another was proposed recently", async () => {
   expect(proposals).toEqual([
     [0, 1],
     [1 + writeWindowMs, 2],
-    [2 + 2 * writeQuietMs, 1],
+    [2 + 2 * writeIdleMs, 1],
   ]);
 });

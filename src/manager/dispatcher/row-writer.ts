@@ -8,7 +8,7 @@ import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Action, Proposer, Store, View } from "../../store/types.ts";
 import {
-  writeQuietMs,
+  writeIdleMs,
   writeRetryMs,
   writesInFlightMax,
   writesPerProposalMax,
@@ -46,9 +46,9 @@ interface QueuedWrite {
 }
 
 export function createRowWriter({ store, proposer, clock, log }: RowWriterOptions): RowWriter {
-  const waiting = new Map<string, QueuedWrite>();
+  const queuedWrites = new Map<string, QueuedWrite>();
   const inFlightWrites = new Map<string, QueuedWrite>();
-  let inFlight = 0;
+  let proposalsInFlight = 0;
   /**
    * The current limit of rows per proposal. It is halved when a proposal is too large, and reset
    * when the queue is empty.
@@ -56,10 +56,10 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
   let rowsMax = writesPerProposalMax;
   let cancelTimer: (() => void) | null = null;
   /** After this time, a write is probably isolated and is not delayed for batching. */
-  let quietFrom = clock.now();
+  let idleFrom = clock.now();
   let stopped = false;
 
-  function flushIn(delayMs: number): void {
+  function scheduleFlush(delayMs: number): void {
     if (stopped || cancelTimer !== null) return;
     cancelTimer = clock.wakeAt(after(clock.now(), delayMs), () => {
       cancelTimer = null;
@@ -72,14 +72,14 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
    * to change.
    */
   function flush(): void {
-    while (!stopped && inFlight < writesInFlightMax) {
+    while (!stopped && proposalsInFlight < writesInFlightMax) {
       const batch: QueuedWrite[] = [];
       const actions: Action[] = [];
       const view = store.view();
-      for (const queued of waiting.values()) {
+      for (const queued of queuedWrites.values()) {
         if (batch.length === rowsMax) break;
         if (inFlightWrites.has(queued.key)) continue;
-        waiting.delete(queued.key);
+        queuedWrites.delete(queued.key);
         const action = queued.write(view);
         if (action === null) {
           queued.done();
@@ -88,15 +88,15 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
           actions.push(action);
         }
       }
-      if (waiting.size === 0) rowsMax = writesPerProposalMax;
+      if (queuedWrites.size === 0) rowsMax = writesPerProposalMax;
       if (batch.length === 0) return;
       send(batch, actions);
     }
   }
 
   function send(batch: readonly QueuedWrite[], actions: readonly Action[]): void {
-    inFlight += 1;
-    quietFrom = after(clock.now(), writeQuietMs);
+    proposalsInFlight += 1;
+    idleFrom = after(clock.now(), writeIdleMs);
     for (const queued of batch) inFlightWrites.set(queued.key, queued);
     proposer.propose(actions.map((action) => [action])).then(
       ({ results }) => {
@@ -111,21 +111,21 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
           "failed to store statuses; retrying",
         );
         settle(batch, () => false);
-        flushIn(writeRetryMs);
+        scheduleFlush(writeRetryMs);
       },
     );
   }
 
   function settle(batch: readonly QueuedWrite[], isStored: (index: number) => boolean): void {
-    inFlight -= 1;
+    proposalsInFlight -= 1;
     for (const [index, queued] of batch.entries()) {
       inFlightWrites.delete(queued.key);
       if (stopped) continue;
       if (isStored(index)) {
         // If a newer write for this key is queued, its `done` is called instead.
-        if (!waiting.has(queued.key)) queued.done();
-      } else if (!waiting.has(queued.key)) {
-        waiting.set(queued.key, queued);
+        if (!queuedWrites.has(queued.key)) queued.done();
+      } else if (!queuedWrites.has(queued.key)) {
+        queuedWrites.set(queued.key, queued);
       }
     }
   }
@@ -133,16 +133,16 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
   return {
     write(key, write, done) {
       if (stopped) return;
-      waiting.set(key, { key, write, done });
-      const isQuiet = clock.now() >= quietFrom;
-      if (inFlight < writesInFlightMax) flushIn(isQuiet ? 0 : writeWindowMs);
+      queuedWrites.set(key, { key, write, done });
+      const isIdle = clock.now() >= idleFrom;
+      if (proposalsInFlight < writesInFlightMax) scheduleFlush(isIdle ? 0 : writeWindowMs);
     },
-    isPending: (key) => waiting.has(key) || inFlightWrites.has(key),
+    isPending: (key) => queuedWrites.has(key) || inFlightWrites.has(key),
     stop() {
       stopped = true;
       cancelTimer?.();
       cancelTimer = null;
-      waiting.clear();
+      queuedWrites.clear();
       inFlightWrites.clear();
     },
   };
@@ -150,7 +150,7 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
 
 function toAssertionError(error: unknown): AssertionError {
   const bug = new AssertionError(
-    `proposing statuses fails with a ShoalError: ${errorMessage(error)}`,
+    `proposing statuses failed with an unexpected error: ${errorMessage(error)}`,
   );
   bug.cause = error;
   return bug;

@@ -9,12 +9,12 @@ import type { View } from "../../store/types.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { summarizeRights } from "../node-rights.ts";
-import type { MutableAssignments, Stale } from "./assignments.ts";
+import type { MutableAssignments, StaleParts } from "./assignments.ts";
 import {
+  heartbeatJitter,
   heartbeatMsMax,
   heartbeatMsMin,
   heartbeatScaleMax,
-  heartbeatSpread,
   missedHeartbeatsMax,
   nodesPerScaleStep,
 } from "./limits.ts";
@@ -37,7 +37,7 @@ export interface SessionPeer {
     readonly connection: {
       readonly silentMs: number;
       readonly stalledMs: number;
-      readonly patience: number;
+      readonly timeoutMultiplier: number;
       readonly isClosed: boolean;
     };
   };
@@ -69,7 +69,7 @@ export interface Session {
   lastMessageAt: InstantMs;
   cancelDeadline: () => void;
   /** The parts of the assignments that may differ from `sent`. */
-  stale: Stale;
+  stale: StaleParts;
   /** The last membership message that was sent, as JSON. */
   membership: string;
   /** The load that the node last reported, or null. */
@@ -90,7 +90,7 @@ export interface SessionInfo {
 }
 
 /** Returns how long a session may be silent under the cluster's current spec. */
-export function silenceMs(
+export function silenceTimeoutMs(
   cluster: Cluster | null,
   { heartbeatMs, scale }: Pick<Session, "heartbeatMs" | "scale">,
 ): number {
@@ -101,7 +101,7 @@ export function silenceMs(
  * Returns how long a node may be without a session. It is `baseMs`, extended if the cluster's size
  * or spec allows a longer silence.
  */
-export function absenceMs(view: View, baseMs: number, minScale = 1): number {
+export function absenceTimeoutMs(view: View, baseMs: number, minScale = 1): number {
   const scale = heartbeatScale(view, minScale);
   return Math.max(baseMs * scale, missedHeartbeatsMax * periodMs(findCluster(view), scale));
 }
@@ -111,14 +111,14 @@ export function absenceMs(view: View, baseMs: number, minScale = 1): number {
  * size. The spec's period caps it, and `minScale` is the daemon's own minimum.
  */
 export function heartbeatScale(view: View, minScale = 1): number {
-  const bySize = Math.ceil(view.table("nodes").size / nodesPerScaleStep);
+  const scaleForSize = Math.ceil(view.table("nodes").size / nodesPerScaleStep);
   const { heartbeatPeriodNs } = findCluster(view)?.spec ?? defaultClusterSpec;
-  const bySpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
-  return Math.max(minScale, Math.min(bySize, bySpec, heartbeatScaleMax));
+  const scaleForSpec = Math.floor(heartbeatPeriodNs / nsPerMs / heartbeatMsMax);
+  return Math.max(minScale, Math.min(scaleForSize, scaleForSpec, heartbeatScaleMax));
 }
 
 /** Sends the cluster's heartbeat scale to the node if it has changed. */
-export function adjustPace(session: Session, view: View, minScale = 1): void {
+export function syncHeartbeatScale(session: Session, view: View, minScale = 1): void {
   const scale = heartbeatScale(view, minScale);
   if (scale === session.scale) return;
   session.scale = scale;
@@ -126,8 +126,9 @@ export function adjustPace(session: Session, view: View, minScale = 1): void {
 }
 
 /**
- * Returns the period after which a silent node has missed a heartbeat. Unless a user set one, it is
- * shorter than Docker's default, so a node that lost power is down after 3 s instead of 15 s.
+ * Returns the period after which a silent node has missed a heartbeat. Unless a user configured a
+ * period, it is shorter than Docker's default. A node that lost power is then marked down after 3 s
+ * instead of 15 s.
  */
 function periodMs(cluster: Cluster | null, scale: number): number {
   if (cluster === null) return heartbeatMsMax;
@@ -137,10 +138,10 @@ function periodMs(cluster: Cluster | null, scale: number): number {
 }
 
 export function chooseHeartbeatMs(cluster: Cluster | null, random: Random): number {
-  const wanted = (cluster?.spec.heartbeatPeriodNs ?? Number.POSITIVE_INFINITY) / nsPerMs;
-  const base = Math.min(heartbeatMsMax, Math.max(heartbeatMsMin, wanted));
+  const configuredMs = (cluster?.spec.heartbeatPeriodNs ?? Number.POSITIVE_INFINITY) / nsPerMs;
+  const base = Math.min(heartbeatMsMax, Math.max(heartbeatMsMin, configuredMs));
   const steps = 1_000;
-  const jitter = ((2 * random.below(steps + 1)) / steps - 1) * heartbeatSpread;
+  const jitter = ((2 * random.below(steps + 1)) / steps - 1) * heartbeatJitter;
   return Math.round(base * (1 + jitter));
 }
 

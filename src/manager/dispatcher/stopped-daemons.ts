@@ -29,7 +29,7 @@ interface Watch {
    * The number of consecutive missed probes. It is null until the first response, because a
    * firewall may drop all probes.
    */
-  missed: number | null;
+  missedProbes: number | null;
   cancel: () => void;
 }
 
@@ -51,7 +51,7 @@ export class StoppedDaemons {
       this.#watches.delete(nodeId);
     } else if (!this.#watches.has(nodeId)) {
       const until = after(this.#options.clock.now(), stoppedDaemonGraceMs);
-      const watch: Watch = { node, until, missed: null, cancel: () => {} };
+      const watch: Watch = { node, until, missedProbes: null, cancel: () => {} };
       this.#watches.set(nodeId, watch);
       this.#check(watch);
     }
@@ -68,7 +68,7 @@ export class StoppedDaemons {
       this.#onLost(id, "the daemon was stopped and has not started again");
       return;
     }
-    if ((watch.missed ?? 0) >= missedProbesMax) {
+    if ((watch.missedProbes ?? 0) >= missedProbesMax) {
       this.#onLost(id, "the daemon was stopped and its host does not respond");
       return;
     }
@@ -82,8 +82,8 @@ export class StoppedDaemons {
       return;
     }
     void probeHost(clusterAddress, hostProbeIntervalMs).then((responds) => {
-      if (responds) watch.missed = 0;
-      else if (watch.missed !== null) watch.missed += 1;
+      if (responds) watch.missedProbes = 0;
+      else if (watch.missedProbes !== null) watch.missedProbes += 1;
       checkAgain();
     });
   }

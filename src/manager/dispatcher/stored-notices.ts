@@ -10,9 +10,9 @@ export class StoredNotices {
   }
 
   add(session: Session, taskId: string): void {
-    const found = this.#taskIds.get(session);
-    if (found !== undefined) {
-      found.push(taskId);
+    const pendingTaskIds = this.#taskIds.get(session);
+    if (pendingTaskIds !== undefined) {
+      pendingTaskIds.push(taskId);
       return;
     }
     this.#taskIds.set(session, [taskId]);

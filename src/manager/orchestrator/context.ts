@@ -12,7 +12,7 @@ export interface ReconcileContext {
   readonly view: View;
   readonly now: InstantMs;
   readonly random: Random;
-  readonly out: DecisionBuilder;
+  readonly builder: DecisionBuilder;
   /** Returns whether a task differs from its service's current spec. */
   isDirty(task: Task): boolean;
 }

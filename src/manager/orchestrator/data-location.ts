@@ -16,8 +16,8 @@ import type { Slot } from "./slots.ts";
  * yet.
  */
 export function dataLocation(service: Service, slot: number, view: View): DataLocation | null {
-  const wanted = slot === 0 ? [] : localVolumes(service.spec.task.container);
-  if (wanted.length === 0) return null;
+  const volumeNames = slot === 0 ? [] : localVolumes(service.spec.task.container);
+  if (volumeNames.length === 0) return null;
   const tasks = [...view.table("tasks").by("slot", `${service.id}/${slot}`)].filter(
     ({ stopReason }) => stopReason !== "original-returned",
   );
@@ -28,34 +28,38 @@ export function dataLocation(service: Service, slot: number, view: View): DataLo
   ];
   // A task that never became healthy may have written data, but its location is used only if no
   // other is known.
-  const found =
-    latest(candidates) ??
-    latest(tasks.filter(hasStarted).map((task) => taskDataLocation(task, view)));
-  const volumes = found?.volumes.filter((name) => wanted.includes(name)) ?? [];
-  return found === undefined || volumes.length === 0 ? null : { ...found, volumes };
+  const location =
+    newestLocation(candidates) ??
+    newestLocation(tasks.filter(hasStarted).map((task) => taskDataLocation(task, view)));
+  const volumes = location?.volumes.filter((name) => volumeNames.includes(name)) ?? [];
+  return location === undefined || volumes.length === 0 ? null : { ...location, volumes };
 }
 
 /**
  * Returns the action that saves the data locations of slots whose task rows are about to be
  * removed, or null if they are already saved.
  */
-export function keepDataLocations(
+export function saveDataLocations(
   service: Service,
   removed: readonly Slot[],
   view: View,
 ): Action | null {
-  const found = removed.flatMap(({ number }): [number, DataLocation][] => {
+  const unsaved = removed.flatMap(({ number }): [number, DataLocation][] => {
     const location = number <= rememberedSlotsMax ? dataLocation(service, number, view) : null;
-    const kept = service.dataLocations?.[number];
-    return location === null || kept?.writer.id === location.writer.id ? [] : [[number, location]];
+    const savedLocation = service.dataLocations?.[number];
+    return location === null || savedLocation?.writer.id === location.writer.id
+      ? []
+      : [[number, location]];
   });
-  if (found.length === 0) return null;
-  const dataLocations = { ...service.dataLocations, ...Object.fromEntries(found) };
+  if (unsaved.length === 0) return null;
+  const dataLocations = { ...service.dataLocations, ...Object.fromEntries(unsaved) };
   return updateRow("services", service, { dataLocations });
 }
 
 /** Returns the location with the newest writer. Ties go to the first. */
-function latest(locations: readonly (DataLocation | undefined)[]): DataLocation | undefined {
+function newestLocation(
+  locations: readonly (DataLocation | undefined)[],
+): DataLocation | undefined {
   return locations.reduce(
     (best, next) =>
       best === undefined || (next !== undefined && compareCreation(next.writer, best.writer) > 0)

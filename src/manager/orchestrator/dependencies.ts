@@ -26,13 +26,14 @@ const reasonCache = new WeakMap<View, Map<Service, string | null>>();
 
 function findWaitReason(service: Service, view: View): string | null {
   for (const dependency of parseDependencies(service.spec.labels)) {
-    const found = resolveDependency(dependency, view);
-    if (found === null) return `waits for service ${dependency.name}, which does not exist`;
-    const { name } = found.spec;
+    const dependencyService = resolveDependency(dependency, view);
+    if (dependencyService === null)
+      return `waits for service ${dependency.name}, which does not exist`;
+    const { name } = dependencyService.spec;
     if (dependency.condition === "completed") {
-      if (!hasCompleted(found, view)) return `waits for service ${name} to complete`;
-    } else if (!hasRunning(found, view)) {
-      if (dependency.condition === "started" && isIdle(found, view)) continue;
+      if (!hasCompleted(dependencyService, view)) return `waits for service ${name} to complete`;
+    } else if (!hasRunning(dependencyService, view)) {
+      if (dependency.condition === "started" && isIdle(dependencyService, view)) continue;
       return `waits for service ${name} to run`;
     }
   }
@@ -89,7 +90,7 @@ function hasRunning({ id }: Service, view: View): boolean {
  */
 function hasCompleted(service: Service, view: View): boolean {
   const { mode } = service.spec;
-  const done = new Set<string>();
+  const completed = new Set<string>();
   const unfinished = new Set<string>();
   for (const { key, tasks, newest } of serviceSlots(view, service.id).values()) {
     for (const task of tasks) {
@@ -99,10 +100,10 @@ function hasCompleted(service: Service, view: View): boolean {
         : task.specVersion === service.specVersion ||
           (task === newest && !isDirty(task, service, view));
       if (!isCurrent || task.desired === "remove") continue;
-      (task.status.state === "complete" ? done : unfinished).add(key);
+      (task.status.state === "complete" ? completed : unfinished).add(key);
     }
   }
-  if (mode.kind === "replicated") return done.size >= mode.replicas;
-  if (mode.kind === "replicated-job") return done.size >= mode.totalCompletions;
-  return done.size > 0 && [...unfinished].every((key) => done.has(key));
+  if (mode.kind === "replicated") return completed.size >= mode.replicas;
+  if (mode.kind === "replicated-job") return completed.size >= mode.totalCompletions;
+  return completed.size > 0 && [...unfinished].every((key) => completed.has(key));
 }

@@ -11,21 +11,22 @@ import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
 /**
- * Returns whether `task` must be replaced to match its service. A task with the same spec version
- * or an equal task spec is clean. A placement change alone does not replace a task whose node meets
- * the new constraints. The service's replicas, labels and update settings do not affect tasks. Port
- * changes matter only in host mode, or if the task must join or leave the ingress network.
+ * Returns whether `task` is dirty, which means that it must be replaced to match its service. A
+ * task with the same spec version or an equal task spec is not dirty. A placement change alone does
+ * not replace a task whose node meets the new constraints. The service's replicas, labels and
+ * update settings do not affect tasks. Port changes matter only in host mode, or if the task must
+ * join or leave the ingress network.
  */
 export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
-  const wanted = service.spec.task;
+  const desiredSpec = service.spec.task;
   if (!matchesPorts(task, service.spec, view)) return true;
-  switch (cachedDifference(task.spec, wanted)) {
+  switch (cachedDifference(task.spec, desiredSpec)) {
     case "none":
       return false;
     case "placement": {
       const node = task.nodeId === null ? undefined : view.table("nodes").get(task.nodeId);
-      return node === undefined || !canStayOn(node, wanted);
+      return node === undefined || !canStayOn(node, desiredSpec);
     }
     case "more":
       return true;
@@ -43,27 +44,27 @@ function matchesPorts(task: Task, spec: ServiceSpec, view: View): boolean {
   return isOnIngress === publishesIngress(spec);
 }
 
-function canStayOn(node: Node, wanted: TaskSpec): boolean {
-  return meetsConstraints(wanted.placement, node);
+function canStayOn(node: Node, desiredSpec: TaskSpec): boolean {
+  return meetsConstraints(desiredSpec.placement, node);
 }
 
 type Difference = "none" | "placement" | "more";
 /** Specs are immutable, so each comparison is cached. */
 const comparisonCache = new WeakMap<TaskSpec, WeakMap<TaskSpec, Difference>>();
 
-function cachedDifference(actual: TaskSpec, wanted: TaskSpec): Difference {
-  const byActual = comparisonCache.get(wanted) ?? new WeakMap<TaskSpec, Difference>();
-  comparisonCache.set(wanted, byActual);
-  const cached = byActual.get(actual);
+function cachedDifference(actualSpec: TaskSpec, desiredSpec: TaskSpec): Difference {
+  const byActual = comparisonCache.get(desiredSpec) ?? new WeakMap<TaskSpec, Difference>();
+  comparisonCache.set(desiredSpec, byActual);
+  const cached = byActual.get(actualSpec);
   if (cached !== undefined) return cached;
-  const difference = compare(actual, wanted);
-  byActual.set(actual, difference);
+  const difference = compare(actualSpec, desiredSpec);
+  byActual.set(actualSpec, difference);
   return difference;
 }
 
-function compare(actual: TaskSpec, wanted: TaskSpec): Difference {
-  if (!isDeepEqual(comparable(actual), comparable(wanted))) return "more";
-  return isDeepEqual(normalizedPlacement(actual), normalizedPlacement(wanted))
+function compare(actualSpec: TaskSpec, desiredSpec: TaskSpec): Difference {
+  if (!isDeepEqual(toComparableSpec(actualSpec), toComparableSpec(desiredSpec))) return "more";
+  return isDeepEqual(normalizedPlacement(actualSpec), normalizedPlacement(desiredSpec))
     ? "none"
     : "placement";
 }
@@ -72,7 +73,7 @@ function compare(actual: TaskSpec, wanted: TaskSpec): Difference {
  * Returns the spec without the fields that do not require a new task. Credentials only matter for
  * the next pull. Isolation can only be the default, which clients may send back explicitly.
  */
-function comparable({ placement: _placement, container, ...rest }: TaskSpec): object {
+function toComparableSpec({ placement: _placement, container, ...rest }: TaskSpec): object {
   const [secrets, configs] = [container.secrets, container.configs].map((references) =>
     // A renewed secret or config is renamed but keeps its ID, so ignore the name.
     references.map(({ id, file }) => ({ id, file })),

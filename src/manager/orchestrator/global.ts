@@ -28,19 +28,23 @@ export const globalController: Controller = {
       view,
       now,
       random,
-      out: new DecisionBuilder(),
+      builder: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = serviceSlots(view, service.id);
-    const wanted = new Map<string, Node>();
+    const eligibleNodes = new Map<string, Node>();
     for (const node of view.table("nodes").all()) {
-      if (isEligibleForGlobalTask(node, service)) wanted.set(node.id, node);
+      if (isEligibleForGlobalTask(node, service)) eligibleNodes.set(node.id, node);
     }
-    for (const slot of slots.values()) if (!wanted.has(slot.key)) vacateNode(context, slot);
-    const kept = createMissingTasks(context, wanted, slots);
+    for (const slot of slots.values()) if (!eligibleNodes.has(slot.key)) vacateNode(context, slot);
+    const existingSlots = createMissingTasks(context, eligibleNodes, slots);
     // A paused node keeps its task, but gets no replacements or updates.
-    yield* stepSlots(context, kept, (slot) => wanted.get(slot.key)?.spec.availability === "active");
-    return context.out.decision();
+    yield* stepSlots(
+      context,
+      existingSlots,
+      (slot) => eligibleNodes.get(slot.key)?.spec.availability === "active",
+    );
+    return context.builder.decision();
   }),
 };
 
@@ -63,33 +67,33 @@ export function isEligibleForGlobalTask(node: Node, service: Service): boolean {
  */
 function createMissingTasks(
   context: ReconcileContext,
-  wanted: ReadonlyMap<string, Node>,
+  eligibleNodes: ReadonlyMap<string, Node>,
   slots: ReadonlyMap<string, Slot>,
 ): readonly Slot[] {
-  const kept: Slot[] = [];
-  let created = 0;
-  for (const node of wanted.values()) {
+  const existingSlots: Slot[] = [];
+  let createdCount = 0;
+  for (const node of eligibleNodes.values()) {
     const slot = slots.get(node.id);
     if (slot !== undefined && (slot.live.length + slot.suspended.length > 0 || isFinished(slot))) {
-      kept.push(slot);
+      existingSlots.push(slot);
     } else if (node.spec.availability === "active") {
-      if (created === createsPerDecisionMax) {
-        context.out.requeueAt(context.now);
+      if (createdCount === createsPerDecisionMax) {
+        context.builder.requeueAt(context.now);
         break;
       }
-      created += 1;
+      createdCount += 1;
       const task = createSuccessor(context, slot, { slot: 0, nodeId: node.id }, [], null);
-      context.out.add([checkRow("services", context.service), task]);
+      context.builder.add([checkRow("services", context.service), task]);
     }
   }
-  return kept;
+  return existingSlots;
 }
 
 /**
  * Stops the tasks of a node that is no longer eligible. A silent node's tasks are suspended, and a
  * removed node's are deleted.
  */
-export function vacateNode({ view, now, out }: ReconcileContext, slot: Slot): void {
+export function vacateNode({ view, now, builder: out }: ReconcileContext, slot: Slot): void {
   const node = view.table("nodes").get(slot.key);
   if (node === undefined) {
     const remaining = slot.tasks.filter((task) => task.desired !== "remove");

@@ -30,13 +30,13 @@ export function recordHomes(
       ? null
       : updateRow("services", service, { homes: {} });
   }
-  const found = [...slots.values()].flatMap(({ number, tasks }): [number, string][] => {
+  const newHomes = [...slots.values()].flatMap(({ number, tasks }): [number, string][] => {
     const first = tasks.find(({ status }) => status.state === "running");
-    const isKnown = homeNodeId(service, number, view) !== null;
-    return isKnown || first === undefined || first.nodeId === null ? [] : [[number, first.nodeId]];
+    const hasHome = homeNodeId(service, number, view) !== null;
+    return hasHome || first === undefined || first.nodeId === null ? [] : [[number, first.nodeId]];
   });
-  if (found.length === 0) return null;
+  if (newHomes.length === 0) return null;
   return updateRow("services", service, {
-    homes: { ...service.homes, ...Object.fromEntries(found) },
+    homes: { ...service.homes, ...Object.fromEntries(newHomes) },
   });
 }

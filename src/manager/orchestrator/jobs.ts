@@ -13,12 +13,12 @@ import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
 import type { ReconcileContext } from "./context.ts";
-import { keepDataLocations } from "./data-location.ts";
+import { saveDataLocations } from "./data-location.ts";
 import { isEligibleForGlobalTask, vacateNode } from "./global.ts";
 import { createsPerDecisionMax } from "./limits.ts";
 import { createSuccessor, endedAt, isFinished, stepSlot } from "./restart.ts";
 import { DecisionBuilder, setDesiredState } from "./rows.ts";
-import { freeNumbers } from "./scale.ts";
+import { freeSlotNumbers } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "./slots.ts";
 import { stepSuspended } from "./suspension.ts";
@@ -36,14 +36,14 @@ export const replicatedJobController: Controller = {
     const outdated = yield* filterInSteps(run.slots.values(), ({ tasks }) =>
       tasks.some((task) => isOfEarlierRun(task, service)),
     );
-    const locations = keepDataLocations(service, outdated, view);
+    const locations = saveDataLocations(service, outdated, view);
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
     if (!(yield* dropEarlierRuns(context, run)) && hasStarted(service)) {
       const { maxConcurrent, totalCompletions } = service.spec.mode;
       yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, true));
       yield* startSlots(context, run, maxConcurrent, totalCompletions);
     }
-    return context.out.decision();
+    return context.builder.decision();
   }),
 };
 
@@ -58,7 +58,7 @@ export const globalJobController: Controller = {
     const context = createContext(service, view, now, random);
     const run = yield* loadRun(service, view);
     if (!(yield* dropEarlierRuns(context, run)) && hasStarted(service)) runOnNodes(context, run);
-    return context.out.decision();
+    return context.builder.decision();
   }),
 };
 
@@ -103,7 +103,7 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
   const finishedSlots = new Set(run.completed.keys());
   for (const slot of run.slots.values()) {
     if (slot.live.length > 0) return null;
-    if (isTaken(run, slot)) finishedSlots.add(slot.key);
+    if (isRunningOrFinished(run, slot)) finishedSlots.add(slot.key);
     tasks.push(...slot.tasks);
   }
   if (mode.kind === "replicated-job" && finishedSlots.size < mode.totalCompletions) return null;
@@ -122,21 +122,21 @@ function createContext(
   random: Random,
 ): ReconcileContext {
   // Every update starts a new run, so the tasks of the current run are never dirty.
-  return { service, view, now, random, out: new DecisionBuilder(), isDirty: () => false };
+  return { service, view, now, random, builder: new DecisionBuilder(), isDirty: () => false };
 }
 
 /** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
 function* dropEarlierRuns(context: ReconcileContext, { slots }: JobRun): Steps<boolean> {
-  const { service, view, now, out } = context;
-  let found = false;
+  const { service, view, now, builder: out } = context;
+  let hasChanges = false;
   yield* eachInSteps(slots.values(), (slot) => {
     for (const task of slot.tasks) {
       if (!isOfEarlierRun(task, service)) continue;
       out.add([setDesiredState(task, isHistory(task, service, view) ? "shutdown" : "remove", now)]);
-      found = true;
+      hasChanges = true;
     }
   });
-  return found;
+  return hasChanges;
 }
 
 function isOfEarlierRun(task: Task, { job }: Service): boolean {
@@ -155,7 +155,7 @@ function stepJobSlot(
 ): void {
   if (hasCompleted(run, slot)) {
     const others = [...slot.live, ...slot.suspended];
-    context.out.add(others.map((task) => setDesiredState(task, "shutdown", context.now)));
+    context.builder.add(others.map((task) => setDesiredState(task, "shutdown", context.now)));
   } else if (!stepSuspended(context, slot)) {
     stepSlot(context, slot, mayReplace);
   }
@@ -168,7 +168,7 @@ function hasCompleted({ completed }: JobRun, { key, tasks }: Slot): boolean {
 }
 
 /** Returns whether the slot is running or has finished. */
-function isTaken(run: JobRun, slot: Slot): boolean {
+function isRunningOrFinished(run: JobRun, slot: Slot): boolean {
   return slot.live.length > 0 || hasCompleted(run, slot) || isFinished(slot);
 }
 
@@ -179,34 +179,38 @@ function* startSlots(
   maxConcurrent: number,
   totalCompletions: number,
 ): Steps {
-  const taken = new Set<number>();
-  for (const { slot } of run.completed.values()) taken.add(slot);
-  let unfinished = 0;
-  let busy = 0;
+  const usedSlotNumbers = new Set<number>();
+  for (const { slot } of run.completed.values()) usedSlotNumbers.add(slot);
+  let unfinishedCount = 0;
+  let activeCount = 0;
   yield* eachInSteps(run.slots.values(), (slot) => {
     const isUnfinished = slot.live.length > 0 && !hasCompleted(run, slot);
-    if (isTaken(run, slot)) taken.add(slot.number);
-    if (isUnfinished) unfinished += 1;
-    if (isUnfinished || mayStillRun(context, slot)) busy += 1;
+    if (isRunningOrFinished(run, slot)) usedSlotNumbers.add(slot.number);
+    if (isUnfinished) unfinishedCount += 1;
+    if (isUnfinished || mayStillRun(context, slot)) activeCount += 1;
   });
-  const wanted = Math.min(totalCompletions - taken.size, maxConcurrent - unfinished);
-  const createCount = Math.max(0, Math.min(wanted, createsPerDecisionMax));
-  for (const number of freeNumbers(taken, createCount)) {
+  const neededCount = Math.min(
+    totalCompletions - usedSlotNumbers.size,
+    maxConcurrent - unfinishedCount,
+  );
+  const createCount = Math.max(0, Math.min(neededCount, createsPerDecisionMax));
+  for (const number of freeSlotNumbers(usedSlotNumbers, createCount)) {
     const slot = run.slots.get(String(number));
-    // A slot with a stopping task is already counted as busy, and its new task waits for that one.
-    if (slot === undefined || !mayStillRun(context, slot)) busy += 1;
-    if (busy > maxConcurrent) return;
+    // A slot with a stopping task is already counted as active. Its new task waits until the old
+    // task has stopped.
+    if (slot === undefined || !mayStillRun(context, slot)) activeCount += 1;
+    if (activeCount > maxConcurrent) return;
     const task = createSuccessor(context, slot, { slot: number, nodeId: null }, [], null);
-    context.out.add([checkRow("services", context.service), task]);
+    context.builder.add([checkRow("services", context.service), task]);
   }
-  if (wanted > createCount) context.out.requeueAt(context.now);
+  if (neededCount > createCount) context.builder.requeueAt(context.now);
 }
 
 /**
  * Returns whether a process of the slot may still be running. A task that does not stop is
  * eventually ignored, so that it cannot block the job.
  */
-function mayStillRun({ view, now, out }: ReconcileContext, slot: Slot): boolean {
+function mayStillRun({ view, now, builder: out }: ReconcileContext, slot: Slot): boolean {
   return slot.tasks.some((task) => {
     if (hasStopped(task, view)) return false;
     if (isLive(task)) return true;
@@ -221,21 +225,21 @@ function mayStillRun({ view, now, out }: ReconcileContext, slot: Slot): boolean 
  * later.
  */
 function runOnNodes(context: ReconcileContext, run: JobRun): void {
-  const { service, view, now, out } = context;
+  const { service, view, now, builder: out } = context;
   const ineligibleSlots = new Map(run.slots);
-  let created = 0;
+  let createdCount = 0;
   for (const node of view.table("nodes").all()) {
     if (!isEligibleForGlobalTask(node, service)) continue;
     const slot = run.slots.get(node.id);
     ineligibleSlots.delete(node.id);
     const isActive = node.spec.availability === "active";
-    if (slot !== undefined && (slot.suspended.length > 0 || isTaken(run, slot))) {
+    if (slot !== undefined && (slot.suspended.length > 0 || isRunningOrFinished(run, slot))) {
       stepJobSlot(context, run, slot, isActive);
       continue;
     }
     if (!isActive || run.completed.has(node.id)) continue;
-    if (created < createsPerDecisionMax) {
-      created += 1;
+    if (createdCount < createsPerDecisionMax) {
+      createdCount += 1;
       const task = createSuccessor(context, slot, { slot: 0, nodeId: node.id }, [], null);
       out.add([checkRow("services", service), task]);
     } else {

@@ -1,8 +1,8 @@
 /** Limits and timeouts of the orchestrator. */
 
 /**
- * How long after its stop grace period a task's successor starts anyway, so that a hung node cannot
- * block the slot.
+ * The extra time to wait after a task's stop grace period. Its successor then starts regardless, so
+ * that a hung node cannot block the slot.
  */
 export const stopMarginMs = 60_000;
 /**
@@ -28,8 +28,8 @@ export function createsPerDecision(existingSlots: number): number {
  */
 export const rememberedSlotsMax = 1_000;
 /**
- * Maximum number of past failures that a slot's next task inherits. It is more than placement needs
- * to prefer another node.
+ * Maximum number of past failures that a slot's next task inherits. This is more than the scheduler
+ * needs in order to prefer another node.
  */
 export const pastFailuresMax = 10;
 /** A scheduled run counts as missed after this time, which is long enough to elect a new leader. */

@@ -11,21 +11,21 @@ import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
-import { createSuccessor, restartTime, startWaiting } from "./restart.ts";
+import { createSuccessor, restartTime, startWaitingTasks } from "./restart.ts";
 import { setDesiredState } from "./rows.ts";
 import { nodeLossReason, type Slot } from "./slots.ts";
 
 /** A serving task and its replacement. */
 export interface Move {
   readonly from: Task;
-  readonly to: Task;
+  readonly replacement: Task;
 }
 
 /** Returns the move in progress in a slot, or null. */
 export function findMove(slot: Slot): Move | null {
-  for (const to of slot.live) {
-    const from = slot.live.find(({ id }) => id === to.replaces);
-    if (from !== undefined) return { from, to };
+  for (const replacement of slot.live) {
+    const from = slot.live.find(({ id }) => id === replacement.replaces);
+    if (from !== undefined) return { from, replacement };
   }
   return null;
 }
@@ -35,19 +35,19 @@ export function findMove(slot: Slot): Move | null {
  * replaced for another reason.
  */
 export function stepMove(context: ReconcileContext, slot: Slot): boolean {
-  const { view, out, now, service } = context;
+  const { view, builder: out, now, service } = context;
   if (isSticky(service.spec)) return false;
   const isHealthy = (task: Task): boolean =>
     !isTerminal(task.status.state) && nodeLossReason(task, view) === null && !context.isDirty(task);
-  const [only] = slot.live;
-  if (only === undefined || slot.number === 0 || !slot.live.every(isHealthy)) return false;
+  const [firstLive] = slot.live;
+  if (firstLive === undefined || slot.number === 0 || !slot.live.every(isHealthy)) return false;
   if (slot.live.length === 1) {
-    const mustMove = isOnDrainedNode(only, view) || isOnStoppingHost(only, view);
-    return mustMove && startMove(context, slot, only);
+    const mustMove = isOnDrainedNode(firstLive, view) || isOnStoppingHost(firstLive, view);
+    return mustMove && startMove(context, slot, firstLive);
   }
   const move = findMove(slot);
   if (move === null || slot.live.length > 2) return false;
-  const { from, to } = move;
+  const { from, replacement: to } = move;
   const isUnschedulable = to.status.state === "pending" && to.status.error !== null;
   const isHostStopping = isOnStoppingHost(from, view);
   // A host that is shutting down does not wait for a replacement that cannot be placed.
@@ -65,7 +65,7 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
     }
     out.requeueAt(deadline);
   }
-  startWaiting(context, slot);
+  startWaitingTasks(context, slot);
   return true;
 }
 
@@ -75,7 +75,7 @@ function startMove(context: ReconcileContext, slot: Slot, task: Task): true {
   const failed = newest !== null && newest !== task && isTerminal(newest.status.state);
   const startNotBefore = failed ? restartTime(newest, context) : null;
   const target = { slot: task.slot, nodeId: null, replaces: task.id };
-  context.out.add([
+  context.builder.add([
     checkRow("services", context.service),
     createSuccessor(context, slot, target, [], startNotBefore),
   ]);

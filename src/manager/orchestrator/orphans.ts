@@ -32,7 +32,7 @@ export const orphanController: Controller = {
     const node = view.table("nodes").get(key);
     if (!isLost(node)) return noChange;
     const tasks = [...view.table("tasks").by("node", key)].filter(isOnNode);
-    return orphan(node === undefined ? tasks : tasks.filter((task) => !canResume(task)), now);
+    return markOrphaned(node === undefined ? tasks : tasks.filter((task) => !canResume(task)), now);
   },
 };
 
@@ -41,15 +41,15 @@ function isLost(node: Node | undefined): boolean {
 }
 
 /**
- * Returns whether the task is suspended and was never replaced. It can resume however long its node
- * was silent.
+ * Returns whether the task is suspended and was never replaced. Such a task can resume no matter
+ * how long its node was silent.
  */
 function canResume(task: Task): boolean {
   return isSuspended(task) && task.suspension?.isOverdue !== true;
 }
 
 /** Marks tasks as orphaned, which releases their resources. */
-function orphan(tasks: readonly Task[], now: InstantMs): Decision {
+function markOrphaned(tasks: readonly Task[], now: InstantMs): Decision {
   const groups: ActionGroup[] = [];
   for (const task of tasks) {
     const status: TaskStatus = {

@@ -36,7 +36,7 @@ export const reaperController: Controller = {
     const service = view.table("services").get(first.serviceId);
     const slot = buildSlot(slotKey(first), rows);
     const groups = (
-      service === undefined ? removeSlot(slot, view, now) : trim(slot, service, view)
+      service === undefined ? removeSlot(slot, view, now) : trimHistory(slot, service, view)
     ).map((action) => [action]);
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
@@ -100,17 +100,22 @@ function removeSlot(slot: Slot, view: View, now: InstantMs): Action[] {
  * Deletes the ended tasks that are marked for removal, and the oldest tasks beyond the history
  * limit.
  */
-function trim(slot: Slot, service: Service, view: View): Action[] {
+function trimHistory(slot: Slot, service: Service, view: View): Action[] {
   const toDelete = slot.tasks.filter(
     (task) => task.desired === "remove" && isRemovable(task, view),
   );
   const limit = historyLimit(service, view);
-  const pinned = findPinnedTask(slot, service);
-  for (const kept of limit < 0 ? [] : splitHistory(slot, service)) {
-    let surplus = kept.length - limit;
-    for (const task of kept) {
+  const firstUpdateTask = findFirstUpdateTask(slot, service);
+  for (const history of limit < 0 ? [] : splitHistory(slot, service)) {
+    let surplus = history.length - limit;
+    for (const task of history) {
       if (surplus <= 0) break;
-      if (isLive(task) || task === pinned || !isEnded(task) || recordsSlotEnd(task, slot, service))
+      if (
+        isLive(task) ||
+        task === firstUpdateTask ||
+        !isEnded(task) ||
+        recordsSlotEnd(task, slot, service)
+      )
         continue;
       toDelete.push(task);
       surplus -= 1;
@@ -120,13 +125,13 @@ function trim(slot: Slot, service: Service, view: View): Action[] {
 }
 
 /**
- * Splits a slot's history into separately limited lists. Restart attempts are counted from rows, so
- * other tasks must not displace them.
+ * Splits a slot's history into lists that are limited separately. Restart attempts are counted from
+ * the stored tasks, so other tasks must not push those out of the history.
  */
 function splitHistory(slot: Slot, service: Service): readonly (readonly Task[])[] {
-  const kept = slot.tasks.filter((task) => task.desired !== "remove");
-  if (maxRestartAttempts(service) === 0) return [kept];
-  return [kept.filter(countsAsAttempt), kept.filter((task) => !countsAsAttempt(task))];
+  const history = slot.tasks.filter((task) => task.desired !== "remove");
+  if (maxRestartAttempts(service) === 0) return [history];
+  return [history.filter(countsAsAttempt), history.filter((task) => !countsAsAttempt(task))];
 }
 
 /**
@@ -157,10 +162,10 @@ function maxRestartAttempts(service: Service): number {
 }
 
 /**
- * Returns the first task that an update in progress created in the slot. It is kept because the
- * update is evaluated by it.
+ * Returns the first task that an update in progress created in the slot. This task is kept because
+ * the update's progress is derived from it.
  */
-function findPinnedTask(slot: Slot, service: Service): Task | null {
+function findFirstUpdateTask(slot: Slot, service: Service): Task | null {
   const status = service.updateStatus;
   if (status?.state !== "updating" && status?.state !== "rollback_started") return null;
   return slot.tasks.find((task) => isCreatedByUpdate(task, service)) ?? null;

@@ -6,18 +6,18 @@ import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/s
 import { checkRow } from "../../store/actions.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
 import type { ReconcileContext } from "./context.ts";
-import { keepDataLocations } from "./data-location.ts";
+import { saveDataLocations } from "./data-location.ts";
 import { isDirty } from "./dirty.ts";
 import { recordHomes } from "./homes.ts";
 import { createsPerDecision } from "./limits.ts";
 import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { DecisionBuilder, setDesiredState } from "./rows.ts";
-import { freeNumbers, keepOrder } from "./scale.ts";
+import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { groupBySlot, type Slot } from "./slots.ts";
 import { stepSuspended } from "./suspension.ts";
-import { planUpdate, startSlot } from "./update.ts";
+import { planUpdate, replaceSlotTasks } from "./update.ts";
 
 /** The controller's keys are service IDs. */
 export const replicatedController: Controller = {
@@ -32,23 +32,24 @@ export const replicatedController: Controller = {
       view,
       now,
       random,
-      out: new DecisionBuilder(),
+      builder: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = yield* groupBySlot(view.table("tasks").by("service", service.id));
     const homes = recordHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
-    const counted = yield* filterInSteps(
+    const existingSlots = yield* filterInSteps(
       slots.values(),
       (slot) => slot.live.length > 0 || isFinished(slot),
     );
     const { replicas } = service.spec.mode;
-    const order = counted.length > replicas ? yield* keepOrder(counted) : counted;
-    const locations = keepDataLocations(service, order.slice(replicas), view);
+    const orderedSlots =
+      existingSlots.length > replicas ? yield* sortByKeepPriority(existingSlots) : existingSlots;
+    const locations = saveDataLocations(service, orderedSlots.slice(replicas), view);
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
-    const kept = yield* scale(context, slots, order, replicas);
-    yield* stepSlots(context, kept, () => true);
-    return context.out.decision();
+    const keptSlots = yield* scale(context, slots, orderedSlots, replicas);
+    yield* stepSlots(context, keptSlots, () => true);
+    return context.builder.decision();
   }),
 };
 
@@ -65,47 +66,50 @@ export function* stepSlots(
   if (!plan.rollsBack) {
     yield* eachInSteps(slots, (slot) => {
       if (stepSuspended(context, slot)) return;
-      if (plan.start.has(slot)) startSlot(context, slot);
+      if (plan.slotsToReplace.has(slot)) replaceSlotTasks(context, slot);
       else if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace(slot));
     });
   }
   // Write the service last, because the earlier groups check the version that was read.
-  if (plan.service !== null) context.out.add([plan.service]);
+  if (plan.service !== null) context.builder.add([plan.service]);
 }
 
 /**
  * Adds or removes slots, and returns the remaining ones sorted by number. Slots at the end of
- * `counted` are removed first.
+ * `existingSlots` are removed first.
  */
 function* scale(
   context: ReconcileContext,
   slots: ReadonlyMap<string, Slot>,
-  counted: readonly Slot[],
+  existingSlots: readonly Slot[],
   replicas: number,
 ): Steps<readonly Slot[]> {
-  yield* eachInSteps(counted.slice(replicas), (victim) => removeSlot(context, victim));
-  const kept = yield* sortInSteps(counted.slice(0, replicas), (a, b) => a.number - b.number);
+  yield* eachInSteps(existingSlots.slice(replicas), (victim) => removeSlot(context, victim));
+  const keptSlots = yield* sortInSteps(
+    existingSlots.slice(0, replicas),
+    (a, b) => a.number - b.number,
+  );
 
-  const missing = Math.max(0, replicas - counted.length);
-  const createCount = Math.min(missing, createsPerDecision(counted.length));
-  const used = new Set<number>();
-  yield* eachInSteps(counted, ({ number }) => used.add(number));
-  yield* eachInSteps(freeNumbers(used, createCount), (number) => {
-    used.add(number);
+  const missing = Math.max(0, replicas - existingSlots.length);
+  const createCount = Math.min(missing, createsPerDecision(existingSlots.length));
+  const usedNumbers = new Set<number>();
+  yield* eachInSteps(existingSlots, ({ number }) => usedNumbers.add(number));
+  yield* eachInSteps(freeSlotNumbers(usedNumbers, createCount), (number) => {
+    usedNumbers.add(number);
     const target = { slot: number, nodeId: null };
     const task = createSuccessor(context, slots.get(String(number)), target, [], null);
-    context.out.add([checkRow("services", context.service), task]);
+    context.builder.add([checkRow("services", context.service), task]);
   });
-  if (missing > createCount) context.out.requeueAt(context.now);
+  if (missing > createCount) context.builder.requeueAt(context.now);
 
   // Also remove the ended tasks of slots that no longer exist.
   yield* eachInSteps(slots.values(), (slot) => {
-    if (!used.has(slot.number)) removeSlot(context, slot);
+    if (!usedNumbers.has(slot.number)) removeSlot(context, slot);
   });
-  return kept;
+  return keptSlots;
 }
 
 function removeSlot(context: ReconcileContext, slot: Slot): void {
   const remaining = slot.tasks.filter((task) => task.desired !== "remove");
-  context.out.add(remaining.map((task) => setDesiredState(task, "remove", context.now)));
+  context.builder.add(remaining.map((task) => setDesiredState(task, "remove", context.now)));
 }

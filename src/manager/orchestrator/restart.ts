@@ -39,10 +39,10 @@ function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null)
   if (policy.windowNs === 0) return restarts.length < policy.maxAttempts;
   const failedAt = endedAt(task);
   const from = failedAt - policy.windowNs / nsPerMs;
-  const counted = restarts.filter(
+  const restartsInWindow = restarts.filter(
     ({ meta }) => meta.createdAt > from && meta.createdAt <= failedAt,
   );
-  return counted.length < policy.maxAttempts;
+  return restartsInWindow.length < policy.maxAttempts;
 }
 
 /**
@@ -66,12 +66,12 @@ export function isFinished(slot: Slot): boolean {
 export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
   if (replaceBroken(context, slot, mayReplace)) return;
   if (stopSurplus(context, slot)) return;
-  startWaiting(context, slot);
+  startWaitingTasks(context, slot);
 }
 
 /**
- * Creates the next task of a slot. It starts immediately, or after the slot's stopping tasks, its
- * delay and its dependencies.
+ * Creates the next task of a slot. The task starts once the slot's old tasks have stopped, its
+ * restart delay has passed, and its dependencies are satisfied.
  */
 export function createSuccessor(
   context: ReconcileContext,
@@ -86,7 +86,7 @@ export function createSuccessor(
     ...alsoStopping.filter((task) => !hasStopped(task, view)),
   ];
   const waitsFor = stopping.at(-1)?.id ?? null;
-  const waits =
+  const mustWait =
     waitsFor !== null ||
     (startNotBefore !== null && startNotBefore > now) ||
     dependencyWaitReason(context.service, view) !== null;
@@ -95,7 +95,7 @@ export function createSuccessor(
   const task = {
     ...target,
     nodeId: target.nodeId ?? home,
-    desired: waits ? "ready" : "running",
+    desired: mustWait ? "ready" : "running",
     startNotBefore,
     waitsFor,
     pastFailures: inheritedFailures(slot?.newest ?? null, context),
@@ -126,7 +126,7 @@ export function endedAt(task: Task): InstantMs {
 }
 
 function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolean): boolean {
-  const { view, now, out } = context;
+  const { view, now, builder: out } = context;
   const broken = slot.live.filter(
     (task) => isTerminal(task.status.state) || nodeLossReason(task, view) !== null,
   );
@@ -135,8 +135,8 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
   const actions: Action[] = [];
   let replacement: Action | null = null;
   for (const task of broken) {
-    const ended = isTerminal(task.status.state);
-    const mayEndAt = ended && task.desired === "ready" ? startTime(task, slot, view, now) : now;
+    const hasEnded = isTerminal(task.status.state);
+    const mayEndAt = hasEnded && task.desired === "ready" ? startTime(task, slot, view, now) : now;
     if (mayEndAt > now) {
       // The task failed during its own restart delay. Wait for that delay, or a task that always
       // fails would restart in a tight loop.
@@ -147,7 +147,7 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     if (!mayReplace || replacement !== null || !needsReplacement(context, task, healthy)) continue;
     const isLost = isOnDownNode(task, view) || isLostToShutdown(task, view);
     if (!shouldRestart(task, slot, isLost)) continue;
-    const startNotBefore = ended && !isLost ? restartTime(task, context) : now;
+    const startNotBefore = hasEnded && !isLost ? restartTime(task, context) : now;
     const target = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
     replacement = createSuccessor(context, slot, target, broken, startNotBefore);
   }
@@ -180,9 +180,9 @@ export function restartTime(task: Task, { service, now }: ReconcileContext): Ins
   // The failed task's delay is the time from its creation to its start. It is ignored if the task
   // has an older spec.
   const isSameSpec = task.specVersion === service.specVersion && startNotBefore !== null;
-  const lastMs = isSameSpec ? Math.max(0, startNotBefore - task.meta.createdAt) : 0;
-  const ranMs = runningAt == null ? 0 : endedAt(task) - runningAt;
-  return after(failedAt, restartDelayMs(service.spec.labels, delayMs, lastMs, ranMs));
+  const lastDelayMs = isSameSpec ? Math.max(0, startNotBefore - task.meta.createdAt) : 0;
+  const runDurationMs = runningAt == null ? 0 : endedAt(task) - runningAt;
+  return after(failedAt, restartDelayMs(service.spec.labels, delayMs, lastDelayMs, runDurationMs));
 }
 
 /**
@@ -191,11 +191,11 @@ export function restartTime(task: Task, { service, now }: ReconcileContext): Ins
  */
 function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
   if (slot.live.length < 2) return false;
-  const clean = slot.live.filter((task) => !context.isDirty(task)).sort(byProgress);
+  const upToDate = slot.live.filter((task) => !context.isDirty(task)).sort(byProgress);
   const dirty = slot.live.filter((task) => context.isDirty(task)).sort(byProgress);
-  const isCleanRunning = clean[0]?.status.state === "running";
-  const surplus = [...clean.slice(1), ...(isCleanRunning ? dirty : dirty.slice(1))];
-  context.out.add(surplus.map((task) => setDesiredState(task, "shutdown", context.now)));
+  const isCleanRunning = upToDate[0]?.status.state === "running";
+  const surplus = [...upToDate.slice(1), ...(isCleanRunning ? dirty : dirty.slice(1))];
+  context.builder.add(surplus.map((task) => setDesiredState(task, "shutdown", context.now)));
   return surplus.length > 0;
 }
 
@@ -206,12 +206,15 @@ function byProgress(a: Task, b: Task): number {
   return order(a) - order(b) || compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
-export function startWaiting({ service, view, now, out }: ReconcileContext, slot: Slot): void {
+export function startWaitingTasks(
+  { service, view, now, builder: out }: ReconcileContext,
+  slot: Slot,
+): void {
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
-    const at = startTime(task, slot, view, now);
+    const startAt = startTime(task, slot, view, now);
     const waitReason = dependencyWaitReason(service, view);
-    if (at > now) out.requeueAt(at);
+    if (startAt > now) out.requeueAt(startAt);
     else if (waitReason === null) out.add([setDesiredState(task, "running", now)]);
     // The node sends no more reports until the task starts, so the reason can be stored without
     // being overwritten.

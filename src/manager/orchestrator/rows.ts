@@ -41,7 +41,10 @@ export interface NewTask {
   readonly data?: DataLocation | null;
 }
 
-/** A task without networks and ports is pending from the start, which saves a write on every manager. */
+/**
+ * Returns whether the service's tasks need the allocator. A task without networks and ports is
+ * created as pending, which saves a write on every manager.
+ */
 function needsAllocator({ spec }: Service): boolean {
   return spec.task.networks.length > 0 || spec.ports.length > 0;
 }

@@ -4,7 +4,7 @@ import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { testService, testServiceSpec, testTask } from "../testing/rows.ts";
-import { freeNumbers, keepOrder } from "./scale.ts";
+import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
 import { buildSlot, type Slot } from "./slots.ts";
 
 const service: Service = {
@@ -42,10 +42,10 @@ test.each<[string, readonly Slot[], readonly number[]]>([
     [3, 4, 2, 1],
   ],
 ])("the order in which slots are kept: %s", (_what, slots, expected) => {
-  expect(runToCompletion(keepOrder(slots)).map(({ number }) => number)).toEqual(expected);
+  expect(runToCompletion(sortByKeepPriority(slots)).map(({ number }) => number)).toEqual(expected);
 });
 
 test("free numbers fill the gaps from 1", () => {
-  expect(freeNumbers(new Set([1, 3]), 3)).toEqual([2, 4, 5]);
-  expect(freeNumbers(new Set(), 0)).toEqual([]);
+  expect(freeSlotNumbers(new Set([1, 3]), 3)).toEqual([2, 4, 5]);
+  expect(freeSlotNumbers(new Set(), 0)).toEqual([]);
 });

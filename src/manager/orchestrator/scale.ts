@@ -10,13 +10,13 @@ import type { Slot } from "./slots.ts";
  * ranked within each node, which keeps the remaining tasks balanced. Running slots and low numbers
  * come first. Slots without a node or with several tasks come last.
  */
-export function* keepOrder(slots: readonly Slot[]): Steps<readonly Slot[]> {
+export function* sortByKeepPriority(slots: readonly Slot[]): Steps<readonly Slot[]> {
   const countByNode = new Map<string, number>();
   const ranked = yield* mapInSteps(yield* sortInSteps(slots, runningThenNumber), (slot) => {
-    const node = slotNodeId(slot);
-    if (node === null) return { slot, copy: Number.POSITIVE_INFINITY };
-    const rank = (countByNode.get(node) ?? 0) + 1;
-    countByNode.set(node, rank);
+    const nodeId = slotNodeId(slot);
+    if (nodeId === null) return { slot, copy: Number.POSITIVE_INFINITY };
+    const rank = (countByNode.get(nodeId) ?? 0) + 1;
+    countByNode.set(nodeId, rank);
     return { slot, copy: rank };
   });
   // The sort is stable, so slots with the same rank keep the order from above.
@@ -24,7 +24,7 @@ export function* keepOrder(slots: readonly Slot[]): Steps<readonly Slot[]> {
 }
 
 /** Returns the lowest `count` slot numbers, starting at 1, that are not in `taken`. */
-export function freeNumbers(taken: ReadonlySet<number>, count: number): readonly number[] {
+export function freeSlotNumbers(taken: ReadonlySet<number>, count: number): readonly number[] {
   const free: number[] = [];
   for (let number = 1; free.length < count; number += 1) {
     if (!taken.has(number)) free.push(number);

@@ -47,8 +47,8 @@ function isRelevantChange(before: Task | null, after: Task | null, view: View): 
   if (before === null || after === null || before.desired !== after.desired) return true;
   if (isSuspended(before) || isSuspended(after)) return true;
   // The task is prepared, but its reason for waiting has not been stored yet.
-  const isHeld = after.desired === "ready" && after.status.state === "ready";
-  if (isHeld && after.status.error === null) return true;
+  const isWaitingToStart = after.desired === "ready" && after.status.state === "ready";
+  if (isWaitingToStart && after.status.error === null) return true;
   const phase = lifecyclePhase(after);
   // The task fits on no node, so an update need not wait for it.
   const becameUnschedulable =
@@ -72,10 +72,10 @@ function isUpdating(task: Task, view: View): boolean {
 }
 
 function sharesSlot(task: Task, view: View): boolean {
-  let rows = 0;
+  let taskCount = 0;
   for (const _row of view.table("tasks").by("slot", `${task.serviceId}/${slotKey(task)}`)) {
-    rows += 1;
-    if (rows > 1) return true;
+    taskCount += 1;
+    if (taskCount > 1) return true;
   }
   return false;
 }

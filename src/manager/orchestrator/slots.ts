@@ -45,13 +45,13 @@ export function serviceSlots(view: View, serviceId: string): Map<string, Slot> {
 }
 
 /** Groups tasks of one service into slots, by key. */
-export function* groupBySlot(all: Iterable<Task>): Steps<Map<string, Slot>> {
+export function* groupBySlot(serviceTasks: Iterable<Task>): Steps<Map<string, Slot>> {
   const rows = new Map<string, Task[]>();
-  yield* eachInSteps(all, (task) => {
+  yield* eachInSteps(serviceTasks, (task) => {
     const key = slotKey(task);
-    const found = rows.get(key);
-    if (found === undefined) rows.set(key, [task]);
-    else found.push(task);
+    const slotTasks = rows.get(key);
+    if (slotTasks === undefined) rows.set(key, [task]);
+    else slotTasks.push(task);
   });
   const slots = new Map<string, Slot>();
   yield* eachInSteps(rows, ([key, tasks]) => slots.set(key, buildSlot(key, tasks)));
@@ -60,17 +60,24 @@ export function* groupBySlot(all: Iterable<Task>): Steps<Map<string, Slot>> {
 
 /** Builds the slot `key` from its rows, which may be in any order. */
 export function buildSlot(key: string, rows: readonly Task[]): Slot {
-  const [only] = rows;
+  const [firstTask] = rows;
   // This is the fast path for the common case of one live task, because a service can have very
   // many slots.
   if (
     rows.length === 1 &&
-    only !== undefined &&
-    isLive(only) &&
-    only.stopReason === undefined &&
-    !isSuspended(only)
+    firstTask !== undefined &&
+    isLive(firstTask) &&
+    firstTask.stopReason === undefined &&
+    !isSuspended(firstTask)
   ) {
-    return { key, number: only.slot, tasks: rows, live: rows, suspended: noTasks, newest: only };
+    return {
+      key,
+      number: firstTask.slot,
+      tasks: rows,
+      live: rows,
+      suspended: noTasks,
+      newest: firstTask,
+    };
   }
   const tasks = rows.length < 2 ? rows : [...rows].sort(byAge);
   const kept = tasks.filter((task) => task.desired !== "remove");
@@ -159,28 +166,28 @@ export function stopDeadline(task: Task): InstantMs {
 }
 
 /**
- * Returns the time at which a task with the desired state `ready` may start. It may be able to
- * start earlier if the tasks that it waits for stop sooner.
+ * Returns the time at which a task with the desired state `ready` may start. The task can start
+ * earlier if the tasks that it waits for stop before their deadlines.
  */
 export function startTime(task: Task, slot: Slot, view: View, now: InstantMs): InstantMs {
-  let at = isInFuture(task.meta.createdAt, now) ? now : (task.startNotBefore ?? now);
-  if (task.waitsFor === null) return at;
+  let startAt = isInFuture(task.meta.createdAt, now) ? now : (task.startNotBefore ?? now);
+  if (task.waitsFor === null) return startAt;
   // Wait for all stopping tasks in the slot, not only `waitsFor`, so that rapid replacements never
   // overlap.
-  for (const old of stoppingTasks(slot, view)) {
-    if (old.id === task.id) continue;
-    const deadline = stopDeadline(old);
-    if (deadline > at) at = deadline;
+  for (const stoppingTask of stoppingTasks(slot, view)) {
+    if (stoppingTask.id === task.id) continue;
+    const deadline = stopDeadline(stoppingTask);
+    if (deadline > startAt) startAt = deadline;
   }
-  return at;
+  return startAt;
 }
 
 /**
  * Returns whether a timestamp came from a clock that was ahead. Callers treat a delay that starts
  * at such a time as over.
  */
-export function isInFuture(at: InstantMs, now: InstantMs): boolean {
-  return at > after(now, clockSkewMsMax);
+export function isInFuture(timestamp: InstantMs, now: InstantMs): boolean {
+  return timestamp > after(now, clockSkewMsMax);
 }
 
 function isNodeUp(nodeId: string, view: View): boolean {

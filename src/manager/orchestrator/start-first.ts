@@ -30,16 +30,18 @@ export function canStartFirst(service: Service, slot: Slot, view: View, now: Ins
   );
   const maxReplicas = service.spec.task.placement?.maxReplicas ?? 0;
   if (ports.length === 0 && maxReplicas === 0) return true;
-  const taken = new Set(ports.map(portKey));
-  const busy = new Set<string>();
-  const replicas = new Map<string, number>();
+  const hostPortKeys = new Set(ports.map(portKey));
+  const nodesWithPortConflict = new Set<string>();
+  const replicasByNode = new Map<string, number>();
   for (const { nodeId, status, hostPorts } of view.table("tasks").by("service", service.id)) {
     if (nodeId === null || isTerminal(status.state)) continue;
-    if (hostPorts.some((port) => taken.has(portKey(port)))) busy.add(nodeId);
-    replicas.set(nodeId, (replicas.get(nodeId) ?? 0) + 1);
+    if (hostPorts.some((port) => hostPortKeys.has(portKey(port))))
+      nodesWithPortConflict.add(nodeId);
+    replicasByNode.set(nodeId, (replicasByNode.get(nodeId) ?? 0) + 1);
   }
   const hasRoom = ({ id }: Node): boolean =>
-    !busy.has(id) && (maxReplicas === 0 || (replicas.get(id) ?? 0) < maxReplicas);
+    !nodesWithPortConflict.has(id) &&
+    (maxReplicas === 0 || (replicasByNode.get(id) ?? 0) < maxReplicas);
   return candidateNodes(service, slot, view).some(hasRoom);
 }
 

@@ -41,9 +41,12 @@ export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
   return updateRow("tasks", task, { desired: "shutdown", stopReason, suspension });
 }
 
-/** Reconciles the suspended tasks of a slot. Returns true if it resolved the return of a node. */
+/**
+ * Reconciles the suspended tasks of a slot. Returns true if a node has returned and the choice
+ * between its task and the replacement was made.
+ */
 export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
-  const { service, view, out } = context;
+  const { service, view, builder: out } = context;
   for (const task of slot.suspended) {
     const node = view.table("nodes").get(task.nodeId ?? "");
     // The tasks of a removed node are orphaned.
@@ -66,11 +69,11 @@ export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
 /** Chooses between a task whose node has returned and the tasks that replaced it. */
 function resolveReturn(context: ReconcileContext, slot: Slot, original: Task): readonly Action[] {
   const { view, now } = context;
-  const stop = setDesiredState(original, "shutdown", now);
+  const stopOriginal = setDesiredState(original, "shutdown", now);
   const restored = { desired: original.suspension?.desired ?? "running" } as const;
-  if (nodeLossReason({ ...original, ...restored }, view) !== null) return [stop];
-  const winner = healthyTasks(slot, view).find((other) => outranks(context, other, original));
-  if (winner !== undefined) return [checkRow("tasks", winner), stop];
+  if (nodeLossReason({ ...original, ...restored }, view) !== null) return [stopOriginal];
+  const winner = healthyTasks(slot, view).find((other) => shouldWinOver(context, other, original));
+  if (winner !== undefined) return [checkRow("tasks", winner), stopOriginal];
   const replacements = slot.tasks.filter(
     (other) => other.desired !== "remove" && (isLive(other) || isNewer(other, original)),
   );
@@ -80,7 +83,7 @@ function resolveReturn(context: ReconcileContext, slot: Slot, original: Task): r
   ];
 }
 
-function outranks({ isDirty, view }: ReconcileContext, other: Task, original: Task): boolean {
+function shouldWinOver({ isDirty, view }: ReconcileContext, other: Task, original: Task): boolean {
   if (isBefore(original.status.state, other.status.state)) return true;
   if (!isRunning(other)) return false;
   const isDrained = view.table("nodes").get(original.nodeId ?? "")?.spec.availability === "drain";

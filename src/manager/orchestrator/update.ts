@@ -27,13 +27,13 @@ import { isCreatedByUpdate } from "./update-tasks.ts";
 
 export interface UpdatePlan {
   /** The slots whose tasks must be replaced now. */
-  readonly start: ReadonlySet<Slot>;
+  readonly slotsToReplace: ReadonlySet<Slot>;
   /** The write to the service's row, if any. It must be the last group. */
   readonly service: Action | null;
   /** True if that write changes the spec, which invalidates all other plans for the service. */
   readonly rollsBack: boolean;
 }
-const emptyPlan: UpdatePlan = { start: new Set(), service: null, rollsBack: false };
+const emptyPlan: UpdatePlan = { slotsToReplace: new Set(), service: null, rollsBack: false };
 
 /** The state of one slot in the current update. */
 interface SlotProgress {
@@ -57,7 +57,7 @@ interface SlotProgress {
  * from the rows: its tasks have the service's spec version and were created after it started.
  */
 export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): Steps<UpdatePlan> {
-  const { service, now, out } = context;
+  const { service, now, builder: out } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return emptyPlan;
   if (isInProgress(status) && status.startedAt > now) {
@@ -73,37 +73,45 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   const config = activeUpdateConfig(service);
   const delayMs = config.delayNs / nsPerMs;
   const progress = yield* mapInSteps(slots, (slot) => slotProgress(context, slot, config));
-  // Update slots without a running task first. This causes no downtime, and keeps their old tasks
-  // from taking room that the update frees.
-  const waiting = yield* sortInSteps(
+  // Update slots without a running task first. This causes no downtime, and prevents their old
+  // tasks from using the capacity that the update frees.
+  const remainingSlots = yield* sortInSteps(
     yield* filterInSteps(progress, ({ slot, tried }) => !tried && isSlotDirty(context, slot)),
     (a, b) => Number(hasRunning(a.slot)) - Number(hasRunning(b.slot)),
   );
   if (!isInProgress(status)) {
-    if (waiting.length === 0) return emptyPlan;
-    const start = nextBatch(waiting, config.parallelism, 0);
-    return { start, service: startUpdate(context), rollsBack: false };
+    if (remainingSlots.length === 0) return emptyPlan;
+    const start = nextBatch(remainingSlots, config.parallelism, 0);
+    return { slotsToReplace: start, service: startUpdate(context), rollsBack: false };
   }
 
   const tried = progress.filter((entry) => entry.tried);
-  const failurePlan = applyFailureAction(context, config, tried, waiting.length + tried.length);
+  const failurePlan = applyFailureAction(
+    context,
+    config,
+    tried,
+    remainingSlots.length + tried.length,
+  );
   if (failurePlan !== null) return failurePlan;
 
-  let busy = -countNonBlockingSlots(tried);
+  let inProgressCount = -countNonBlockingSlots(tried);
   let monitorEndsAt = now;
   for (const { settledAt, deadline } of tried) {
     if (settledAt !== null && isInFuture(settledAt, now)) continue;
     const freeAt = settledAt === null ? null : after(settledAt, delayMs);
-    if (freeAt === null || freeAt > now) busy += 1;
+    if (freeAt === null || freeAt > now) inProgressCount += 1;
     const next = freeAt ?? deadline;
     if (next !== null && next > now) out.requeueAt(next);
     if (freeAt !== null)
       monitorEndsAt = laterInstant(monitorEndsAt, after(freeAt, monitorMs(config)));
   }
-  if (waiting.length > 0) {
-    return { ...emptyPlan, start: nextBatch(waiting, config.parallelism, busy) };
+  if (remainingSlots.length > 0) {
+    return {
+      ...emptyPlan,
+      slotsToReplace: nextBatch(remainingSlots, config.parallelism, inProgressCount),
+    };
   }
-  if (busy > 0) return emptyPlan;
+  if (inProgressCount > 0) return emptyPlan;
   if (monitorEndsAt > now) {
     out.requeueAt(monitorEndsAt);
     return emptyPlan;
@@ -115,22 +123,26 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
 }
 
 /**
- * Counts the unschedulable slots that do not block the update, because they were not running before
- * or a previously idle slot took their room. Otherwise, an update would wait forever when not all
- * replicas fit.
+ * Counts the unschedulable slots that do not block the update. A slot does not block if it was not
+ * running before the update, or if a slot that was not running has taken its capacity. Without
+ * this, an update would wait forever when not all replicas fit.
  */
 function countNonBlockingSlots(tried: readonly SlotProgress[]): number {
-  const stuck = tried.filter(({ isStuck }) => isStuck);
-  const gained = tried.filter(({ settledAt, ranBefore }) => settledAt !== null && !ranBefore);
-  const lost = stuck.filter(({ ranBefore }) => ranBefore);
-  return stuck.length - lost.length + Math.min(lost.length, gained.length);
+  const unschedulable = tried.filter(({ isStuck }) => isStuck);
+  const newlyRunning = tried.filter(({ settledAt, ranBefore }) => settledAt !== null && !ranBefore);
+  const previouslyRunning = unschedulable.filter(({ ranBefore }) => ranBefore);
+  return (
+    unschedulable.length -
+    previouslyRunning.length +
+    Math.min(previouslyRunning.length, newlyRunning.length)
+  );
 }
 
 /**
  * Replaces the tasks of a slot. The update order determines whether the old tasks stop before or
  * after the new one starts.
  */
-export function startSlot(context: ReconcileContext, slot: Slot): void {
+export function replaceSlotTasks(context: ReconcileContext, slot: Slot): void {
   const { service, view, now } = context;
   const serving = slot.live.filter((task) => isServing(task, view));
   const startsFirst =
@@ -139,7 +151,7 @@ export function startSlot(context: ReconcileContext, slot: Slot): void {
   const stopped = slot.live.filter((task) => task !== kept);
   const anyTask = slot.live[0] ?? slot.newest;
   const nodeId = slot.number > 0 ? null : (anyTask?.nodeId ?? null);
-  context.out.add([
+  context.builder.add([
     checkRow("services", service),
     ...stopped.map((task) => setDesiredState(task, "shutdown", context.now)),
     createSuccessor(context, slot, { slot: slot.number, nodeId }, stopped, now),
@@ -188,16 +200,17 @@ function hasRunning({ live }: Slot): boolean {
 }
 
 function nextBatch(
-  waiting: readonly SlotProgress[],
+  remainingSlots: readonly SlotProgress[],
   parallelism: number,
-  busy: number,
+  inProgressCount: number,
 ): ReadonlySet<Slot> {
-  const room = parallelism === 0 ? waiting.length : Math.max(0, parallelism - busy);
-  return new Set(waiting.slice(0, room).map(({ slot }) => slot));
+  const batchSize =
+    parallelism === 0 ? remainingSlots.length : Math.max(0, parallelism - inProgressCount);
+  return new Set(remainingSlots.slice(0, batchSize).map(({ slot }) => slot));
 }
 
 /** Returns the tasks that the current update created in the slot, oldest first. */
-function updateTasks(slot: Slot, service: Service): readonly Task[] {
+function tasksCreatedByUpdate(slot: Slot, service: Service): readonly Task[] {
   return slot.tasks.filter((task) => isCreatedByUpdate(task, service));
 }
 
@@ -206,7 +219,7 @@ function slotProgress(
   slot: Slot,
   config: UpdateConfig,
 ): SlotProgress {
-  const attempts = updateTasks(slot, service);
+  const attempts = tasksCreatedByUpdate(slot, service);
   const first = attempts[0];
   const previous = slot.tasks.findLast((task) => !attempts.includes(task));
   const base = {
@@ -315,7 +328,7 @@ function applyFailureAction(
       message: `update rolled back ${cause}`,
     },
   });
-  return { start: new Set(), service: action, rollsBack: true };
+  return { slotsToReplace: new Set(), service: action, rollsBack: true };
 }
 
 /**

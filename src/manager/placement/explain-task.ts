@@ -59,7 +59,7 @@ function describeState(view: View, task: Task, now: InstantMs): string {
     return `the task has ended (${state})${error === null ? "" : `: ${error}`}`;
   if (isBefore(state, "assigned")) {
     if (error !== null) return `${message}: ${error}`;
-    return state === "new" ? "waiting for the allocator to give it addresses" : message;
+    return state === "new" ? "waiting for the allocator to assign addresses" : message;
   }
   const location = `on node ${nodeName(view, task.nodeId)}`;
   if (isSuspended(task)) {

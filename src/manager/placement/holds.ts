@@ -35,10 +35,10 @@ export function findHold(task: Task, view: View): Hold | null {
     const node = view.table("nodes").get(other.nodeId ?? "");
     if (node === undefined) continue;
     if (node.state !== "down" && isSuspended(other)) {
-      return wait(`node ${nodeName(node)} came back with task ${other.id}`);
+      return waitHold(`node ${nodeName(node)} came back with task ${other.id}`);
     }
     if (node.state === "down" && mount !== null && !isDownFor(node, dockerFailoverMs)) {
-      return wait(
+      return waitHold(
         `waiting ${formatMs(dockerFailoverMs)} for node ${nodeName(node)}, whose task may still write to ${mount}`,
       );
     }
@@ -63,32 +63,32 @@ function holdForData(
     const limit = Number.isFinite(waitMs)
       ? `for up to ${formatMs(waitMs)}`
       : "until the mass outage ends";
-    return wait(
+    return waitHold(
       `waiting for node ${name}, which has ${volumes}, ${limit}; ` +
         `to start without the data now, run "docker node update --availability drain ${name}"`,
     );
   }
-  if (node.state !== "ready") return wait(`waiting for node ${name}, which has ${volumes}`);
-  const holder = predecessors.find(({ nodeId }) => nodeId === node.id);
-  if (holder === undefined) return null;
+  if (node.state !== "ready") return waitHold(`waiting for node ${name}, which has ${volumes}`);
+  const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
+  if (predecessorOnNode === undefined) return null;
   // A task that must not start yet can pull its image while its predecessor stops.
-  if (task.desired === "ready" && task.waitsFor !== null && !isSuspended(holder)) {
+  if (task.desired === "ready" && task.waitsFor !== null && !isSuspended(predecessorOnNode)) {
     return { kind: "pin", nodeId: node.id };
   }
-  return wait(`waiting for task ${holder.id} on node ${name} to release ${volumes}`);
+  return waitHold(`waiting for task ${predecessorOnNode.id} on node ${name} to release ${volumes}`);
 }
 
 /** Returns false if the node's availability or the task's constraints exclude the node. */
-function isEligible(task: Task, node: Node, mayContinue: boolean): boolean {
+function isEligible(task: Task, node: Node, hasSuspendedPredecessor: boolean): boolean {
   const { availability } = node.spec;
   if (availability === "drain" || node.silence?.hasLeft === true) return false;
-  // A paused node takes no new task, but it may return with the old one.
+  // A paused node accepts no new tasks, but it may return and resume the old task.
   const isUnavailable = node.state === "down" || isShuttingDown(node);
-  if (availability === "pause" && !isUnavailable && !mayContinue) return false;
+  if (availability === "pause" && !isUnavailable && !hasSuspendedPredecessor) return false;
   return firstUnmet(taskRequirements(task).constraints, node) === null;
 }
 
-function wait(reason: string): Hold {
+function waitHold(reason: string): Hold {
   return { kind: "wait", reason };
 }
 

@@ -57,8 +57,8 @@ function cachedNodeView(view: View, node: Node, now: InstantMs): NodeView {
 }
 
 /**
- * Returns whether a cached view is still valid, which it is until the first of its failures
- * expires.
+ * Returns whether a cached view is still valid. It is valid until the first of the task failures
+ * that it records expires.
  */
 function isValid(
   { builtAt: builtAt, nodeView: { validUntil: expiresAt } }: CachedView,

@@ -72,8 +72,8 @@ function onlyReasonChanged(before: Task | null, after: Task): boolean {
 function freesCapacity(before: Task, after: Task | null): boolean {
   if (occupiesNode(before) && (after === null || !occupiesNode(after))) return true;
   if (isSuspended(before) && (after === null || !isSuspended(after))) return true;
-  // Room is also reserved for a task that is pending or will be replaced (priorities.ts), until it
-  // should no longer run.
+  // Capacity is also reserved for a task that is pending or will be replaced (priorities.ts). The
+  // reservation ends when the task should no longer run.
   if (isLive(before) && (after === null || !isLive(after))) return true;
   return isActive(before) && (after === null || !isActive(after));
 }
@@ -90,7 +90,10 @@ function nodeDiffers(before: Node | null, after: Node | null): boolean {
   );
 }
 
-/** While a node is down, a service's spec determines how long its tasks wait for that node. */
+/**
+ * Returns whether any node is down. A spec change matters in that case, because the spec determines
+ * how long tasks wait for that node.
+ */
 function hasDownNode(view: View): boolean {
   for (const { state } of view.table("nodes").all()) if (state === "down") return true;
   return false;
@@ -102,15 +105,15 @@ function hasPendingTasks(view: View): boolean {
 
 function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const pending = view.table("tasks").by("state", "pending");
-  const waiting = yield* sortInSteps(
+  const pendingTasks = yield* sortInSteps(
     yield* filterInSteps(pending, awaitsPlacement),
     compareOldestFirst,
   );
-  if (waiting.length === 0) return [];
+  if (pendingTasks.length === 0) return [];
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
   const tasks = new Map<string, Task>();
-  yield* eachInSteps(waiting, (row) => {
+  yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const hold = findHold(task, view);
@@ -119,9 +122,11 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     else if (task.status.error !== hold.reason)
       groups.push([setPendingReason(task, hold.reason, now)]);
   });
-  const ranked = hasPriorities(view) ? yield* scheduleWithPriorities(view, placeable, now) : null;
+  const prioritySchedule = hasPriorities(view)
+    ? yield* scheduleWithPriorities(view, placeable, now)
+    : null;
   const { placements, unplaced } =
-    ranked ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
+    prioritySchedule ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
   yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
     if (task !== undefined) groups.push([assignTask(task, placement, now)]);
@@ -131,7 +136,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     if (task !== undefined && task.status.error !== reason)
       groups.push([setPendingReason(task, reason, now)]);
   });
-  for (const eviction of ranked?.evictions ?? []) {
+  for (const eviction of prioritySchedule?.evictions ?? []) {
     const names = eviction.victims.map(shortTaskName).join(", ");
     const reason = `${eviction.reason}; evicting ${names} to make room`;
     const task = tasks.get(eviction.task.id) ?? eviction.task;
@@ -183,7 +188,10 @@ function assignTask(task: Task, { nodeId, genericResources }: Placement, now: In
   return updateRow("tasks", task, { nodeId, genericResources, status });
 }
 
-/** Records why a task is still pending. `at` is unchanged, so it shows since when. */
+/**
+ * Records why a task is still pending. `status.at` is not updated, so it still shows when the task
+ * became pending.
+ */
 function setPendingReason(task: Task, reason: string, now: InstantMs): Action {
   const message = "pending task scheduling";
   const status = { ...task.status, message, error: reason, appliedAt: now };

@@ -70,7 +70,10 @@ export function shortTaskName(task: Task): string {
   return task.slot > 0 ? `${task.serviceName}.${formatSlot(task)}` : task.serviceName;
 }
 
-/** Uses the service's current label, even for tasks that were created before it changed. */
+/**
+ * Returns the priority from the service's current label, even for tasks that were created before
+ * the label changed.
+ */
 function taskPriority(view: View, task: Task): number {
   return priorityOrDefault(view.table("services").get(task.serviceId) ?? null);
 }

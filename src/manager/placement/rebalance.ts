@@ -41,11 +41,17 @@ export const rebalanceController: Controller = {
     if ((yield* countMoves(view, services)) > 0) {
       return { groups: [], requeueAt: nextCheck };
     }
-    const settled = services.filter((service) => !isUpdating(service));
-    const moves = yield* planRebalance(view, settled, now, clusterMovesMax, concurrentMovesMax);
+    const stableServices = services.filter((service) => !isUpdating(service));
+    const moves = yield* planRebalance(
+      view,
+      stableServices,
+      now,
+      clusterMovesMax,
+      concurrentMovesMax,
+    );
     if (moves.length === 0) {
-      const requeueAt = settled.length < services.length ? nextCheck : null;
-      return { groups: settled.flatMap(finishRebalance), requeueAt };
+      const requeueAt = stableServices.length < services.length ? nextCheck : null;
+      return { groups: stableServices.flatMap(finishRebalance), requeueAt };
     }
     const groups = moves.map(({ service, task, to }): ActionGroup => {
       const target = { slot: task.slot, nodeId: to, replaces: task.id };
@@ -67,8 +73,8 @@ export function* planRebalance(
   view: View,
   services: readonly Service[],
   now: InstantMs,
-  max: number,
-  getServiceMax: (service: Service) => number = () => max,
+  movesMax: number,
+  getServiceMax: (service: Service) => number = () => movesMax,
 ): Steps<readonly ServiceMove[]> {
   const rows = new Map<string, { readonly service: Service; readonly task: Task }>();
   const movable: { readonly tasks: Task[]; readonly max: number }[] = [];
@@ -83,7 +89,7 @@ export function* planRebalance(
     });
     movable.push({ tasks, max: getServiceMax(service) });
   }
-  return planMoves(movable, yield* nodeViewsInSteps(view, now), max).flatMap((move) => {
+  return planMoves(movable, yield* nodeViewsInSteps(view, now), movesMax).flatMap((move) => {
     const row = rows.get(move.task.id);
     return row === undefined ? [] : [{ ...move, ...row }];
   });
@@ -174,8 +180,8 @@ function isRelevantChange(change: Change, view: View): boolean {
     return isRequested || rebalanceMode(before?.spec) !== rebalanceMode(row?.spec);
   }
   if (change.table !== "nodes" || change.after === null) return false;
-  const takesTasks = ({ state, spec }: NonNullable<typeof change.after>): boolean =>
+  const acceptsTasks = ({ state, spec }: NonNullable<typeof change.after>): boolean =>
     state === "ready" && spec.availability === "active";
-  const wasUnavailable = change.before === null || !takesTasks(change.before);
-  return wasUnavailable && takesTasks(change.after) && servicesToRebalance(view).length > 0;
+  const wasUnavailable = change.before === null || !acceptsTasks(change.before);
+  return wasUnavailable && acceptsTasks(change.after) && servicesToRebalance(view).length > 0;
 }

@@ -9,7 +9,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
 import { createTestRandom } from "../testing/random.ts";
-import { tryService } from "./trial.ts";
+import { predictPlacement } from "./trial.ts";
 
 const now = instant(1_000);
 const cpus = (count: number) =>
@@ -36,7 +36,7 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
   ]);
   store.apply(1, { proposalId: "p", at: now, groups: nodes });
   const trial = runToCompletion(
-    tryService(store.view(), aServiceSpec("web", over), createTestRandom(), now),
+    predictPlacement(store.view(), aServiceSpec("web", over), createTestRandom(), now),
   );
   expect(Object.fromEntries(trial.placed)).toEqual(placed);
   expect(Object.fromEntries(trial.waiting)).toEqual(waiting);

@@ -15,7 +15,7 @@ import { isEligibleForGlobalTask } from "../orchestrator/global.ts";
 import { createTask } from "../orchestrator/rows.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 
-export interface Trial {
+export interface PlacementPrediction {
   /** The number of tasks on each node, by node ID. */
   readonly placed: ReadonlyMap<string, number>;
   /** The number of tasks that would stay pending, by reason. */
@@ -23,20 +23,26 @@ export interface Trial {
 }
 
 /** Predicts the placement of a service. Throws the same errors as creating it would. */
-export function* tryService(
+export function* predictPlacement(
   view: View,
   spec: ServiceSpec,
   random: Random,
   now: InstantMs,
-): Steps<Trial> {
+): Steps<PlacementPrediction> {
   const [action] = createService(view, spec, random, now).group;
-  assert(action?.table === "services" && action.kind === "put", "a new service is a row");
+  assert(
+    action?.table === "services" && action.kind === "put",
+    "the first action of creating a service inserts its row",
+  );
   const meta = { version: 0, createdVersion: view.index + 1, createdAt: now, updatedAt: now };
   const service = { ...action.row, meta };
   const tasks = yield* mapInSteps(initialSlots(view, service), (target): Task => {
     const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;
     const task = createTask(service, { ...target, ...start }, now, random);
-    assert(task.table === "tasks" && task.kind === "put", "a new task is a row");
+    assert(
+      task.table === "tasks" && task.kind === "put",
+      "the action that creates a task inserts its row",
+    );
     return Object.assign({}, task.row, { meta });
   });
   const { placements, unplaced } = yield* scheduleInSteps(

@@ -42,7 +42,7 @@ async function twoManagers({ followerId = "n2", leaderRelays = true } = {}) {
       },
     });
   const [leader, follower] = [create("leader"), create("follower")];
-  leader.lead(t.dispatcher);
+  leader.startLeading(t.dispatcher);
   follower.refresh();
   await t.clock.advance(10);
   const connect = async (to: ManagerSessions, more: object = { relayable: true }) => {

@@ -39,12 +39,12 @@ export class ManagerSessions {
   constructor(options: ManagerSessionsOptions) {
     const { clock, log, raft, leaderAddress } = options;
     this.#options = options;
-    this.#router = new SessionRouter({ clock, leaderAddress, factor: () => this.#factor() });
+    this.#router = new SessionRouter({ clock, leaderAddress, factor: () => this.#timeoutFactor() });
     this.#client = new RelayClient({
       clock,
       log,
       dial: options.dialRelay,
-      silenceMs: () => relaySilenceMs * this.#factor(),
+      silenceMs: () => relaySilenceMs * this.#timeoutFactor(),
       onChange: () => this.#updateRoute(),
     });
     this.#confirmations = new Confirmations({
@@ -66,7 +66,7 @@ export class ManagerSessions {
   }
 
   /** Routes all sessions to this manager's own dispatcher. */
-  lead(dispatcher: Dispatcher): void {
+  startLeading(dispatcher: Dispatcher): void {
     const { store, clock, log, raft } = this.#options;
     const accept = (channel: AgentChannel, peer: SessionPeer): void =>
       this.#confirmations.add(channel, () => dispatcher.accept(channel, peer));
@@ -80,13 +80,16 @@ export class ManagerSessions {
         return routerEnd;
       },
     };
-    const silenceMs = (): number => relaySilenceMs * this.#factor();
+    const silenceMs = (): number => relaySilenceMs * this.#timeoutFactor();
     this.#leadership = { route, server: new RelayServer({ store, clock, log, silenceMs, accept }) };
     this.#client.disconnect("this manager is now the leader");
     this.#updateRoute();
   }
 
-  /** Call this before the dispatcher stops, or its goodbyes would close the agents' connections. */
+  /**
+   * Stops routing sessions to this manager's dispatcher. Call this before the dispatcher stops, or
+   * its goodbye messages would close the agents' connections.
+   */
   stopLeading(): void {
     const leadership = this.#leadership;
     this.#leadership = null;
@@ -115,7 +118,7 @@ export class ManagerSessions {
     else this.#router.setRoute(this.#client.connection, false);
   }
 
-  #factor(): number {
+  #timeoutFactor(): number {
     const { store, timeouts } = this.#options;
     return heartbeatScale(store.view(), timeouts.minimumFactor) + timeouts.patience - 1;
   }

@@ -41,12 +41,12 @@ export class Multiplexer<Out, In> {
   readonly #streams = new Map<number, Stream<Out, In>>();
   readonly #queue = new SendQueue();
   readonly #multiplier = new TimeoutMultiplier();
-  #lastStream = 0;
+  #lastStreamId = 0;
   #sentBytes = 0;
   #confirmedBytes = 0;
   #receivedBytes = 0;
   #acknowledgedBytes = 0;
-  #heardAt: InstantMs;
+  #lastReceivedAt: InstantMs;
   #pastStallsMs = 0;
   /**
    * Silence is counted in keepalive periods, so that a stall of this process counts as only one
@@ -61,7 +61,7 @@ export class Multiplexer<Out, In> {
   constructor(options: MultiplexerOptions<Out, In>) {
     this.#options = options;
     this.#clock = monotonic(options.clock);
-    this.#heardAt = this.#clock.now();
+    this.#lastReceivedAt = this.#clock.now();
   }
 
   start(): void {
@@ -77,7 +77,7 @@ export class Multiplexer<Out, In> {
 
   /** Time since the last batch arrived. */
   get silentMs(): number {
-    return this.#clock.now() - this.#heardAt;
+    return this.#clock.now() - this.#lastReceivedAt;
   }
 
   /** The total time for which batches were overdue, including the current silence. */
@@ -86,13 +86,13 @@ export class Multiplexer<Out, In> {
   }
 
   /** The timeout multiplier that results from recent delays on this connection. */
-  get patience(): number {
+  get timeoutMultiplier(): number {
     return this.#multiplier.factor;
   }
 
   /** Opens a stream for a node's session. */
   open(peer: RelayedPeer): Channel<Out, In> {
-    const stream = ++this.#lastStream;
+    const stream = ++this.#lastStreamId;
     const channel = this.#addStream(stream);
     this.#enqueue({ kind: "open", stream, peer });
     return channel;
@@ -138,7 +138,7 @@ export class Multiplexer<Out, In> {
   #send(stream: number, message: Out): void {
     if (this.#queue.bytes > queuedBytesMax) {
       const longest = this.#queue.longest() ?? stream;
-      this.#abort(longest, `more than ${queuedBytesMax} bytes wait for the relay connection`);
+      this.#abort(longest, `more than ${queuedBytesMax} bytes are queued for the relay connection`);
       if (longest === stream) return;
     }
     let encoded: Uint8Array;
@@ -182,8 +182,8 @@ export class Multiplexer<Out, In> {
   }
 
   /**
-   * Sends the queued frames in small batches, so that the other end of a slow link still receives
-   * one often.
+   * Sends the queued frames in small batches, so that batches arrive frequently even on a slow
+   * link.
    */
   #flush(): void {
     this.#acknowledgedBytes = this.#receivedBytes;
@@ -196,7 +196,7 @@ export class Multiplexer<Out, In> {
 
   #keepAlive(): void {
     const silentMs = this.#silentPeriods++ * keepaliveMs;
-    if (silentMs >= this.#options.silenceMs() * this.patience) {
+    if (silentMs >= this.#options.silenceMs() * this.timeoutMultiplier) {
       this.close(`the other manager was silent for ${silentMs} ms`);
       return;
     }
@@ -213,7 +213,7 @@ export class Multiplexer<Out, In> {
     }
     this.#multiplier.noteInterval(this.silentMs, keepaliveMs);
     this.#pastStallsMs = this.stalledMs;
-    this.#heardAt = this.#clock.now();
+    this.#lastReceivedAt = this.#clock.now();
     this.#silentPeriods = 0;
     this.#confirmedBytes = batch.acknowledgedBytes;
     if (!this.#isReady) {
@@ -268,7 +268,10 @@ function concatChunks(chunks: readonly Uint8Array[], length: number): Uint8Array
   return encoded;
 }
 
-/** Batches are decoded without a schema, and a malformed one must not crash a manager. */
+/**
+ * Validates the shape of a batch. Batches are decoded without a schema, and a malformed one must
+ * not crash a manager.
+ */
 function isBatch(batch: RelayBatch | null): boolean {
   if (!Array.isArray(batch?.frames) || !Number.isSafeInteger(batch.acknowledgedBytes)) return false;
   return batch.frames.every((frame: RelayFrame | null) => {

@@ -76,7 +76,7 @@ export class RelayClient {
     this.#nextDialAt = after(this.#clock.now(), redialMs);
     dial(leader.address).then(
       (channel) => {
-        if (this.#leader === leader) this.#adopt(channel);
+        if (this.#leader === leader) this.#startConnection(channel);
         else channel.close("the swarm has another leader");
       },
       (error: unknown) => {
@@ -89,7 +89,7 @@ export class RelayClient {
     );
   }
 
-  #adopt(channel: RelayChannel): void {
+  #startConnection(channel: RelayChannel): void {
     const { clock, log, silenceMs, onChange } = this.#options;
     this.#connection = new Multiplexer({
       channel,
