@@ -6,7 +6,7 @@ import { mkdtemp } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { HealthConfig } from "../src/model/task.ts";
 import { aTaskSpec } from "../src/model/testing/rows.ts";
-import { unconnected } from "../src/overlay-net/node/networks.ts";
+import { noNetworking } from "../src/overlay-net/node/networks.ts";
 import { anAssignedTask } from "../src/worker/testing/fakes.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, executorOf, missing, open } from "./engine-node.ts";
@@ -45,7 +45,7 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
     const task = anAssignedTask(id, {
       spec: aTaskSpec({ container: { ...container, command: ["sh", "-c", command] } }),
     });
-    await executor.create(task, unconnected, () => []);
+    await executor.create(task, noNetworking, () => []);
     await executor.start(id);
     return executor;
   }

@@ -5,7 +5,7 @@
 
 import type { InstantMs } from "../src/lib/clock.ts";
 import { failure } from "../src/lib/errors.ts";
-import { unconnected } from "../src/overlay-net/node/networks.ts";
+import { noNetworking } from "../src/overlay-net/node/networks.ts";
 import type { ExecutedTask, Executor, TaskExit } from "../src/worker/executor.ts";
 import type { SimRandom } from "./random.ts";
 import type { Process, World } from "./world.ts";
@@ -149,7 +149,7 @@ export class SimMachineExecutor {
               taskId,
               containerId: `container-${taskId}`,
               state,
-              networking: unconnected,
+              networking: noNetworking,
             }),
           ),
         ),

@@ -6,7 +6,7 @@ import { failure } from "../src/lib/errors.ts";
 import {
   type NetworkAssignment,
   type Networks,
-  unconnected,
+  noNetworking,
 } from "../src/overlay-net/node/networks.ts";
 import type { AssignedTask } from "../src/wire/session.ts";
 import type { SimRandom } from "./random.ts";
@@ -82,7 +82,7 @@ export function createSimNetworks(
       if (started) scheduleApply();
     },
     prepare: waitForNetworks,
-    connect: () => Promise.resolve(unconnected),
+    connect: () => Promise.resolve(noNetworking),
     attach: (task) => waitForNetworks(task),
     release: () => {},
     onApplied: (listener) => listeners.push(listener),

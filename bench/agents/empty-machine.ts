@@ -6,7 +6,7 @@
 import { taskContainerId } from "../../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { defaultDataPathPort } from "../../src/model/defaults.ts";
-import { type Networks, unconnected } from "../../src/overlay-net/node/networks.ts";
+import { type Networks, noNetworking } from "../../src/overlay-net/node/networks.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import type { WorkerDb } from "../../src/worker/worker-db.ts";
 
@@ -47,7 +47,7 @@ export function emptyNetworks(): Networks {
     stop: ignore,
     assign: ({ revision }) => applied(revision),
     prepare: done,
-    connect: async () => unconnected,
+    connect: async () => noNetworking,
     attach: done,
     release: ignore,
     onApplied(listener) {

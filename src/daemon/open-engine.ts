@@ -116,7 +116,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     native: retryingNative,
     clock,
     log,
-    onTableChanged: () => networks.reread(),
+    onTableChanged: () => networks.rereadKernelState(),
   });
   const networks: NodeNetworks = createNodeNetworks({
     firewall,

@@ -8,7 +8,7 @@ import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, taskName } from "../model/task.ts";
 import { parseTaskDevices } from "../model/task-devices.ts";
-import { type Networking, unconnected } from "../overlay-net/node/networks.ts";
+import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax } from "./limits.ts";
@@ -33,7 +33,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
     async prepare(task, signal) {
       signal.throwIfAborted();
-      await engine.check(toContainerRequest(task, unconnected, () => []));
+      await engine.check(toContainerRequest(task, noNetworking, () => []));
     },
     async create(task, networking, files) {
       const container = await engine.create(toContainerRequest(task, networking, files));

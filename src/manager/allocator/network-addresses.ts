@@ -91,7 +91,7 @@ export class NetworkAddresses {
   /** Allocates the next free address. The network must have one. */
   allocateNext(networkId: string): { readonly address: Ipv4; readonly prefixLength: number } {
     const network = this.#load(networkId);
-    const address = network?.pool.take() ?? null;
+    const address = network?.pool.allocate() ?? null;
     assert(network !== null && address !== null, `network ${networkId} has a free address`);
     return { address, prefixLength: network.subnet.prefixLength };
   }

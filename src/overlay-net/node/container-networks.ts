@@ -10,8 +10,8 @@ import type { EngineEvent } from "../../model/event.ts";
 import { type EndpointConfig, type HostConfig, inGatewayOrder } from "../../model/host-config.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
-import { findGatewayNeed, gatewayAttachment } from "../plan/gateway-network.ts";
-import { type Ipv6Subnet, ipv6On, ipv6Problem } from "../plan/ipv6.ts";
+import { findGatewayRequirement, gatewayAttachment } from "../plan/gateway-network.ts";
+import { deriveIpv6Address, type Ipv6Subnet, ipv6Problem } from "../plan/ipv6.ts";
 import { type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import {
   egressGateways,
@@ -110,54 +110,55 @@ export class UserContainerNetworks implements ContainerNetworks {
   }
 
   adopt(container: Container): void {
-    const { host, id, networks, ports = [], state } = container;
-    if (host === undefined || state !== "running") return;
-    const found: NetworkInfo[] = [];
+    const { host: hostConfig, id, networks, ports = [], state } = container;
+    if (hostConfig === undefined || state !== "running") return;
+    const networkInfos: NetworkInfo[] = [];
     const attachments = networks.map((attachment): UserAttachment => {
       const { address, gateway, networkId, networkName: name } = attachment;
       const network = this.#options.locals().find((local) => local.id === networkId);
       const driver = network === undefined ? "overlay" : localDriver(network);
       const subnet = network?.subnet ?? "";
-      if (!attachment.isGateway) found.push({ id: networkId, name, gateway, driver, subnet });
+      if (!attachment.isGateway)
+        networkInfos.push({ id: networkId, name, gateway, driver, subnet });
       if (network === undefined) this.#swarmAttachments.adopt(container, attachment);
-      else this.#options.users.getAllocator(network).hold(id, address, attachment.ipv6?.address);
-      const endpoint = host.endpoints.find((item) => item.networkId === networkId);
+      else this.#options.users.getAllocator(network).restore(id, address, attachment.ipv6?.address);
+      const endpoint = hostConfig.endpoints.find((item) => item.networkId === networkId);
       return { ...attachment, links: endpoint?.links ?? [] };
     });
     this.#register(container, attachments, { containerId: id, hostPorts: ports });
-    this.#publishedNetworks.set(id, found);
+    this.#publishedNetworks.set(id, networkInfos);
   }
 
   async connect(container: Container): Promise<Connection> {
-    const { host, id } = container;
-    if (host === undefined) return noConnection;
+    const { host: hostConfig, id } = container;
+    if (hostConfig === undefined) return noConnection;
     const { users } = this.#options;
-    const before = users.get(id);
-    const { containerId = null, hostPorts = [] } = before ?? {};
+    const previousUser = users.get(id);
+    const { containerId = null, hostPorts = [] } = previousUser ?? {};
     const networkIds = (items: readonly { readonly networkId: string }[]) =>
       items.map((item) => item.networkId);
     try {
-      const swarmAttachments = await this.#joinSwarmNetworks(container, host.endpoints);
+      const swarmAttachments = await this.#joinSwarmNetworks(container, hostConfig.endpoints);
       if (swarmAttachments.size > 0) await this.#options.reconciler.ensureGateway();
-      const previous = before?.attachments ?? [];
+      const previous = previousUser?.attachments ?? [];
       const attached = this.#buildAttachments(
         container,
-        host.endpoints,
+        hostConfig.endpoints,
         previous,
         swarmAttachments,
       );
       const attachments = [...attached, ...this.#gatewayAttachments(container, attached, previous)];
       this.#register(container, attachments, { containerId, hostPorts });
-      await this.#openPorts(container, host);
+      await this.#openPorts(container, hostConfig);
       const connection = this.#getConnection(id);
-      await this.#swarmAttachments.leave(id, networkIds(host.endpoints));
+      await this.#swarmAttachments.leave(id, networkIds(hostConfig.endpoints));
       return connection;
     } catch (error) {
-      if (before === null) {
+      if (previousUser === null) {
         await this.release(id);
       } else {
-        users.put(before);
-        await this.#swarmAttachments.leave(id, networkIds(before.attachments));
+        users.put(previousUser);
+        await this.#swarmAttachments.leave(id, networkIds(previousUser.attachments));
       }
       throw error;
     }
@@ -305,28 +306,35 @@ export class UserContainerNetworks implements ContainerNetworks {
     before: readonly UserAttachment[],
   ): readonly UserAttachment[] {
     const { locals, reconciler, users } = this.#options;
-    const gatewayNeed = (items: readonly UserAttachment[]) =>
-      findGatewayNeed(items, reconciler.assignment.networks, locals());
-    const need = gatewayNeed(attached);
+    const findRequirement = (items: readonly UserAttachment[]) =>
+      findGatewayRequirement(items, reconciler.assignment.networks, locals());
+    const gatewayRequirement = findRequirement(attached);
     // A container that uses an overlay network's uplink keeps it, because changing its route would
     // reset its connections.
-    if (need === null || gatewayNeed(before) !== null) return [];
+    if (gatewayRequirement === null || findRequirement(before) !== null) return [];
     const current = before.filter(({ isGateway }) => isGateway);
     if (current.length > 0) return current;
     const names = [...before, ...attached].map(
       ({ interfaceName }, index) => interfaceName ?? `eth${index}`,
     );
     const [settings] = planInterfaces([{}], spec.sysctls, names);
-    const address = users.getAllocator(need.network).take(id);
+    const address = users.getAllocator(gatewayRequirement.network).allocate(id);
     return [
-      withInterface(gatewayAttachment(need, address, generatedMac(id, need.network.id)), settings),
+      withInterface(
+        gatewayAttachment(
+          gatewayRequirement,
+          address,
+          generatedMac(id, gatewayRequirement.network.id),
+        ),
+        settings,
+      ),
     ];
   }
 
   #allocateLocal(id: string, { address, ipv6Address, networkId }: EndpointConfig): Attachment {
     const network = this.#findLocal(networkId);
     if (network === undefined) throw failure("not-found", `network ${networkId} not found`);
-    const allocated = this.#options.users.getAllocator(network).take(id, address, ipv6Address);
+    const allocated = this.#options.users.getAllocator(network).allocate(id, address, ipv6Address);
     return localAttachment(network, allocated, generatedMac(id, network.id), ipv6Address);
   }
 
@@ -334,7 +342,7 @@ export class UserContainerNetworks implements ContainerNetworks {
    * Opens the published ports before the container starts, and fails the start if that is not
    * possible. A container without egress has no published ports.
    */
-  async #openPorts({ id, name }: Container, host: HostConfig): Promise<void> {
+  async #openPorts({ id, name }: Container, hostConfig: HostConfig): Promise<void> {
     const { locals, reconciler, users } = this.#options;
     const user = { attachments: users.get(id)?.attachments ?? [] };
     const egress = findEgress(user, egressGateways(reconciler.assignment.networks, locals()));
@@ -344,17 +352,17 @@ export class UserContainerNetworks implements ContainerNetworks {
     if (network?.macvlan !== undefined) return;
     const portAddress = network?.portAddress ?? null;
     const requested = [
-      ...host.ports,
-      ...(host.publishAll ? unpublishedExposedPorts(host) : []),
+      ...hostConfig.ports,
+      ...(hostConfig.publishAll ? unpublishedExposedPorts(hostConfig) : []),
     ].map((port) => (portAddress === null ? port : { hostAddress: portAddress, ...port }));
-    const unreachable = requested.find(({ hostAddress = "" }) => isIpv6(hostAddress));
+    const ipv6Port = requested.find(({ hostAddress = "" }) => isIpv6(hostAddress));
     if (
-      unreachable !== undefined &&
+      ipv6Port !== undefined &&
       findIpv6Egress(user, ipv6EgressGateways(reconciler.assignment.networks, locals())) === null
     ) {
       throw failure(
         "invalid",
-        `port ${unreachable.target} cannot be published on ${unreachable.hostAddress}: container ${name} has no IPv6 address; connect it to a network that was created with --ipv6`,
+        `port ${ipv6Port.target} cannot be published on ${ipv6Port.hostAddress}: container ${name} has no IPv6 address; connect it to a network that was created with --ipv6`,
       );
     }
     for (;;) {
@@ -380,7 +388,7 @@ export class UserContainerNetworks implements ContainerNetworks {
         const { gateway, ipv6: networkIpv6, name } = network;
         const ipv6 = attachment.ipv6Disabled
           ? undefined
-          : (staticIpv6 ?? ipv6On(network, attachment.address));
+          : (staticIpv6 ?? deriveIpv6Address(network, attachment.address));
         const ipv6Fields = ipv6 && { ipv6: { ...ipv6, gateway: networkIpv6?.gateway ?? "" } };
         return { ...attachment, networkName: name, gateway, ...ipv6Fields };
       }),
@@ -390,22 +398,22 @@ export class UserContainerNetworks implements ContainerNetworks {
   /**
    * Publishes connect and disconnect events for the changes since the last call for this container.
    */
-  #publishChanges(container: string, current: readonly NetworkInfo[]): void {
-    const before = this.#publishedNetworks.get(container) ?? [];
-    if (current.length > 0) this.#publishedNetworks.set(container, current);
-    else this.#publishedNetworks.delete(container);
+  #publishChanges(containerId: string, current: readonly NetworkInfo[]): void {
+    const before = this.#publishedNetworks.get(containerId) ?? [];
+    if (current.length > 0) this.#publishedNetworks.set(containerId, current);
+    else this.#publishedNetworks.delete(containerId);
     const publish = (action: string, { driver, id, name }: NetworkInfo) =>
       this.#options.publish({
         type: "network",
         action,
         actorId: id,
         scope: "local",
-        attributes: { container, name, type: driver },
+        attributes: { container: containerId, name, type: driver },
       });
-    const isIn = (networks: readonly NetworkInfo[], { id }: NetworkInfo) =>
+    const containsNetwork = (networks: readonly NetworkInfo[], { id }: NetworkInfo) =>
       networks.some((other) => other.id === id);
-    for (const item of before) if (!isIn(current, item)) publish("disconnect", item);
-    for (const item of current) if (!isIn(before, item)) publish("connect", item);
+    for (const item of before) if (!containsNetwork(current, item)) publish("disconnect", item);
+    for (const item of current) if (!containsNetwork(before, item)) publish("connect", item);
   }
 }
 
@@ -414,8 +422,8 @@ function localDriver({ macvlan }: LocalNetwork): NetworkInfo["driver"] {
 }
 
 /**
- * Returns Docker's error message if a container cannot use this address on the network, or null if
- * it can.
+ * Returns Docker's error message if a container cannot use the address in `text` on the network, or
+ * null if it can.
  */
 function addressProblem(
   { addressRange, isStatic, subnet }: LocalNetwork,

@@ -10,8 +10,8 @@ import { formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../plan/addresses.ts";
 import {
+  chooseBridgeName,
   defaultBridgeName,
-  freeBridgeName,
   type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
@@ -104,40 +104,47 @@ const deferredWarning =
 
 /** Opens the default bridge network. Its layout never changes while containers are connected. */
 export async function openDefaultBridge(options: BridgeOptions): Promise<DefaultBridge> {
-  const { bootId, dataRoot, engineId, log, machine, settings = defaultBridgeSettings } = options;
+  const {
+    bootId,
+    dataRoot,
+    engineId,
+    log,
+    machine: hostNetwork,
+    settings = defaultBridgeSettings,
+  } = options;
   const path = join(dataRoot, "local-network.json");
   const saved = ((await readChecked(path)) ?? {}) as SavedBridge;
   if (saved.subnet !== undefined && parseCidr(saved.subnet) === null) {
     throw failure("internal", `reading ${path}: "${saved.subnet}" is not a valid subnet`);
   }
   const id = localNetworkId(engineId, "bridge");
-  const bridgeName = freeBridgeName(["docker0", "shoal0"], defaultBridgeName(id), machine);
+  const bridgeName = chooseBridgeName(["docker0", "shoal0"], defaultBridgeName(id), hostNetwork);
   const isInUse =
     options.busyBridges?.includes(bridgeName) ||
-    machine.interfaces.includes(localUplinkName({ number: 0 }));
+    hostNetwork.interfaces.includes(localUplinkName({ number: 0 }));
   const current = isInUse ? savedLayout(saved) : null;
-  const ipv4 = settings.ipv4 ?? defaultIpv4Layout(pooledSubnet(options, saved, isInUse));
+  const ipv4 = settings.ipv4 ?? defaultIpv4Layout(selectPoolSubnet(options, saved, isInUse));
   // Do not reject the subnet of a running network because of a route that was added later.
   if (settings.ipv4 !== null && ipv4.subnet !== current?.subnet)
-    refuseOverlap(ipv4.subnet, options);
-  const wanted: Layout = {
+    checkNoOverlap(ipv4.subnet, options);
+  const desiredLayout: Layout = {
     ...ipv4,
     mtu: settings.mtu,
     isolated: settings.isolated,
     ...planIpv6Layout(ipv4, settings, options),
   };
-  const layout = current ?? wanted;
-  const isDeferred = !isDeepStrictEqual(layout, wanted);
-  if (isDeferred) log.warn({ current, wanted }, deferredWarning);
+  const layout = current ?? desiredLayout;
+  const isDeferred = !isDeepStrictEqual(layout, desiredLayout);
+  if (isDeferred) log.warn({ current, wanted: desiredLayout }, deferredWarning);
   const isConfigured = isDeferred ? saved.isConfigured === true : settings.ipv4 !== null;
-  const next: SavedBridge = { ...layout, bootId, isConfigured };
-  if (!isDeepStrictEqual(next, saved)) await writeChecked(path, next);
+  const updated: SavedBridge = { ...layout, bootId, isConfigured };
+  if (!isDeepStrictEqual(updated, saved)) await writeChecked(path, updated);
   return {
     id,
     name: "bridge",
     number: 0,
     bridgeName,
-    ...(overlapsHost(layout.subnet, machine) && { overlapsHost: true }),
+    ...(overlapsHost(layout.subnet, hostNetwork) && { overlapsHost: true }),
     ...layout,
     reservedAddresses: [],
     isStatic: false,
@@ -177,19 +184,23 @@ function savedLayout({
  * route into it. As in dockerd, it is also replaced at the first start after a reboot if the pools
  * no longer contain it.
  */
-function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boolean): string {
-  const { bootId, log, machine, otherSubnets, pools } = options;
+function selectPoolSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boolean): string {
+  const { bootId, log, machine: hostNetwork, otherSubnets, pools } = options;
   const previousSubnet = saved.isConfigured ? null : (saved.subnet ?? null);
   const keepsPrevious =
     previousSubnet !== null &&
-    (isInUse || (saved.bootId === bootId && !overlapsAny(previousSubnet, machine.routes)));
+    (isInUse || (saved.bootId === bootId && !overlapsAny(previousSubnet, hostNetwork.routes)));
   // Ignore name servers in the previous subnet, because they may run in a container or listen on
   // the gateway.
-  const servers = (machine.nameServers ?? [])
+  const nameServerRanges = (hostNetwork.nameServers ?? [])
     .map((address) => `${address}/32`)
     .filter((server) => previousSubnet === null || !overlapsAny(previousSubnet, [server]));
   if (!keepsPrevious)
-    return chooseSubnet(previousSubnet, [...machine.routes, ...otherSubnets, ...servers], pools);
+    return chooseSubnet(
+      previousSubnet,
+      [...hostNetwork.routes, ...otherSubnets, ...nameServerRanges],
+      pools,
+    );
   const bases = pools.map(({ base }) => base);
   if (!overlapsAny(previousSubnet, bases)) {
     log.warn(
@@ -204,10 +215,13 @@ function pooledSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: boole
  * Throws if the subnet overlaps a user-defined network or a host route. A wider route, such as a
  * VPN's, is not a conflict because the bridge's route is more specific.
  */
-function refuseOverlap(subnet: string, { machine, otherSubnets }: BridgeOptions): void {
+function checkNoOverlap(
+  subnet: string,
+  { machine: hostNetwork, otherSubnets }: BridgeOptions,
+): void {
   const { prefixLength } = requireSubnet(subnet);
   const network = otherSubnets.find((other) => overlapsAny(subnet, [other]));
-  const route = machine.routes.find(
+  const route = hostNetwork.routes.find(
     (other) => overlapsAny(subnet, [other]) && requireSubnet(other).prefixLength >= prefixLength,
   );
   if (network === undefined && route === undefined) return;

@@ -25,26 +25,29 @@ const releasedMax = 4_096;
  * before its container is created until it exits.
  */
 export class LocalAddresses {
-  readonly #local: LocalNetwork;
+  readonly #network: LocalNetwork;
   readonly #allocated = new Map<string, Ipv4>();
   /**
    * The IPv6 addresses that users requested explicitly. All other IPv6 addresses are derived from
    * the IPv4 address.
    */
   readonly #staticIpv6 = new Map<string, string>();
-  /** The last address of each user that released one, oldest first. Clients often cache the address of a container that restarts. */
+  /**
+   * The last address of each user that released one, oldest first. A restarted container gets its
+   * address back if possible, because clients often cache it.
+   */
   readonly #released = new Map<string, Ipv4>();
   #cursor: Ipv4;
 
-  constructor(local: LocalNetwork) {
-    this.#local = local;
-    this.#cursor = requireIpv4(local.gateway);
+  constructor(network: LocalNetwork) {
+    this.#network = network;
+    this.#cursor = requireIpv4(network.gateway);
   }
 
   /** Records the addresses that a user already had before the daemon restarted. */
-  hold(userId: string, address: string, ipv6?: string): void {
+  restore(userId: string, address: string, ipv6?: string): void {
     const value = requireIpv4(address);
-    const { ipv6: networkIpv6, subnet } = this.#local;
+    const { ipv6: networkIpv6, subnet } = this.#network;
     if (networkIpv6 !== undefined && ipv6 !== undefined) {
       const isStatic = ipv6 !== mapToIpv6(networkIpv6, requireSubnet(subnet), address);
       if (isStatic) this.#staticIpv6.set(userId, ipv6);
@@ -56,13 +59,13 @@ export class LocalAddresses {
   }
 
   /**
-   * Allocates the `wanted` address, or a free one if that is null. Repeated calls return the same
+   * Allocates `requestedAddress`, or a free address if that is null. Repeated calls return the same
    * address until it is released. `ipv6` is an optional static IPv6 address.
    */
-  take(userId: string, wanted: string | null = null, ipv6?: string): string {
+  allocate(userId: string, requestedAddress: string | null = null, ipv6?: string): string {
     const existing = this.#allocated.get(userId);
     if (existing !== undefined) return formatIpv4(existing);
-    const gateway = requireIpv4(this.#local.gateway);
+    const gateway = requireIpv4(this.#network.gateway);
     // A static IPv6 address also reserves the IPv4 address that maps to it.
     const used = [
       ...this.#allocated.values(),
@@ -70,7 +73,9 @@ export class LocalAddresses {
     ];
     const isTaken = (address: Ipv4): boolean => address === gateway || used.includes(address);
     if (ipv6 !== undefined) {
-      const isIpv6Taken = [this.#local.ipv6?.gateway, ...this.#staticIpv6.values()].includes(ipv6);
+      const isIpv6Taken = [this.#network.ipv6?.gateway, ...this.#staticIpv6.values()].includes(
+        ipv6,
+      );
       if (
         isIpv6Taken ||
         this.#toIpv4Counterparts([ipv6]).some((address) => used.includes(address))
@@ -79,32 +84,32 @@ export class LocalAddresses {
       }
       this.#staticIpv6.set(userId, ipv6);
     }
-    if (wanted !== null) {
-      const address = requireIpv4(wanted);
+    if (requestedAddress !== null) {
+      const address = requireIpv4(requestedAddress);
       if (isTaken(address)) {
         this.#staticIpv6.delete(userId);
         throw failure("forbidden", "Address already in use");
       }
       this.#allocated.set(userId, address);
-      return wanted;
+      return requestedAddress;
     }
     const previous = this.#released.get(userId);
     if (previous !== undefined && !isTaken(previous)) {
       this.#allocated.set(userId, previous);
       return formatIpv4(previous);
     }
-    const { addressRange, reservedAddresses, subnet: text } = this.#local;
+    const { addressRange, reservedAddresses, subnet: text } = this.#network;
     const subnet = requireSubnet(text);
     const pool = new AddressPool(subnet, gateway, this.#cursor, used, {
       range: addressRange === null ? subnet : requireSubnet(addressRange),
       reserved: reservedAddresses.map(requireIpv4),
     });
-    const address = pool.take();
+    const address = pool.allocate();
     if (address === null) {
       this.#staticIpv6.delete(userId);
       throw failure(
         "unavailable",
-        `network ${this.#local.name}: no free address in ${this.#local.subnet}: ${this.#allocated.size} containers have one`,
+        `network ${this.#network.name}: no free address in ${this.#network.subnet}: ${this.#allocated.size} containers have one`,
       );
     }
     this.#cursor = pool.cursor;
@@ -129,16 +134,16 @@ export class LocalAddresses {
    * outside that range.
    */
   #isDynamic(address: Ipv4): boolean {
-    const { addressRange, reservedAddresses, subnet } = this.#local;
+    const { addressRange, reservedAddresses, subnet } = this.#network;
     return (
       contains(requireSubnet(addressRange ?? subnet), address) &&
       !reservedAddresses.includes(formatIpv4(address))
     );
   }
 
-  /** Returns the IPv4 addresses that map to these IPv6 addresses. */
+  /** Returns the IPv4 addresses that map to the given IPv6 addresses. */
   #toIpv4Counterparts(addresses: readonly string[]): readonly Ipv4[] {
-    const { ipv6, subnet } = this.#local;
+    const { ipv6, subnet } = this.#network;
     if (ipv6 === undefined) return [];
     return addresses.flatMap((address) => mapToIpv4(ipv6, requireSubnet(subnet), address) ?? []);
   }
@@ -146,26 +151,29 @@ export class LocalAddresses {
 
 /**
  * Assigns a free host port to each port that has no number or has a range, and adds all ports to
- * `taken`. The search for ports without a number starts after `last`.
+ * `usedPorts`. The search for ports without a number starts after `lastPort`.
  */
 export function assignHostPorts(
   ports: readonly PublishedPort[],
-  taken: OpenPorts,
-  last: number,
+  usedPorts: OpenPorts,
+  lastPort: number,
 ): readonly PublishedPort[] {
   for (const port of ports) {
-    if (port.published !== 0 && port.publishedMax === undefined) taken.add(port);
+    if (port.published !== 0 && port.publishedMax === undefined) usedPorts.add(port);
   }
-  let next = last;
+  let candidate = lastPort;
   return ports.map((port) => {
-    if (port.publishedMax !== undefined) return assignFromRange(port, port.publishedMax, taken);
+    if (port.publishedMax !== undefined) return assignFromRange(port, port.publishedMax, usedPorts);
     if (port.published !== 0) return port;
     for (let tried = ephemeralPortMin; tried <= ephemeralPortMax; tried++) {
-      next = next < ephemeralPortMin || next >= ephemeralPortMax ? ephemeralPortMin : next + 1;
-      const numbered = { ...port, published: next };
-      if (taken.conflictsWith(numbered)) continue;
-      taken.add(numbered);
-      return numbered;
+      candidate =
+        candidate < ephemeralPortMin || candidate >= ephemeralPortMax
+          ? ephemeralPortMin
+          : candidate + 1;
+      const assignedPort = { ...port, published: candidate };
+      if (usedPorts.conflictsWith(assignedPort)) continue;
+      usedPorts.add(assignedPort);
+      return assignedPort;
     }
     throw failure("unavailable", `no free port for ${port.target}/${port.protocol} on this node`);
   });
@@ -174,16 +182,16 @@ export function assignHostPorts(
 /** Assigns the first free host port in the port's range. */
 function assignFromRange(
   { publishedMax: _, ...port }: PublishedPort,
-  last: number,
-  taken: OpenPorts,
+  lastPort: number,
+  usedPorts: OpenPorts,
 ): PublishedPort {
-  for (let published = port.published; published <= last; published++) {
-    const numbered = { ...port, published };
-    if (taken.conflictsWith(numbered)) continue;
-    taken.add(numbered);
-    return numbered;
+  for (let published = port.published; published <= lastPort; published++) {
+    const assignedPort = { ...port, published };
+    if (usedPorts.conflictsWith(assignedPort)) continue;
+    usedPorts.add(assignedPort);
+    return assignedPort;
   }
-  const range = `${port.hostAddress ?? "0.0.0.0"}:${port.published}-${last}`;
+  const range = `${port.hostAddress ?? "0.0.0.0"}:${port.published}-${lastPort}`;
   throw failure("internal", `Bind for ${range} failed: all its ports are allocated`);
 }
 

@@ -11,8 +11,8 @@ import {
   gatewayNetworkSpec,
 } from "../plan/gateway-network.ts";
 import {
+  chooseBridgeName,
   defaultBridgeName,
-  freeBridgeName,
   type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
@@ -81,8 +81,8 @@ export class LocalNetworkStore {
       join(dataRoot, fileName),
       await readStoredNetworks(dataRoot),
     );
-    const machine = await options.machine();
-    for (const row of networks.rows) networks.#resolveOnHost(row, machine);
+    const hostNetwork = await options.machine();
+    for (const row of networks.rows) networks.#resolveOnHost(row, hostNetwork);
     return networks;
   }
 
@@ -101,7 +101,7 @@ export class LocalNetworkStore {
     return [this.#options.bridge, ...userDefined];
   }
 
-  /** Returns the names of the bridges that these networks have on the host. */
+  /** Returns the names of the host bridges of all node-local networks. */
   bridgeNames(): readonly string[] {
     return this.all().flatMap(({ bridgeName, macvlan }) =>
       macvlan === undefined ? bridgeName : [],
@@ -109,38 +109,43 @@ export class LocalNetworkStore {
   }
 
   /**
-   * Creates `docker_gwbridge` with a subnet outside `avoid`. Concurrent calls share one creation.
+   * Creates `docker_gwbridge` with a subnet outside `excludedSubnets`. Concurrent calls share one
+   * creation.
    */
-  async createGateway(avoid: readonly string[]): Promise<void> {
+  async createGateway(excludedSubnets: readonly string[]): Promise<void> {
     const driverOptions = { ...this.defaultOptions, ...gatewayNetworkSpec.driverOptions };
-    this.#creatingGateway ??= this.create({ ...gatewayNetworkSpec, driverOptions }, avoid).finally(
-      () => {
-        this.#creatingGateway = null;
-      },
-    );
+    this.#creatingGateway ??= this.create(
+      { ...gatewayNetworkSpec, driverOptions },
+      excludedSubnets,
+    ).finally(() => {
+      this.#creatingGateway = null;
+    });
     await this.#creatingGateway;
   }
 
   /**
-   * Creates a network. An automatically chosen subnet does not overlap `avoid`. On failure, nothing
-   * is created and a ShoalError with Docker's wording is thrown.
+   * Creates a network. An automatically chosen subnet does not overlap `excludedSubnets`. On
+   * failure, nothing is created and a ShoalError with Docker's wording is thrown.
    */
-  async create(requested: LocalNetworkSpec, avoid: readonly string[] = []): Promise<StoredNetwork> {
+  async create(
+    requested: LocalNetworkSpec,
+    excludedSubnets: readonly string[] = [],
+  ): Promise<StoredNetwork> {
     const spec = this.#applyConfigFrom(requested);
     const { clock, pools, random } = this.#options;
-    const machine = await this.#options.machine(this.bridgeNames());
+    const hostNetwork = await this.#options.machine(this.bridgeNames());
     if (this.#rows.some((row) => row.spec.name === spec.name)) {
       throw failure("conflict", `network with name ${spec.name} already exists`);
     }
-    const routes = [...machine.routes, ...avoid];
-    const planned = planLocalNetwork(spec, this.all(), { ...machine, routes }, pools);
+    const routes = [...hostNetwork.routes, ...excludedSubnets];
+    const planned = planLocalNetwork(spec, this.all(), { ...hostNetwork, routes }, pools);
     if (planned instanceof ShoalError) throw planned;
     const numbers = spec.configOnly ? null : planned;
     const id = localNetworkId(random.id(), spec.name);
     const row: StoredNetwork = { id, createdAt: clock.now(), spec, numbers };
     // Add the network before saving it, so that a concurrent request sees it.
     this.#rows = [...this.#rows, row];
-    this.#resolveOnHost(row, machine);
+    this.#resolveOnHost(row, hostNetwork);
     try {
       await this.#save();
     } catch (error) {
@@ -168,17 +173,21 @@ export class LocalNetworkStore {
     this.#resolved.delete(id);
   }
 
-  #resolveOnHost({ id, numbers, spec }: StoredNetwork, machine: HostNetworkInfo): void {
-    if (numbers === null) return;
-    const network = buildLocalNetwork(id, spec, numbers);
-    const isOverlapping = network.macvlan === undefined && overlapsHost(network.subnet, machine);
+  #resolveOnHost(
+    { id, numbers: allocation, spec }: StoredNetwork,
+    hostNetwork: HostNetworkInfo,
+  ): void {
+    if (allocation === null) return;
+    const network = buildLocalNetwork(id, spec, allocation);
+    const isOverlapping =
+      network.macvlan === undefined && overlapsHost(network.subnet, hostNetwork);
     const resolved: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
     if (spec.name !== gatewayNetworkName) return void this.#resolved.set(id, resolved);
     // A dockerd on this host may have a bridge of the same name.
-    const bridgeName = freeBridgeName(
+    const bridgeName = chooseBridgeName(
       [network.bridgeName, "shoal_gwbridge"],
       defaultBridgeName(id),
-      machine,
+      hostNetwork,
     );
     this.#resolved.set(id, asGatewayNetwork({ ...resolved, bridgeName }));
   }

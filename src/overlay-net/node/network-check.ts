@@ -31,7 +31,7 @@ export async function checkNetworks(
 
   /** Pings the peers and returns the results by node ID. Peers without an address are omitted. */
   async function ping(
-    from: string | null,
+    sourceSandbox: string | null,
     selectAddress: (peer: Peer) => string | null,
     bytes: number,
   ): Promise<ReadonlyMap<string, boolean>> {
@@ -41,21 +41,21 @@ export async function checkNetworks(
     });
     if (probes.length === 0) return new Map();
     const targets = probes.map(({ target }) => target);
-    const call = { sandbox: from, targets, timeoutMs: pingTimeoutMs };
+    const call = { sandbox: sourceSandbox, targets, timeoutMs: pingTimeoutMs };
     const { answered } = await native.call("network-probe", call);
     return new Map(probes.map(({ nodeId }, index) => [nodeId, answered[index] === true]));
   }
 
   const noResults: ReadonlyMap<string, boolean> = new Map();
-  const dataPath = (peer: Peer) => peer.dataPathAddress;
-  const onIngress = (peer: Peer) => peer.ingressAddress;
+  const getDataPathAddress = (peer: Peer) => peer.dataPathAddress;
+  const getIngressAddress = (peer: Peer) => peer.ingressAddress;
   const connectionLimit = new Semaphore(connectionsMax);
   const [connected, direct, forwarded, overlay, fullMtu] = await Promise.all([
     Promise.all(peers.map((peer) => connectionLimit.run(() => connects(peer.clusterAddress)))),
-    ping(null, dataPath, pingBytes),
-    sandbox === null ? noResults : ping(sandbox, dataPath, pingBytes),
-    sandbox === null ? noResults : ping(sandbox, onIngress, pingBytes),
-    ingress === undefined ? noResults : ping(sandbox, onIngress, ingress.mtu),
+    ping(null, getDataPathAddress, pingBytes),
+    sandbox === null ? noResults : ping(sandbox, getDataPathAddress, pingBytes),
+    sandbox === null ? noResults : ping(sandbox, getIngressAddress, pingBytes),
+    ingress === undefined ? noResults : ping(sandbox, getIngressAddress, ingress.mtu),
   ]);
   return {
     ...drift,

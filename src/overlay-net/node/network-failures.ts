@@ -14,16 +14,17 @@ export interface NetworkFailures {
   /** Endpoint errors by container ID. */
   readonly endpoints: ReadonlyMap<string, string>;
   /**
-   * Macvlan errors by container ID. The parent interface may be gone. They do not block the swarm.
+   * Macvlan errors by container ID, for example because the parent interface is gone. These errors
+   * do not block the swarm.
    */
   readonly macvlans: ReadonlyMap<string, string>;
   /**
-   * Errors by container ID for interface settings that the kernel rejected, so a retry cannot
-   * succeed. They do not block the swarm.
+   * Errors by container ID for interface settings that the kernel rejected. A retry cannot succeed.
+   * These errors do not block the swarm.
    */
   readonly rejected: ReadonlyMap<string, string>;
   /** Errors by port key for ports that another process on the host is using. */
-  readonly taken: ReadonlyMap<string, string>;
+  readonly portsInUse: ReadonlyMap<string, string>;
   /** Errors by port key for ports that could not be opened for any other reason. */
   readonly ports: ReadonlyMap<string, string>;
   /** Errors by service virtual IP. Other services on the same network are not affected. */
@@ -43,7 +44,7 @@ export const noFailures: NetworkFailures = {
   endpoints: new Map(),
   macvlans: new Map(),
   rejected: new Map(),
-  taken: new Map(),
+  portsInUse: new Map(),
   ports: new Map(),
   services: new Map(),
   names: new Map(),
@@ -60,7 +61,7 @@ export function classifyFailures(
   const endpoints = new Map<string, string>();
   const macvlans = new Map<string, string>();
   const rejected = new Map<string, string>();
-  const taken = new Map<string, string>();
+  const portsInUse = new Map<string, string>();
   const ports = new Map<string, string>();
   const services = new Map<string, string>();
   for (const { op, failure } of failedOps) {
@@ -81,7 +82,7 @@ export function classifyFailures(
         break;
       case "port-put":
       case "port-remove":
-        (failure.code === "conflict" ? taken : ports).set(portKey(publishedPort(op)), reason);
+        (failure.code === "conflict" ? portsInUse : ports).set(portKey(publishedPort(op)), reason);
         break;
       case "service-put":
       case "service-remove":
@@ -95,7 +96,17 @@ export function classifyFailures(
         sandboxes.set(op.sandbox, reason);
     }
   }
-  return { sandboxes, bridges, encryption, endpoints, macvlans, rejected, taken, ports, services };
+  return {
+    sandboxes,
+    bridges,
+    encryption,
+    endpoints,
+    macvlans,
+    rejected,
+    portsInUse,
+    ports,
+    services,
+  };
 }
 
 /**

@@ -15,32 +15,32 @@ const namesMax = 5;
 
 /** Returns the address of `host-gateway`: the gateway of the default bridge network, if the host has that address. */
 export function hostGatewayAddress(
-  locals: readonly LocalNetwork[],
+  localNetworks: readonly LocalNetwork[],
   state: NetworkState | null,
 ): string {
-  const bridge = getDefaultBridge(locals);
+  const bridge = getDefaultBridge(localNetworks);
   const isOnHost = !bridge.overlapsHost && !state?.sandboxes.has(localSandboxName(bridge));
   return isOnHost ? bridge.gateway : uplinkHostAddress;
 }
 
 /** Returns the `docker info` warnings about networks whose gateway is not on the host. */
 export function layoutWarnings(
-  locals: readonly LocalNetwork[],
+  localNetworks: readonly LocalNetwork[],
   {
     assignment,
     current: state,
     gatewayProblem,
   }: Pick<NetworkReconciler, "assignment" | "current" | "gatewayProblem">,
 ): readonly string[] {
-  const offHost = locals.filter(
+  const networksInSandboxes = localNetworks.filter(
     ({ bridgeName, macvlan }) => macvlan === undefined && state?.bridges.has(bridgeName) === false,
   );
-  const overlapping = offHost.filter(({ overlapsHost }) => overlapsHost);
-  const fromEarlierRelease = offHost.filter(
+  const overlapping = networksInSandboxes.filter(({ overlapsHost }) => overlapsHost);
+  const fromEarlierRelease = networksInSandboxes.filter(
     (network) => !network.overlapsHost && state?.sandboxes.has(localSandboxName(network)),
   );
-  const gateway = locals.find(({ isGateway }) => isGateway);
-  const clashing = assignment.networks.filter(
+  const gateway = localNetworks.find(({ isGateway }) => isGateway);
+  const overlappingOverlays = assignment.networks.filter(
     (network) => gateway !== undefined && !isDisjoint(gateway, network),
   );
   const effect =
@@ -50,8 +50,8 @@ export function layoutWarnings(
       `These networks overlap a network of the host: ${formatNames(overlapping)}. ${effect} Create them with other subnets.`,
     fromEarlierRelease.length > 0 &&
       `These networks have containers that an earlier release started: ${formatNames(fromEarlierRelease)}. ${effect} A network moves to the host when all its containers have stopped.`,
-    clashing.length > 0 &&
-      `These overlay networks overlap docker_gwbridge (${gateway?.subnet}): ${formatNames(clashing.map(({ spec }) => spec))}. Their tasks reach the host through link-local addresses. Create them with other subnets.`,
+    overlappingOverlays.length > 0 &&
+      `These overlay networks overlap docker_gwbridge (${gateway?.subnet}): ${formatNames(overlappingOverlays.map(({ spec }) => spec))}. Their tasks reach the host through link-local addresses. Create them with other subnets.`,
     gatewayProblem !== null &&
       `The network docker_gwbridge could not be created: ${gatewayProblem}. Tasks reach the host through link-local addresses. Remove unused networks, or add an address pool.`,
   ].flatMap((text) => (text === false ? [] : [`WARNING: ${text}`]));

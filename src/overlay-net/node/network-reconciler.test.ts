@@ -4,7 +4,7 @@ import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
 import { anAssignedTask } from "../../worker/testing/fakes.ts";
-import { unconnected } from "./networks.ts";
+import { noNetworking } from "./networks.ts";
 import { createNetworkFixture } from "./testing/network-fixture.ts";
 
 const spec = aTaskSpec({ networks: [{ target: "net", aliases: [] }] });
@@ -78,7 +78,7 @@ test("a task's network is up before it is prepared, and its names resolve before
 
 test("a running task keeps its port after a daemon restart", async () => {
   const { node, start, clock, networks, ops, setDump } = createNetworkFixture();
-  networks.adopt(task, { ...unconnected, running: true });
+  networks.adopt(task, { ...noNetworking, running: true });
   networks.assign(assigned(1, []));
   setDump([
     {
@@ -197,7 +197,7 @@ test("an address that a container already holds is not allocated again", async (
     mac: "02:42:ac:11:00:02",
     aliases: [],
   };
-  networks.adopt(before, { ...unconnected, networks: [known], running: true });
+  networks.adopt(before, { ...noNetworking, networks: [known], running: true });
   start();
   networks.assign(assigned(1, []));
   const { networks: given } = await networks.connect(anAssignedTask("b", { spec: before.spec }));

@@ -61,13 +61,13 @@ const emptyAssignment: NetworkAssignment = {
 };
 
 /** The result of a pass. `passError` is set if the whole pass failed. */
-type Outcome =
+type PassOutcome =
   | { readonly passError: string }
   | { readonly passError: null; readonly want: NetworkState; readonly failures: NetworkFailures };
 interface Waiter {
   /** The number of the first pass whose outcome may resolve this waiter. */
   readonly pass: number;
-  readonly resolve: (outcome: Outcome) => void;
+  readonly resolve: (outcome: PassOutcome) => void;
 }
 
 export class NetworkReconciler {
@@ -81,13 +81,13 @@ export class NetworkReconciler {
   #kernelState: KernelState | null = null;
   /** The last state that was applied successfully. */
   #lastAppliedState: NetworkState | null = null;
-  #planned: NetworkState | null = null;
+  #plannedState: NetworkState | null = null;
   #waiters: Waiter[] = [];
   #reportedRevision = -1;
   #started = false;
   #running = false;
   #isPassRequested = false;
-  #pass = 0;
+  #passNumber = 0;
   #retryMs = retryMsMin;
   /** Whether the next pass must read the kernel's state, even if the running pass caches it. */
   #mustReread = false;
@@ -110,7 +110,7 @@ export class NetworkReconciler {
 
   /** The most recently planned state, or null before the first pass. */
   get current(): NetworkState | null {
-    return this.#planned;
+    return this.#plannedState;
   }
 
   /** True if a manager has sent an assignment, or the stored one has overlay networks. */
@@ -219,8 +219,8 @@ export class NetworkReconciler {
     // that persist count as drift.
     await sleep(this.#options.clock, driftConfirmMs);
     const second = await this.#diffAgainstKernel(networkId);
-    const seen = new Set(first.ops.map((op) => JSON.stringify(op)));
-    const ops = second.ops.filter((op) => seen.has(JSON.stringify(op)));
+    const firstOps = new Set(first.ops.map((op) => JSON.stringify(op)));
+    const ops = second.ops.filter((op) => firstOps.has(JSON.stringify(op)));
     const stale = ops.filter(({ op }) => op.endsWith("-remove")).length;
     if (ops.length > 0) {
       this.#kernelState = null;
@@ -238,21 +238,21 @@ export class NetworkReconciler {
   ): Promise<{ readonly ops: readonly NetworkOp[]; readonly problem: string | null }> {
     // Apply pending changes first, so that they do not count as missing.
     const outcome = await this.#nextPass();
-    const want = this.#lastAppliedState;
+    const desired = this.#lastAppliedState;
     // A known failure is reported with its reason instead of being counted as drift.
     const problem = outcome.passError ?? (this.#loggedFailure || null);
-    if (problem !== null || want === null) return { ops: [], problem };
+    if (problem !== null || desired === null) return { ops: [], problem };
     const isInScope = (op: NetworkOp): boolean =>
       networkId === null ||
-      ("sandbox" in op && want.sandboxes.get(op.sandbox ?? "")?.networkId === networkId);
-    const have = await this.#options.native.call("network-dump", {});
-    return { ops: diffNetworks(have, want, want).filter(isInScope), problem };
+      ("sandbox" in op && desired.sandboxes.get(op.sandbox ?? "")?.networkId === networkId);
+    const actual = await this.#options.native.call("network-dump", {});
+    return { ops: diffNetworks(actual, desired, desired).filter(isInScope), problem };
   }
 
   /** Requests a new pass and returns its outcome. */
-  async #nextPass(): Promise<Outcome> {
-    return await new Promise<Outcome>((resolve) => {
-      this.#waiters.push({ pass: this.#pass + 1, resolve });
+  async #nextPass(): Promise<PassOutcome> {
+    return await new Promise<PassOutcome>((resolve) => {
+      this.#waiters.push({ pass: this.#passNumber + 1, resolve });
       this.requestPass();
     });
   }
@@ -267,7 +267,7 @@ export class NetworkReconciler {
   }
 
   /** Reads the kernel's state again, because another program has changed it. */
-  reread(): void {
+  rereadKernelState(): void {
     this.#mustReread = true;
     this.requestPass();
   }
@@ -299,7 +299,7 @@ export class NetworkReconciler {
   }
 
   async #runPass(): Promise<void> {
-    const pass = ++this.#pass;
+    const pass = ++this.#passNumber;
     const assignment = this.#assignment;
     if (!this.#options.native.connected) {
       // Reconnecting triggers a new pass. Until then, waiters receive this error.
@@ -310,32 +310,34 @@ export class NetworkReconciler {
       await this.ensureGateway();
       if (this.#mustReread) this.#kernelState = null;
       this.#mustReread = false;
-      const have = this.#kernelState ?? (await this.#options.native.call("network-dump", {}));
+      const actual = this.#kernelState ?? (await this.#options.native.call("network-dump", {}));
       const users = this.#options.users.all();
       const locals = this.#options.locals();
-      const want = planNetworks({ ...assignment, locals, users, existing: have });
-      this.#planned = want;
+      const desired = planNetworks({ ...assignment, locals, users, existing: actual });
+      this.#plannedState = desired;
       const { firewall } = this.#options;
-      if (forwardsIpv6(want)) await firewall?.requireIpv6();
-      const kernel = await this.#applyNetworks(have, want);
-      await firewall?.allow(listHostInterfaces(want));
-      const used = [...want.bridges.values()].filter(({ ports }) => ports.length > 0);
-      const names = await this.#resolver.apply({
+      if (forwardsIpv6(desired)) await firewall?.requireIpv6();
+      const kernelFailures = await this.#applyNetworks(actual, desired);
+      await firewall?.allow(listHostInterfaces(desired));
+      const bridgesInUse = [...desired.bridges.values()].filter(({ ports }) => ports.length > 0);
+      const nameFailures = await this.#resolver.apply({
         assignment,
         locals,
-        networkIds: new Set([...want.sandboxes.values(), ...used].map((item) => item.networkId)),
+        networkIds: new Set(
+          [...desired.sandboxes.values(), ...bridgesInUse].map((item) => item.networkId),
+        ),
         users,
         nameservers: await this.#options.upstreams(),
       });
-      const failures = { ...kernel, names, refused: want.refused };
-      this.#resolveWaiters(pass, { passError: null, want, failures });
+      const failures = { ...kernelFailures, names: nameFailures, refused: desired.refused };
+      this.#resolveWaiters(pass, { passError: null, want: desired, failures });
       const blocking = blockingReasons(failures);
       if (blocking.length === 0) this.#reportApplied(assignment.revision);
       if (blocking.length > 0) return this.#retryLater(blocking);
       this.#retryMs = retryMsMin;
-      const nonBlocking = [failures.taken, failures.macvlans, failures.bridges].flatMap((item) => [
-        ...item.values(),
-      ]);
+      const nonBlocking = [failures.portsInUse, failures.macvlans, failures.bridges].flatMap(
+        (item) => [...item.values()],
+      );
       if (nonBlocking.length > 0) this.#retryLater(nonBlocking, portInUseRetryMs);
       else this.#loggedFailure = "";
     } catch (error) {
@@ -346,11 +348,11 @@ export class NetworkReconciler {
   }
 
   async #applyNetworks(
-    have: KernelState,
-    want: NetworkState,
+    actual: KernelState,
+    desired: NetworkState,
   ): Promise<ReturnType<typeof classifyFailures>> {
     const { native } = this.#options;
-    const ops = diffNetworks(have, want, this.#lastAppliedState);
+    const ops = diffNetworks(actual, desired, this.#lastAppliedState);
     this.#kernelState = null;
     const failed: Parameters<typeof classifyFailures>[0][number][] = [];
     for (let offset = 0; offset < ops.length; offset += networkOpsMax) {
@@ -362,26 +364,26 @@ export class NetworkReconciler {
       }
     }
     if (failed.length === 0) {
-      this.#lastAppliedState = want;
+      this.#lastAppliedState = desired;
       // Cache the new state: other programs' sandboxes as they were read, and Shoal's as they were
       // just applied.
-      const foreign = have.sandboxes.filter((item) => !item.sandbox.startsWith(sandboxPrefix));
-      const { sandboxes, bridges, ports, encryption } = toKernelState(want);
+      const foreign = actual.sandboxes.filter((item) => !item.sandbox.startsWith(sandboxPrefix));
+      const { sandboxes, bridges, ports, encryption } = toKernelState(desired);
       this.#kernelState = {
         sandboxes: [...foreign, ...sandboxes],
         bridges,
         ports,
         // Without secrets, the kernel's encryption state was left unchanged.
-        encryption: want.encryption === null ? undefined : (encryption ?? have.encryption),
+        encryption: desired.encryption === null ? undefined : (encryption ?? actual.encryption),
       };
     }
     return classifyFailures(failed);
   }
 
-  #resolveWaiters(pass: number, outcome: Outcome): void {
-    const due = this.#waiters.filter((waiter) => waiter.pass <= pass);
+  #resolveWaiters(pass: number, outcome: PassOutcome): void {
+    const resolvedWaiters = this.#waiters.filter((waiter) => waiter.pass <= pass);
     this.#waiters = this.#waiters.filter((waiter) => waiter.pass > pass);
-    for (const waiter of due) waiter.resolve(outcome);
+    for (const waiter of resolvedWaiters) waiter.resolve(outcome);
   }
 
   /**
@@ -390,13 +392,13 @@ export class NetworkReconciler {
    */
   #findBlockingReason(
     userId: string,
-    want: NetworkState,
+    desired: NetworkState,
     failures: NetworkFailures,
   ): string | null {
     const user = this.#options.users.get(userId);
-    if (user === null) return "it was released";
+    if (user === null) return "the container's networks were released";
     for (const { networkId } of user.attachments) {
-      const reason = this.#networkProblem(networkId, want, failures);
+      const reason = this.#networkProblem(networkId, desired, failures);
       if (reason !== null) return reason;
     }
     const { containerId } = user;
@@ -408,21 +410,23 @@ export class NetworkReconciler {
     return containerReasons.find((reason) => reason !== undefined) ?? null;
   }
 
-  #networkProblem(id: string, want: NetworkState, failures: NetworkFailures): string | null {
+  #networkProblem(id: string, desired: NetworkState, failures: NetworkFailures): string | null {
     const name =
       this.#assignment.networks.find((network) => network.id === id)?.spec.name ??
       this.#options.locals().find((network) => network.id === id)?.name;
-    if (name === undefined) return `network ${id} is not known here yet`;
-    const bridge = [...want.bridges.values()].find(({ networkId }) => networkId === id);
+    if (name === undefined) return `network ${id} is not known on this node yet`;
+    const bridge = [...desired.bridges.values()].find(({ networkId }) => networkId === id);
     if (bridge !== undefined) {
       const failed = failures.bridges.get(bridge.device) ?? failures.names.get(id);
       return failed === undefined ? null : `network ${name}: ${failed}`;
     }
-    const wanted = [...want.sandboxes.values()].find(({ networkId }) => networkId === id);
-    if (wanted === undefined) return `network ${name}: this node has no address on it yet`;
+    const desiredSandbox = [...desired.sandboxes.values()].find(
+      ({ networkId }) => networkId === id,
+    );
+    if (desiredSandbox === undefined) return `network ${name}: this node has no address on it yet`;
     const failed =
-      failures.sandboxes.get(wanted.sandbox) ??
-      (wanted.vxlan?.encrypted ? failures.encryption.values().next().value : undefined) ??
+      failures.sandboxes.get(desiredSandbox.sandbox) ??
+      (desiredSandbox.vxlan?.encrypted ? failures.encryption.values().next().value : undefined) ??
       failures.names.get(id);
     return failed === undefined ? null : `network ${name}: ${failed}`;
   }

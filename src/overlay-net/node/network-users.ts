@@ -87,16 +87,16 @@ export class NetworkUsers {
   reservePorts(id: string, requested: readonly PublishedPort[]): void {
     const user = this.get(id);
     if (user === null || user.hostPorts.length > 0) return;
-    const taken = new OpenPorts(this.all().flatMap(({ hostPorts }) => hostPorts));
-    const hostPorts = assignHostPorts(requested, taken, this.#lastPort);
+    const usedPorts = new OpenPorts(this.all().flatMap(({ hostPorts }) => hostPorts));
+    const hostPorts = assignHostPorts(requested, usedPorts, this.#lastPort);
     this.#lastPort = autoAssignedPorts(requested, hostPorts).at(-1)?.published ?? this.#lastPort;
     this.change(id, { hostPorts });
   }
 
   /**
    * Returns the problem that the last pass found with the user's ports, or null. If a port is in
-   * use, the user's ports are released. "again" means that the port was assigned automatically, so
-   * the caller should try another one.
+   * use, the user's ports are released. The result "again" means that the port in use was assigned
+   * automatically, so the caller should reserve another one.
    */
   portProblem(
     id: string,
@@ -105,11 +105,11 @@ export class NetworkUsers {
   ): PortProblem | "again" | null {
     for (const port of this.get(id)?.hostPorts ?? []) {
       const key = portKey(port);
-      const refused = failures.refused.get(id);
-      const isRefused = refused !== undefined && portKey(refused) === key;
+      const conflictingPort = failures.refused.get(id);
+      const isRefused = conflictingPort !== undefined && portKey(conflictingPort) === key;
       const openError = failures.ports.get(key);
       if (openError !== undefined) return { reason: `port ${key}: ${openError}`, isFinal: false };
-      if (!isRefused && !failures.taken.has(key)) continue;
+      if (!isRefused && !failures.portsInUse.has(key)) continue;
       this.change(id, { hostPorts: [] });
       if (autoAssignedPorts(requested, [port]).length > 0) return "again";
       const address = `${port.hostAddress ?? "0.0.0.0"}:${port.published}`;

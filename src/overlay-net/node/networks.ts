@@ -46,7 +46,7 @@ export interface Networking {
   /** The host ports that are published to the container, with their allocated numbers. */
   readonly ports: readonly PublishedPort[];
 }
-export const unconnected: Networking = { host: false, networks: [], ports: [] };
+export const noNetworking: Networking = { host: false, networks: [], ports: [] };
 
 /**
  * The methods reject with ShoalErrors. The code "unavailable" means that the call can be retried.

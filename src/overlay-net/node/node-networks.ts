@@ -32,10 +32,12 @@ export interface NodeNetworks {
   hostGateway(): string;
   /** Returns warnings for `docker info`. */
   warnings(): readonly string[];
-  /** Tests connectivity to other nodes. `connects` reports whether a cluster port is reachable. */
+  /**
+   * Tests connectivity to other nodes. `canConnect` reports whether a cluster port is reachable.
+   */
   check(
     request: NetworkCheckRequest,
-    connects: (address: string) => Promise<boolean>,
+    canConnect: (address: string) => Promise<boolean>,
   ): Promise<NetworkCheckReply>;
   /**
    * Creates the Networks instance for the node's swarm agent, and releases the tasks of the
@@ -50,7 +52,7 @@ export interface NodeNetworks {
   /** Starts reconciling. All running tasks and containers must have been adopted first. */
   start(): void;
   /** Reads the kernel's state again, because another program has changed it. */
-  reread(): void;
+  rereadKernelState(): void;
   /** Stops reconciling. The kernel's state is left unchanged, so containers keep running. */
   stop(): void;
 }
@@ -78,8 +80,8 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
   return {
     containers,
     leaveCluster: () => containers.leaveCluster(),
-    check: (request, connects) =>
-      checkNetworks({ native: options.native, reconciler, connects }, request),
+    check: (request, canConnect) =>
+      checkNetworks({ native: options.native, reconciler, connects: canConnect }, request),
     attachedIds(networkId) {
       const isGateway = options
         .locals()
@@ -99,7 +101,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
       return tasks;
     },
     start: () => reconciler.start(),
-    reread: () => reconciler.reread(),
+    rereadKernelState: () => reconciler.rereadKernelState(),
     stop() {
       reconciler.stop();
       options.firewall?.stop();

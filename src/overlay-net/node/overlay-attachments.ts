@@ -87,7 +87,7 @@ export class OverlayAttachments {
     const { managers } = this.#options;
     const { networkId, networkName } = endpoint;
     const key = attachmentKey(container.id, networkId);
-    const before = this.#attachments.get(key);
+    const previous = this.#attachments.get(key);
     const [settings = {}] = planInterfaces([endpoint.driverOptions], container.spec.sysctls);
     const request = buildAttachRequest(container, endpoint, settings);
     // Record the attachment before requesting it, because reconciliation releases any attachment
@@ -104,22 +104,22 @@ export class OverlayAttachments {
       });
       return attachment;
     } catch (error) {
-      if (before === undefined) this.#attachments.delete(key);
-      else this.#attachments.set(key, before);
+      if (previous === undefined) this.#attachments.delete(key);
+      else this.#attachments.set(key, previous);
       void this.#reconcile();
       throw error;
     }
   }
 
   /**
-   * Releases the container's attachments, except on the `kept` networks. Resolves when they are
-   * released or after a timeout.
+   * Releases the container's attachments, except on the networks in `keptNetworkIds`. Resolves when
+   * they are released or after a timeout.
    */
-  async leave(containerId: string, kept: readonly string[] = []): Promise<void> {
+  async leave(containerId: string, keptNetworkIds: readonly string[] = []): Promise<void> {
     const leaving = [...this.#attachments].filter(
       ([key, { request }]) =>
         request.container.id === containerId &&
-        !kept.some((id) => key === attachmentKey(containerId, id)),
+        !keptNetworkIds.some((id) => key === attachmentKey(containerId, id)),
     );
     if (leaving.length === 0) return;
     for (const [key] of leaving) this.#attachments.delete(key);
@@ -135,7 +135,7 @@ export class OverlayAttachments {
 
   /**
    * Releases all attachments when this node leaves the swarm. Its containers keep running without
-   * these networks.
+   * their swarm networks.
    */
   async leaveAll(): Promise<void> {
     const containers = new Set(
@@ -151,16 +151,16 @@ export class OverlayAttachments {
    * Reconciles the attachments that the managers hold with those that this node's containers need.
    */
   async #reconcile(): Promise<void> {
-    const { places: held } = this.#options.reconciler.assignment;
-    if (held === undefined) return;
-    const taskIds = new Set(held.map(({ taskId }) => taskId));
+    const { places: managerAttachments } = this.#options.reconciler.assignment;
+    if (managerAttachments === undefined) return;
+    const taskIds = new Set(managerAttachments.map(({ taskId }) => taskId));
     for (const id of this.#releasedTaskIds) if (!taskIds.has(id)) this.#releasedTaskIds.delete(id);
-    const unwanted = held.filter(
+    const unwanted = managerAttachments.filter(
       (entry) =>
         !this.#attachments.has(heldAttachmentKey(entry)) &&
         !this.#releasedTaskIds.has(entry.taskId),
     );
-    const heldKeys = new Set(held.map(heldAttachmentKey));
+    const heldKeys = new Set(managerAttachments.map(heldAttachmentKey));
     const lost = [...this.#attachments].filter(
       ([key, { isPending }]) => !isPending && !heldKeys.has(key),
     );
@@ -190,13 +190,13 @@ export class OverlayAttachments {
     const { log, managers, onLost } = this.#options;
     const { container, network } = entry.request;
     this.#attachments.set(key, { ...entry, isPending: true });
-    const isWanted = () => this.#attachments.get(key)?.request === entry.request;
+    const isStillNeeded = () => this.#attachments.get(key)?.request === entry.request;
     try {
       const { taskId } = await managers.attach(entry.request, entry.networkName);
       await this.#untilAssigned(taskId, entry.networkName);
-      if (isWanted()) this.#attachments.set(key, entry);
+      if (isStillNeeded()) this.#attachments.set(key, entry);
     } catch (error) {
-      if (!isWanted()) return;
+      if (!isStillNeeded()) return;
       if (error instanceof ShoalError && error.code === "unavailable") {
         this.#attachments.set(key, entry);
         return this.#reconcileLater();

@@ -46,7 +46,7 @@ export class ResolverReconciler {
    * The zones and clients that the resolver has, as JSON keyed by ID. Null means that its state is
    * unknown, so everything is sent again.
    */
-  #sent: ResolverState | null = null;
+  #sentState: ResolverState | null = null;
 
   constructor(native: NativeCore) {
     this.#native = native;
@@ -54,7 +54,7 @@ export class ResolverReconciler {
 
   /** Discards the cached state, because the resolver may have lost it. */
   invalidate(): void {
-    this.#sent = null;
+    this.#sentState = null;
   }
 
   /**
@@ -64,7 +64,7 @@ export class ResolverReconciler {
   async apply(input: ResolverInput): Promise<ReadonlyMap<string, string>> {
     const zones = new Map(buildZones(input).map((zone) => [zone.networkId, zone]));
     const clients = new Map(buildClients(input).map((client) => [client.containerId, client]));
-    const sent = this.#sent ?? { zones: new Map(), clients: new Map() };
+    const sent = this.#sentState ?? { zones: new Map(), clients: new Map() };
     const update = {
       zones: [...zones.values()].filter(
         (zone) => sent.zones.get(zone.networkId) !== JSON.stringify(zone),
@@ -76,17 +76,17 @@ export class ResolverReconciler {
       removeClients: [...sent.clients.keys()].filter((id) => !clients.has(id)),
     };
     if (Object.values(update).every((list) => list.length === 0)) return new Map();
-    this.#sent = null;
-    const refused = await this.#send(update);
-    for (const id of refused.keys()) {
+    this.#sentState = null;
+    const rejections = await this.#send(update);
+    for (const id of rejections.keys()) {
       zones.delete(id);
       clients.delete(id);
     }
-    this.#sent = {
+    this.#sentState = {
       zones: new Map([...zones].map(([id, zone]) => [id, JSON.stringify(zone)])),
       clients: new Map([...clients].map(([id, client]) => [id, JSON.stringify(client)])),
     };
-    return refused;
+    return rejections;
   }
 
   /**
@@ -94,27 +94,27 @@ export class ResolverReconciler {
    * entry does not block the others.
    */
   async #send(update: Update): Promise<ReadonlyMap<string, string>> {
-    const refused = new Map<string, string>();
-    if (await this.#trySend(update, "", refused)) return new Map();
-    refused.clear();
+    const rejections = new Map<string, string>();
+    if (await this.#trySend(update, "", rejections)) return new Map();
+    rejections.clear();
     const { zones, clients, ...removals } = update;
-    await this.#trySend({ ...noUpdate, ...removals }, "", refused);
+    await this.#trySend({ ...noUpdate, ...removals }, "", rejections);
     for (const zone of zones) {
-      await this.#trySend({ ...noUpdate, zones: [zone] }, zone.networkId, refused);
+      await this.#trySend({ ...noUpdate, zones: [zone] }, zone.networkId, rejections);
     }
     for (const client of clients) {
-      await this.#trySend({ ...noUpdate, clients: [client] }, client.containerId, refused);
+      await this.#trySend({ ...noUpdate, clients: [client] }, client.containerId, rejections);
     }
-    return refused;
+    return rejections;
   }
 
-  async #trySend(update: Update, id: string, refused: Map<string, string>): Promise<boolean> {
+  async #trySend(update: Update, id: string, rejections: Map<string, string>): Promise<boolean> {
     try {
       await this.#native.call("resolver", update);
       return true;
     } catch (error) {
       if (error instanceof ShoalError && error.code === "unavailable") throw error;
-      refused.set(id, errorMessage(error));
+      rejections.set(id, errorMessage(error));
       return false;
     }
   }
@@ -136,7 +136,7 @@ function buildZones({
       .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
       .map((network) => buildOverlayZone(network, peers, endpoints, shortContainerId)),
     ...locals
-      .filter((network) => networkIds.has(network.id) && hasNames(network))
+      .filter((network) => networkIds.has(network.id) && hasDnsNames(network))
       .map((network) => buildLocalZone(network, attached)),
     ...attached
       .filter(hasLinks)
@@ -145,7 +145,7 @@ function buildZones({
 }
 
 /** As in Docker, containers on `bridge` and `docker_gwbridge` cannot resolve each other by name. */
-function hasNames({ isGateway, number }: LocalNetwork): boolean {
+function hasDnsNames({ isGateway, number }: LocalNetwork): boolean {
   return number !== 0 && !isGateway;
 }
 
@@ -162,13 +162,13 @@ function buildClients(input: ResolverInput): readonly ResolverClient[] {
   const gateways = egressGateways(assignment.networks, locals);
   const networksWithDns = new Set([
     ...assignment.networks.filter(({ spec }) => !spec.ingress).map(({ id }) => id),
-    ...locals.filter(hasNames).map(({ id }) => id),
+    ...locals.filter(hasDnsNames).map(({ id }) => id),
   ]);
   return users.flatMap((user) => {
     const { attachments, containerId, dns, id } = user;
     if (containerId === null || attachments.length === 0) return [];
     const hasCustomServers = dns !== null && dns.nameservers.length > 0;
-    const internal = findEgress(user, gateways) === null;
+    const isInternal = findEgress(user, gateways) === null;
     return [
       {
         containerId,
@@ -179,9 +179,9 @@ function buildClients(input: ResolverInput): readonly ResolverClient[] {
           ...(hasLinks(user) ? [linkZoneId(id)] : []),
         ],
         // Name servers from the spec are queried from inside the container, because they may be on
-        // its networks. The node's are queried from the host, because they may be on its loopback
-        // interface.
-        upstreams: (hasCustomServers ? dns.nameservers : internal ? [] : nameservers).filter(
+        // its networks. The node's name servers are queried from the host, because they may be on
+        // the host's loopback interface.
+        upstreams: (hasCustomServers ? dns.nameservers : isInternal ? [] : nameservers).filter(
           isIpAddress,
         ),
         inside: hasCustomServers,

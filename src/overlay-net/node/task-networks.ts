@@ -8,8 +8,8 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
 import type { AssignedTask } from "../../wire/session.ts";
-import { findGatewayNeed, gatewayAttachment } from "../plan/gateway-network.ts";
-import { ipv6On } from "../plan/ipv6.ts";
+import { findGatewayRequirement, gatewayAttachment } from "../plan/gateway-network.ts";
+import { deriveIpv6Address } from "../plan/ipv6.ts";
 import { getDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import {
   egressGateways,
@@ -28,9 +28,9 @@ export class TaskNetworks implements Networks {
   readonly #users: NetworkUsers;
   /** The default bridge network, for tasks that have no other egress. */
   readonly #bridge: LocalNetwork;
-  readonly #locals: () => readonly LocalNetwork[];
+  readonly #localNetworks: () => readonly LocalNetwork[];
   /** The IDs of the tasks whose set of interfaces is final. */
-  readonly #connected = new Set<string>();
+  readonly #connectedTaskIds = new Set<string>();
   readonly #taskIds = new Set<string>();
   /** The latest assignment, or null before the first one. */
   #assignment: NetworkAssignment | null = null;
@@ -40,25 +40,25 @@ export class TaskNetworks implements Networks {
   constructor(
     reconciler: NetworkReconciler,
     users: NetworkUsers,
-    locals: () => readonly LocalNetwork[],
+    localNetworks: () => readonly LocalNetwork[],
   ) {
     this.#reconciler = reconciler;
     this.#users = users;
-    this.#locals = locals;
-    this.#bridge = getDefaultBridge(locals());
+    this.#localNetworks = localNetworks;
+    this.#bridge = getDefaultBridge(localNetworks());
   }
 
   adopt(task: AssignedTask, container: Networking & { readonly running: boolean }): void {
     const local = container.networks.flatMap(({ address, ipv6, isGateway, mac, networkId }) => {
-      const network = this.#locals().find(({ id }) => id === networkId);
+      const network = this.#localNetworks().find(({ id }) => id === networkId);
       if (network === undefined) return [];
-      this.#users.getAllocator(network).hold(task.id, address);
+      this.#users.getAllocator(network).restore(task.id, address);
       return isGateway
         ? gatewayAttachment({ network, hasIpv6: ipv6 !== undefined }, address, mac)
         : localAttachment(network, address, mac);
     });
     this.#register(task, [...(container.host ? [] : task.attachments), ...local]);
-    this.#connected.add(task.id);
+    this.#connectedTaskIds.add(task.id);
     this.#users.change(task.id, {
       containerId: container.running ? taskContainerId(task.id) : null,
       hostPorts: container.ports,
@@ -95,8 +95,8 @@ export class TaskNetworks implements Networks {
   async connect(task: AssignedTask): Promise<Networking> {
     await this.#reconciler.ensureGateway();
     this.#ensureRegistered(task);
-    if (!this.#connected.has(task.id)) this.#register(task, this.#withEgress(task));
-    this.#connected.add(task.id);
+    if (!this.#connectedTaskIds.has(task.id)) this.#register(task, this.#withEgress(task));
+    this.#connectedTaskIds.add(task.id);
     const requested = usesHostNetwork(task) ? [] : this.#requestedHostPorts(task);
     for (;;) {
       this.#users.reservePorts(task.id, requested);
@@ -120,7 +120,7 @@ export class TaskNetworks implements Networks {
 
   release(taskId: string): void {
     this.#taskIds.delete(taskId);
-    this.#connected.delete(taskId);
+    this.#connectedTaskIds.delete(taskId);
     if (this.#users.remove(taskId)) this.#reconciler.requestPass();
   }
 
@@ -141,7 +141,7 @@ export class TaskNetworks implements Networks {
     const { id, portAddress } = this.#bridge;
     if (portAddress === null) return task.hostPorts;
     const attachments = this.#users.get(task.id)?.attachments ?? [];
-    const gateways = egressGateways(this.#reconciler.assignment.networks, this.#locals());
+    const gateways = egressGateways(this.#reconciler.assignment.networks, this.#localNetworks());
     if (findEgress({ attachments }, gateways)?.attachment.networkId !== id) return task.hostPorts;
     return task.hostPorts.map((port) => ({ hostAddress: portAddress, ...port }));
   }
@@ -199,12 +199,20 @@ export class TaskNetworks implements Networks {
   #withEgress(task: AssignedTask): readonly UserAttachment[] {
     const baseAttachments = this.#attachments(task);
     const current = this.#users.get(task.id)?.attachments ?? baseAttachments;
-    const need = findGatewayNeed(current, this.#reconciler.assignment.networks, this.#locals());
-    if (need !== null) {
-      const address = this.#users.getAllocator(need.network).take(task.id);
+    const gatewayRequirement = findGatewayRequirement(
+      current,
+      this.#reconciler.assignment.networks,
+      this.#localNetworks(),
+    );
+    if (gatewayRequirement !== null) {
+      const address = this.#users.getAllocator(gatewayRequirement.network).allocate(task.id);
       return [
         ...baseAttachments,
-        gatewayAttachment(need, address, generatedMac(task.id, need.network.id)),
+        gatewayAttachment(
+          gatewayRequirement,
+          address,
+          generatedMac(task.id, gatewayRequirement.network.id),
+        ),
       ];
     }
     const hasOnlyIngress = task.spec.networks.length === 0 && task.attachments.length > 0;
@@ -212,7 +220,7 @@ export class TaskNetworks implements Networks {
   }
 
   #bridgeAttachment({ id }: AssignedTask): UserAttachment {
-    const address = this.#users.getAllocator(this.#bridge).take(id);
+    const address = this.#users.getAllocator(this.#bridge).allocate(id);
     return localAttachment(this.#bridge, address, generatedMac(id, this.#bridge.id));
   }
 
@@ -224,7 +232,7 @@ export class TaskNetworks implements Networks {
     const { attachments = [], hostPorts: ports = [] } = this.#users.get(task.id) ?? {};
     if (
       ports.length > 0 &&
-      findEgress({ attachments }, egressGateways(networks, this.#locals())) === null
+      findEgress({ attachments }, egressGateways(networks, this.#localNetworks())) === null
     ) {
       throw failure(
         "invalid",
@@ -236,11 +244,13 @@ export class TaskNetworks implements Networks {
       host: usesHostNetwork(task),
       ports,
       networks: attachments.map(({ networkId, ...attachment }) => {
-        const local = this.#locals().find(({ id }) => id === networkId);
+        const local = this.#localNetworks().find(({ id }) => id === networkId);
         const row = rows.get(networkId);
         const network = local ?? row;
         const { interfaceName, ipv6Disabled } = attachment;
-        const ipv6 = ipv6Disabled ? undefined : network && ipv6On(network, attachment.address);
+        const ipv6 = ipv6Disabled
+          ? undefined
+          : network && deriveIpv6Address(network, attachment.address);
         return {
           networkId,
           networkName: local?.name ?? row?.spec.name ?? networkId,

@@ -25,7 +25,7 @@ function ip(text: string): number {
 }
 function applyComplete(pool: AddressPool): string[] {
   const taken: string[] = [];
-  for (let at = pool.take(); at !== null; at = pool.take()) taken.push(formatIpv4(at));
+  for (let at = pool.allocate(); at !== null; at = pool.allocate()) taken.push(formatIpv4(at));
   return taken;
 }
 

@@ -90,8 +90,10 @@ export class AddressPool {
    * reserved addresses.
    */
   get capacity(): number {
-    const ends = [this.#subnet.base, lastAddress(this.#subnet)];
-    const nonHostCount = ends.filter((address) => contains(this.#range, address)).length;
+    const boundaryAddresses = [this.#subnet.base, lastAddress(this.#subnet)];
+    const nonHostCount = boundaryAddresses.filter((address) =>
+      contains(this.#range, address),
+    ).length;
     return blockSize(this.#range) - nonHostCount - this.#excluded.size;
   }
   get usedCount(): number {
@@ -103,7 +105,7 @@ export class AddressPool {
   }
 
   /** Allocates the next free address, or returns null if the pool is exhausted. */
-  take(): Ipv4 | null {
+  allocate(): Ipv4 | null {
     if (this.#used.size >= this.capacity) return null;
     let address = this.#cursor;
     do {
@@ -124,8 +126,8 @@ export class AddressPool {
 }
 
 /**
- * Returns the first subnet of this prefix length that overlaps none of `taken`, searching the pools
- * in order. Returns null if there is none.
+ * Returns the first subnet with the given prefix length that overlaps none of `taken`, searching
+ * the pools in order. Returns null if there is none.
  */
 export function firstFreeSubnet(
   pools: readonly Cidr[],

@@ -19,7 +19,7 @@ export function backendsByService(
   );
 }
 
-/** Marks the peers that are on one of these nodes. */
+/** Marks the peers on the nodes in `nodeIds` as suspect. */
 export function markSuspects(
   peers: readonly NetworkPeer[],
   nodeIds: ReadonlySet<string>,

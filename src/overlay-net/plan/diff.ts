@@ -11,12 +11,12 @@ import type {
   NativeTarget,
   NetworkOp,
 } from "../../wire/native.ts";
+import type { DesiredPort } from "./desired-port.ts";
 import { deviceSteps } from "./device-steps.ts";
 import { encryptionSteps, toKernelEncryption } from "./encryption.ts";
-import type { WantedHostBridge } from "./host-bridges.ts";
-import { type NetworkState, sandboxPrefix, type WantedSandbox } from "./plan.ts";
+import type { DesiredHostBridge } from "./host-bridges.ts";
+import { type DesiredSandbox, type NetworkState, sandboxPrefix } from "./plan.ts";
 import { publishedPort } from "./published-ports.ts";
-import type { WantedPort } from "./wanted-port.ts";
 
 /** The kernel's network state, as returned by `network-dump`. */
 export interface KernelState {
@@ -28,61 +28,61 @@ export interface KernelState {
 }
 
 /**
- * Returns the operations that turn `have` into `want`. Sandboxes that do not belong to Shoal are
- * left alone. `before` is the last applied state. It records the previous default routes, which the
- * kernel's state does not include.
+ * Returns the operations that turn `actual` into `desired`. Sandboxes that do not belong to Shoal
+ * are left alone. `lastApplied` is the last applied state. It records the previous default routes,
+ * which the kernel's state does not include.
  *
  * New paths are added first, then the entries that route to them. Unused paths are removed last.
  */
 export function diffNetworks(
-  have: KernelState,
-  want: NetworkState,
-  before: NetworkState | null = null,
+  actual: KernelState,
+  desired: NetworkState,
+  lastApplied: NetworkState | null = null,
 ): readonly NetworkOp[] {
-  const encryption = encryptionSteps(have.encryption, want.encryption);
-  const first: NetworkOp[] = [...encryption.first];
-  const last: NetworkOp[] = [];
-  const existing = new Map(have.sandboxes.map((item) => [item.sandbox, item]));
-  for (const { sandbox } of have.sandboxes) {
-    if (sandbox.startsWith(sandboxPrefix) && !want.sandboxes.has(sandbox)) {
-      first.push({ op: "sandbox-remove", sandbox });
+  const encryption = encryptionSteps(actual.encryption, desired.encryption);
+  const earlyOps: NetworkOp[] = [...encryption.first];
+  const lateOps: NetworkOp[] = [];
+  const existing = new Map(actual.sandboxes.map((item) => [item.sandbox, item]));
+  for (const { sandbox } of actual.sandboxes) {
+    if (sandbox.startsWith(sandboxPrefix) && !desired.sandboxes.has(sandbox)) {
+      earlyOps.push({ op: "sandbox-remove", sandbox });
     }
   }
-  first.push(...bridgeSteps(have.bridges, want.bridges, before));
-  for (const wanted of want.sandboxes.values()) {
-    const current = existing.get(wanted.sandbox) ?? null;
-    const { sandbox } = wanted;
-    const { ops, kept, isNewVxlan } = deviceSteps(wanted, current);
-    first.push(...ops);
-    const uplink = uplinkSteps(wanted, kept);
-    first.push(...uplink);
+  earlyOps.push(...bridgeSteps(actual.bridges, desired.bridges, lastApplied));
+  for (const desiredSandbox of desired.sandboxes.values()) {
+    const current = existing.get(desiredSandbox.sandbox) ?? null;
+    const { sandbox } = desiredSandbox;
+    const { ops, remainingState: kept, isNewVxlan } = deviceSteps(desiredSandbox, current);
+    earlyOps.push(...ops);
+    const uplink = uplinkSteps(desiredSandbox, kept);
+    earlyOps.push(...uplink);
     const hasNewDevice = isNewVxlan || uplink.length > 0;
-    if (wanted.ipv6 !== undefined && (hasNewDevice || kept?.ipv6 !== wanted.ipv6)) {
-      first.push({ op: "ipv6-add", sandbox, address: wanted.ipv6 });
+    if (desiredSandbox.ipv6 !== undefined && (hasNewDevice || kept?.ipv6 !== desiredSandbox.ipv6)) {
+      earlyOps.push({ op: "ipv6-add", sandbox, address: desiredSandbox.ipv6 });
     }
-    const paths = pathSteps(wanted, kept);
-    const ports = before === null ? null : (before.sandboxes.get(sandbox)?.ports ?? []);
-    first.push(...paths.first, ...endpointSteps(wanted, kept, ports));
-    first.push(...serviceSteps(wanted, kept));
-    last.push(...paths.last);
+    const paths = pathSteps(desiredSandbox, kept);
+    const ports = lastApplied === null ? null : (lastApplied.sandboxes.get(sandbox)?.ports ?? []);
+    earlyOps.push(...paths.first, ...endpointSteps(desiredSandbox, kept, ports));
+    earlyOps.push(...serviceSteps(desiredSandbox, kept));
+    lateOps.push(...paths.last);
   }
   // Removing a sandbox or an uplink breaks the ports that route through it, even if it is recreated
   // immediately.
-  const mustRewritePorts = first.some(
+  const mustRewritePorts = earlyOps.some(
     ({ op }) => op === "sandbox-remove" || op === "uplink-remove",
   );
   return [
-    ...first,
-    ...publicationSteps(have.ports, want.published, mustRewritePorts),
-    ...last,
+    ...earlyOps,
+    ...publicationSteps(actual.ports, desired.published, mustRewritePorts),
+    ...lateOps,
     ...encryption.last,
   ];
 }
 
-/** Returns the state that the kernel reports after `want` has been applied. */
-export function toKernelState(want: NetworkState): KernelState {
+/** Returns the state that the kernel reports after `desired` has been applied. */
+export function toKernelState(desired: NetworkState): KernelState {
   return {
-    sandboxes: [...want.sandboxes.values()].map((item) => ({
+    sandboxes: [...desired.sandboxes.values()].map((item) => ({
       sandbox: item.sandbox,
       bridge: item.bridge && { address: item.bridge.address, mtu: item.bridge.mtu },
       vxlan: item.vxlan && toVxlanDevice(item.vxlan),
@@ -93,37 +93,37 @@ export function toKernelState(want: NetworkState): KernelState {
       services: [...item.services].map(([address, backends]) => ({ address, backends })),
       ...(item.ipv6 !== undefined && { ipv6: item.ipv6 }),
     })),
-    bridges: [...want.bridges.values()].map(({ device, ports, settings }) => ({
+    bridges: [...desired.bridges.values()].map(({ device, ports, settings }) => ({
       device,
       settings,
       ports: ports.map(({ port }) => port),
     })),
-    ports: [...want.published.values()].map(
+    ports: [...desired.published.values()].map(
       ({ sandbox: _sandbox, userId: _userId, direct: _direct, ...port }) => port,
     ),
-    encryption: toKernelEncryption(want.encryption),
+    encryption: toKernelEncryption(desired.encryption),
   };
 }
 
 function toVxlanDevice({
   encrypted: _,
   ...device
-}: NonNullable<WantedSandbox["vxlan"]>): NativeSandbox["vxlan"] {
+}: NonNullable<DesiredSandbox["vxlan"]>): NativeSandbox["vxlan"] {
   return device;
 }
 
 function uplinkSteps(
-  { sandbox, uplink: want }: WantedSandbox,
-  have: NativeSandbox | null,
+  { sandbox, uplink: desired }: DesiredSandbox,
+  actual: NativeSandbox | null,
 ): readonly NetworkOp[] {
-  const current = have?.uplink ?? null;
+  const current = actual?.uplink ?? null;
   if (
-    current?.device === want?.device &&
-    current?.address === want?.address &&
-    current?.subnet === want?.subnet &&
-    current?.masquerade === want?.masquerade &&
-    current?.routed === want?.routed &&
-    current?.bridge === want?.bridge
+    current?.device === desired?.device &&
+    current?.address === desired?.address &&
+    current?.subnet === desired?.subnet &&
+    current?.masquerade === desired?.masquerade &&
+    current?.routed === desired?.routed &&
+    current?.bridge === desired?.bridge
   ) {
     return [];
   }
@@ -131,7 +131,7 @@ function uplinkSteps(
     ...(current === null
       ? []
       : [{ op: "uplink-remove", sandbox, device: current.device } as const]),
-    ...(want === null ? [] : [{ op: "uplink-add", sandbox, ...want } as const]),
+    ...(desired === null ? [] : [{ op: "uplink-add", sandbox, ...desired } as const]),
   ];
 }
 
@@ -140,41 +140,49 @@ function uplinkSteps(
  * their interfaces.
  */
 function bridgeSteps(
-  have: readonly NativeHostBridge[],
-  want: NetworkState["bridges"],
-  before: NetworkState | null,
+  actual: readonly NativeHostBridge[],
+  desired: NetworkState["bridges"],
+  lastApplied: NetworkState | null,
 ): readonly NetworkOp[] {
-  const existing = new Map(have.map((bridge) => [bridge.device, bridge]));
-  const ops: NetworkOp[] = have
-    .filter(({ device }) => !want.has(device))
+  const existing = new Map(actual.map((bridge) => [bridge.device, bridge]));
+  const ops: NetworkOp[] = actual
+    .filter(({ device }) => !desired.has(device))
     .map(({ device }) => ({ op: "host-bridge-remove", device }));
-  for (const wanted of want.values()) {
-    const { device, localRoute, settings } = wanted;
+  for (const desiredBridge of desired.values()) {
+    const { device, localRoute, settings } = desiredBridge;
     const current = existing.get(device);
-    if (!hasSettings(current, wanted)) {
+    if (!hasSettings(current, desiredBridge)) {
       ops.push({ op: "host-bridge-add", device, ...settings, ...(localRoute && { localRoute }) });
     }
-    const previous = before === null ? null : (before.bridges.get(device)?.ports ?? []);
-    const { added, removed } = portChanges(wanted.ports, current?.ports, previous, false);
+    const previous = lastApplied === null ? null : (lastApplied.bridges.get(device)?.ports ?? []);
+    const { added, removed } = portChanges(desiredBridge.ports, current?.ports, previous, false);
     for (const port of removed) ops.push({ op: "host-endpoint-remove", bridge: device, port });
     for (const port of added) ops.push({ op: "host-endpoint-add", bridge: device, ...port });
   }
   return ops;
 }
 
-function hasSettings(have: NativeHostBridge | undefined, { settings }: WantedHostBridge): boolean {
+function hasSettings(
+  actual: NativeHostBridge | undefined,
+  { settings }: DesiredHostBridge,
+): boolean {
   const keys = ["address", "ipv6", "mtu", "mode", "isolated"] as const;
-  return keys.every((key) => have?.settings?.[key] === settings[key]);
+  return keys.every((key) => actual?.settings?.[key] === settings[key]);
 }
 
 function endpointSteps(
-  { ports, sandbox, uplink }: WantedSandbox,
-  have: NativeSandbox | null,
-  before: readonly WantedPort[] | null,
+  { ports, sandbox, uplink }: DesiredSandbox,
+  actual: NativeSandbox | null,
+  lastApplied: readonly DesiredPort[] | null,
 ): readonly NetworkOp[] {
   // A task's default route moves to the ingress network if its service preserves client addresses.
   // That setting may have changed while the daemon was stopped.
-  const { added, removed } = portChanges(ports, have?.ports, before, uplink?.masquerade === true);
+  const { added, removed } = portChanges(
+    ports,
+    actual?.ports,
+    lastApplied,
+    uplink?.masquerade === true,
+  );
   return [
     ...removed.map((port) => ({ op: "endpoint-remove", sandbox, port }) as const),
     ...added.map((port) => ({ op: "endpoint-add", sandbox, ...port }) as const),
@@ -183,70 +191,76 @@ function endpointSteps(
 
 /**
  * Returns the ports to remove and those to add. An existing port is added again if a default route
- * has moved to it since `before`. If `before` is null, `assumeMoved` says whether to assume such a
- * move.
+ * has moved to it since `lastApplied`. If `lastApplied` is null, `assumeMoved` determines whether
+ * such a move is assumed.
  */
 function portChanges(
-  want: readonly WantedPort[],
-  have: readonly string[] | undefined,
-  before: readonly WantedPort[] | null,
+  desired: readonly DesiredPort[],
+  actual: readonly string[] | undefined,
+  lastApplied: readonly DesiredPort[] | null,
   assumeMoved: boolean,
-): { readonly added: readonly WantedPort[]; readonly removed: readonly string[] } {
-  const routeKey = ({ gateway, ipv6 }: WantedPort) => `${gateway} ${ipv6?.gateway}`;
-  const routes = new Map(before?.map((port) => [port.port, routeKey(port)]));
-  const isRerouted = (port: WantedPort) =>
+): { readonly added: readonly DesiredPort[]; readonly removed: readonly string[] } {
+  const routeKey = ({ gateway, ipv6 }: DesiredPort) => `${gateway} ${ipv6?.gateway}`;
+  const routes = new Map(lastApplied?.map((port) => [port.port, routeKey(port)]));
+  const isRerouted = (port: DesiredPort) =>
     (port.gateway !== null || (port.ipv6?.gateway ?? null) !== null) &&
-    (before === null
+    (lastApplied === null
       ? assumeMoved
       : routes.has(port.port) && routes.get(port.port) !== routeKey(port));
-  const current = new Set(have);
-  const wanted = new Set(want.map(({ port }) => port));
+  const current = new Set(actual);
+  const desiredPorts = new Set(desired.map(({ port }) => port));
   return {
-    added: want.filter((port) => !current.has(port.port) || isRerouted(port)),
-    removed: [...current].filter((port) => !wanted.has(port)),
+    added: desired.filter((port) => !current.has(port.port) || isRerouted(port)),
+    removed: [...current].filter((port) => !desiredPorts.has(port)),
   };
 }
 
 /** Returns the operations for the FDB and neighbor entries that locate remote endpoints. */
 function pathSteps(
-  want: WantedSandbox,
-  have: NativeSandbox | null,
+  desired: DesiredSandbox,
+  actual: NativeSandbox | null,
 ): { readonly first: readonly NetworkOp[]; readonly last: readonly NetworkOp[] } {
-  const { sandbox } = want;
-  const first: NetworkOp[] = [];
-  const last: NetworkOp[] = [];
+  const { sandbox } = desired;
+  const earlyOps: NetworkOp[] = [];
+  const lateOps: NetworkOp[] = [];
   const fdb = new Map<string, string>();
-  for (const { mac, remote } of have?.fdb ?? []) {
-    const wanted = want.fdb.get(mac);
-    if (wanted === remote) fdb.set(mac, remote);
+  for (const { mac, remote } of actual?.fdb ?? []) {
+    const desiredEntry = desired.fdb.get(mac);
+    if (desiredEntry === remote) fdb.set(mac, remote);
     // A stale entry for a MAC address must be removed before the new one is added, or the removal
     // would delete the new entry too.
-    else (wanted === undefined ? last : first).push({ op: "fdb-remove", sandbox, mac, remote });
+    else
+      (desiredEntry === undefined ? lateOps : earlyOps).push({
+        op: "fdb-remove",
+        sandbox,
+        mac,
+        remote,
+      });
   }
   const neighbours = new Map<string, string>();
-  for (const { address, mac } of have?.neighbours ?? []) {
-    if (want.neighbours.has(address)) neighbours.set(address, mac);
-    else last.push({ op: "neighbour-remove", sandbox, address });
+  for (const { address, mac } of actual?.neighbours ?? []) {
+    if (desired.neighbours.has(address)) neighbours.set(address, mac);
+    else lateOps.push({ op: "neighbour-remove", sandbox, address });
   }
-  for (const [mac, remote] of want.fdb) {
-    if (fdb.get(mac) !== remote) first.push({ op: "fdb-put", sandbox, mac, remote });
+  for (const [mac, remote] of desired.fdb) {
+    if (fdb.get(mac) !== remote) earlyOps.push({ op: "fdb-put", sandbox, mac, remote });
   }
-  for (const [address, mac] of want.neighbours) {
+  for (const [address, mac] of desired.neighbours) {
     if (neighbours.get(address) !== mac) {
-      first.push({ op: "neighbour-put", sandbox, address, mac });
+      earlyOps.push({ op: "neighbour-put", sandbox, address, mac });
     }
   }
-  return { first, last };
+  return { first: earlyOps, last: lateOps };
 }
 
-function serviceSteps(want: WantedSandbox, have: NativeSandbox | null): readonly NetworkOp[] {
-  const { sandbox } = want;
+function serviceSteps(desired: DesiredSandbox, actual: NativeSandbox | null): readonly NetworkOp[] {
+  const { sandbox } = desired;
   const ops: NetworkOp[] = [];
-  const current = new Map((have?.services ?? []).map((item) => [item.address, item.backends]));
+  const current = new Map((actual?.services ?? []).map((item) => [item.address, item.backends]));
   for (const address of current.keys()) {
-    if (!want.services.has(address)) ops.push({ op: "service-remove", sandbox, address });
+    if (!desired.services.has(address)) ops.push({ op: "service-remove", sandbox, address });
   }
-  for (const [address, backends] of want.services) {
+  for (const [address, backends] of desired.services) {
     const existing = current.get(address);
     if (existing === undefined || !haveSameItems(existing, backends)) {
       ops.push({ op: "service-put", sandbox, address, backends });
@@ -256,31 +270,31 @@ function serviceSteps(want: WantedSandbox, have: NativeSandbox | null): readonly
 }
 
 function publicationSteps(
-  have: readonly NativePort[],
-  want: NetworkState["published"],
+  actual: readonly NativePort[],
+  desired: NetworkState["published"],
   mustRewritePorts: boolean,
 ): readonly NetworkOp[] {
   const ops: NetworkOp[] = [];
-  const current = new Map(have.map((item) => [portKey(publishedPort(item)), item] as const));
+  const current = new Map(actual.map((item) => [portKey(publishedPort(item)), item] as const));
   for (const [key, { targets: _targets, keepsClient: _keepsClient, ...port }] of current) {
-    if (!want.has(key)) ops.push({ op: "port-remove", ...port });
+    if (!desired.has(key)) ops.push({ op: "port-remove", ...port });
   }
-  for (const [key, { userId: _, ...port }] of want) {
+  for (const [key, { userId: _, ...port }] of desired) {
     if (mustRewritePorts || !hasSameTargets(current.get(key), port))
       ops.push({ op: "port-put", ...port });
   }
   return ops;
 }
 
-function hasSameTargets(have: NativePort | undefined, want: NativePort): boolean {
+function hasSameTargets(actual: NativePort | undefined, desired: NativePort): boolean {
   if (
-    have === undefined ||
-    !haveSameItems(have.targets.map(formatTarget), want.targets.map(formatTarget))
+    actual === undefined ||
+    !haveSameItems(actual.targets.map(formatTarget), desired.targets.map(formatTarget))
   ) {
     return false;
   }
   // Without targets the kernel has no rule that shows the `keepsClient` setting.
-  return want.targets.length === 0 || have.keepsClient === want.keepsClient;
+  return desired.targets.length === 0 || actual.keepsClient === desired.keepsClient;
 }
 
 function formatTarget({ address, port }: NativeTarget): string {

@@ -49,12 +49,12 @@ export function diagnose(
       const problem = { what: `cannot be queried: ${reply}`, advice };
       return [{ node: name, peer: null, check: "node", problem }, ...addressResults];
     }
-    const pairs = reply.peers.flatMap((check) => {
+    const peerFindings = reply.peers.flatMap((check) => {
       const peer = nodes.find(({ id }) => id === check.nodeId);
       return peer === undefined ? [] : pairFindings(node, peer, check, cluster);
     });
     return [
-      ...pairs,
+      ...peerFindings,
       ...forwardingFindings(name, reply.peers),
       entryFinding(name, reply),
       ...addressResults,
@@ -65,14 +65,14 @@ export function diagnose(
 function pairFindings(
   { name }: CheckedNode,
   peer: CheckedNode,
-  { connects, direct, longest, overlay }: PeerCheck,
+  { connects, direct, longest: fullMtuWorks, overlay }: PeerCheck,
   { dataPathPort, ingressMtu }: { readonly dataPathPort: number; readonly ingressMtu: number },
 ): readonly Finding[] {
   const finding = (check: string, problem: Finding["problem"]): Finding => {
     return { node: name, peer: peer.name, check, problem };
   };
   const port = peer.clusterAddress.split(":").at(-1);
-  const found = [
+  const findings = [
     finding(
       `tcp ${port}`,
       connects
@@ -83,18 +83,18 @@ function pairFindings(
           },
     ),
   ];
-  if (overlay === null) return found;
+  if (overlay === null) return findings;
   const advice = direct
     ? `open UDP ${dataPathPort} between them in both directions`
     : `add a route from ${name} to ${peer.dataPathAddress}, and open UDP ${dataPathPort} along it`;
-  const lost = { what: `overlay packets to ${peer.dataPathAddress} are lost`, advice };
-  found.push(finding(`udp ${dataPathPort}`, overlay ? null : lost));
-  if (!overlay || longest === null) return found;
-  const tooLong = {
+  const packetLossProblem = { what: `overlay packets to ${peer.dataPathAddress} are lost`, advice };
+  findings.push(finding(`udp ${dataPathPort}`, overlay ? null : packetLossProblem));
+  if (!overlay || fullMtuWorks === null) return findings;
+  const mtuProblem = {
     what: `packets of ${ingressMtu} bytes are lost, small ones are not`,
     advice: `raise the path MTU to ${ingressMtu + vxlanOverheadBytes} bytes, or create networks with a smaller --opt com.docker.network.driver.mtu`,
   };
-  return [...found, finding("mtu", longest ? null : tooLong)];
+  return [...findings, finding("mtu", fullMtuWorks ? null : mtuProblem)];
 }
 
 /**
@@ -102,9 +102,9 @@ function pairFindings(
  * dropping forwarded packets.
  */
 function forwardingFindings(node: string, peers: readonly PeerCheck[]): readonly Finding[] {
-  const tried = peers.filter(({ direct, forwarded }) => direct && forwarded !== null);
-  if (tried.length === 0) return [];
-  const problem = tried.some(({ forwarded }) => forwarded)
+  const testedPeers = peers.filter(({ direct, forwarded }) => direct && forwarded !== null);
+  if (testedPeers.length === 0) return [];
+  const problem = testedPeers.some(({ forwarded }) => forwarded)
     ? null
     : {
         what: "a firewall drops packets that the host should forward",
@@ -115,8 +115,8 @@ function forwardingFindings(node: string, peers: readonly PeerCheck[]): readonly
 }
 
 function entryFinding(node: string, { missing, problem, stale }: NetworkCheckReply): Finding {
-  const finding = (found: Finding["problem"]): Finding => {
-    return { node, peer: null, check: "entries", problem: found };
+  const finding = (findingProblem: Finding["problem"]): Finding => {
+    return { node, peer: null, check: "entries", problem: findingProblem };
   };
   if (missing + stale > 0) {
     return finding({
@@ -137,7 +137,7 @@ function addressFindings(
   { name, routes }: CheckedNode,
   networks: readonly Network[],
 ): readonly Finding[] {
-  const clashes = networks.flatMap(({ spec, subnet }) => {
+  const conflicts = networks.flatMap(({ spec, subnet }) => {
     const networkBlock = parseCidr(subnet)?.block;
     const route = routes.find((text) => {
       const block = parseCidr(text)?.block;
@@ -151,8 +151,8 @@ function addressFindings(
   const finding = (problem: Finding["problem"]): Finding => {
     return { node: name, peer: null, check: "addresses", problem };
   };
-  if (clashes.length === 0) return [finding(null)];
-  return clashes.map(({ route, subnet, networkName }) =>
+  if (conflicts.length === 0) return [finding(null)];
+  return conflicts.map(({ route, subnet, networkName }) =>
     finding({
       what: `network ${networkName} has ${subnet}, and the host has a route to ${route}`,
       advice: `recreate ${networkName} with another --subnet`,

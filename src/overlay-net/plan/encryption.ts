@@ -4,7 +4,7 @@ import type { Network } from "../../model/network.ts";
 import type { NativeEncryption, NetworkOp } from "../../wire/native.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 
-export interface WantedEncryption {
+export interface DesiredEncryption {
   readonly port: number;
   readonly local: string;
   /** The sorted addresses of the nodes that share an encrypted network with this node. */
@@ -37,7 +37,7 @@ export function planEncryption(
     readonly secrets?: NetworkSecrets;
   },
   networks: readonly Network[],
-): WantedEncryption | null {
+): DesiredEncryption | null {
   const ids = new Set(networks.filter(isEncrypted).map(({ id }) => id));
   if (ids.size === 0) return null;
   const remotes = new Set(
@@ -57,26 +57,29 @@ export function planEncryption(
  * that need them, and removed after the last device.
  */
 export function encryptionSteps(
-  have: NativeEncryption | undefined,
-  want: WantedEncryption | null,
+  actual: NativeEncryption | undefined,
+  desired: DesiredEncryption | null,
 ): { readonly first: readonly NetworkOp[]; readonly last: readonly NetworkOp[] } {
-  if (want === null) {
-    return { first: [], last: have === undefined ? [] : [{ op: "encryption-remove" }] };
+  if (desired === null) {
+    return { first: [], last: actual === undefined ? [] : [{ op: "encryption-remove" }] };
   }
-  const { secrets, ...rest } = want;
+  const { secrets, ...rest } = desired;
   if (secrets === null) return { first: [], last: [] };
   if (
-    JSON.stringify(toComparable(have)) === JSON.stringify(toComparable(toKernelEncryption(want)))
+    JSON.stringify(toComparable(actual)) ===
+    JSON.stringify(toComparable(toKernelEncryption(desired)))
   ) {
     return { first: [], last: [] };
   }
   return { first: [{ op: "encryption-put", ...rest, ...secrets }], last: [] };
 }
 
-/** Returns the encryption state that the kernel reports after `want` has been applied. */
-export function toKernelEncryption(want: WantedEncryption | null): NativeEncryption | undefined {
-  if (want === null || want.secrets === null) return undefined;
-  const { port, local, remotes, secrets } = want;
+/** Returns the encryption state that the kernel reports after `desired` has been applied. */
+export function toKernelEncryption(
+  desired: DesiredEncryption | null,
+): NativeEncryption | undefined {
+  if (desired === null || desired.secrets === null) return undefined;
+  const { port, local, remotes, secrets } = desired;
   const numbers = secrets.secrets.map(({ number }) => number);
   return { port, local, remotes, secrets: numbers, sending: secrets.sending };
 }

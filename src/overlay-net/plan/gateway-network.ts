@@ -43,7 +43,7 @@ export function asGatewayNetwork(network: LocalNetwork): LocalNetwork {
   const gateway: LocalNetwork = {
     ...network,
     isGateway: true,
-    reservedAddresses: [...network.reservedAddresses, ingressAddressOn(network)],
+    reservedAddresses: [...network.reservedAddresses, getIngressAddress(network)],
   };
   if (network.ipv6 !== undefined || network.routed) return gateway;
   const ipv6 = planIpv6(
@@ -60,7 +60,7 @@ export function asGatewayNetwork(network: LocalNetwork): LocalNetwork {
  * Returns the address of the ingress sandbox, which is the subnet's first host address other than
  * the gateway.
  */
-export function ingressAddressOn({ gateway, subnet }: LocalNetwork): string {
+export function getIngressAddress({ gateway, subnet }: LocalNetwork): string {
   const { base } = requireSubnet(subnet);
   const first = formatIpv4(base + 1);
   return first === gateway ? formatIpv4(base + 2) : first;
@@ -75,39 +75,39 @@ export function isDisjoint(gateway: LocalNetwork, { subnet }: Pick<Network, "sub
   return block === undefined || !overlaps(block, requireSubnet(gateway.subnet));
 }
 
-export interface GatewayNeed {
+export interface GatewayRequirement {
   readonly network: LocalNetwork;
   /** Whether the container's IPv6 default route also uses the gateway network. */
   readonly hasIpv6: boolean;
 }
 
 /**
- * Returns the gateway network if a container with these attachments needs it, because its default
- * route would be on an overlay network or it has only the ingress network. Returns null otherwise,
- * and also if the node has no usable gateway network. The container then uses the overlay's own
- * uplink.
+ * Returns the gateway network if a container with the given attachments needs it. It is needed if
+ * the default route would be on an overlay network, or if the container has only the ingress
+ * network. Also returns null if the node has no usable gateway network, in which case the container
+ * uses the overlay's own uplink.
  */
-export function findGatewayNeed(
+export function findGatewayRequirement(
   attachments: readonly UserAttachment[],
   networks: readonly Network[],
-  locals: readonly LocalNetwork[],
-): GatewayNeed | null {
-  const network = locals.find(({ isGateway }) => isGateway);
+  localNetworks: readonly LocalNetwork[],
+): GatewayRequirement | null {
+  const network = localNetworks.find(({ isGateway }) => isGateway);
   const ids = new Set(attachments.map(({ networkId }) => networkId));
   if (network === undefined || ids.has(network.id)) return null;
   const overlays = networks.filter(({ id }) => ids.has(id));
   if (!overlays.every((overlay) => isDisjoint(network, overlay))) return null;
   const isOverlay = (networkId: string | undefined) => overlays.some(({ id }) => id === networkId);
-  const egress = findEgress({ attachments }, egressGateways(overlays, locals));
+  const egress = findEgress({ attachments }, egressGateways(overlays, localNetworks));
   const hasOnlyIngress = ids.size === 1 && overlays[0]?.spec.ingress === true;
   if (!hasOnlyIngress && !isOverlay(egress?.attachment.networkId)) return null;
-  const ipv6Egress = findIpv6Egress({ attachments }, ipv6EgressGateways(overlays, locals));
+  const ipv6Egress = findIpv6Egress({ attachments }, ipv6EgressGateways(overlays, localNetworks));
   return { network, hasIpv6: isOverlay(ipv6Egress?.attachment.networkId) };
 }
 
 /** Returns a container's attachment to the gateway network. */
 export function gatewayAttachment(
-  { hasIpv6, network }: GatewayNeed,
+  { hasIpv6, network }: GatewayRequirement,
   address: string,
   mac: string,
 ): UserAttachment {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { diffNetworks, toKernelState } from "./diff.ts";
-import { asGatewayNetwork, findGatewayNeed, gatewayAttachment } from "./gateway-network.ts";
-import { freeBridgeName, hostPortName, overlapsHost } from "./host-bridges.ts";
+import { asGatewayNetwork, findGatewayRequirement, gatewayAttachment } from "./gateway-network.ts";
+import { chooseBridgeName, hostPortName, overlapsHost } from "./host-bridges.ts";
 import { listHostInterfaces } from "./host-interfaces.ts";
 import { type LocalNetwork, localAttachment } from "./local-network.ts";
 import type { NetworkUser, UserAttachment } from "./network-user.ts";
@@ -89,7 +89,7 @@ test.each([
   "with the interfaces %j, of which %j belong to this daemon, the bridge is named %s",
   (interfaces, ownBridges, name) => {
     expect(
-      freeBridgeName(["docker0", "shoal0"], "br-1", { routes: [], interfaces, ownBridges }),
+      chooseBridgeName(["docker0", "shoal0"], "br-1", { routes: [], interfaces, ownBridges }),
     ).toBe(name);
   },
 );
@@ -111,7 +111,7 @@ test.each<[readonly string[], readonly LocalNetwork[], string]>([
   [["front", "clash"], [gateway], "none"],
   [["front"], [], "none"],
 ])("a container on %j needs docker_gwbridge (%#)", (ids, others, expected) => {
-  const need = findGatewayNeed(ids.map(on), networks, [bridge, ...others]);
+  const need = findGatewayRequirement(ids.map(on), networks, [bridge, ...others]);
   expect(need === null ? "none" : need.hasIpv6 ? "both" : "IPv4").toBe(expected);
 });
 

@@ -2,8 +2,8 @@
 import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import type { NativeBridgeSettings } from "../../wire/native.ts";
+import type { DesiredPort } from "./desired-port.ts";
 import type { LocalNetwork } from "./local-network.ts";
-import type { WantedPort } from "./wanted-port.ts";
 
 /** The host's routes and interfaces, apart from Shoal's networks. */
 export interface HostNetworkInfo {
@@ -19,13 +19,13 @@ export interface HostNetworkInfo {
   readonly ownBridges?: readonly string[];
 }
 
-export interface WantedHostBridge {
+export interface DesiredHostBridge {
   readonly device: string;
   readonly networkId: string;
   readonly settings: NativeBridgeSettings;
   /** An additional address at which containers reach the host. */
   readonly localRoute?: string;
-  readonly ports: readonly WantedPort[];
+  readonly ports: readonly DesiredPort[];
 }
 
 const networkIdDigits = 12;
@@ -42,7 +42,7 @@ export function defaultBridgeName(networkId: string): string {
  * bridge is never renamed. Otherwise it returns the first of `names` that no interface has, or else
  * `fallback`.
  */
-export function freeBridgeName(
+export function chooseBridgeName(
   names: readonly string[],
   fallback: string,
   { interfaces, ownBridges = [] }: HostNetworkInfo,
@@ -63,10 +63,10 @@ export function overlapsHost(subnet: string, { connected = [], routes }: HostNet
   if (block === undefined) return false;
   const parseBlocks = (cidrs: readonly string[]) =>
     cidrs.flatMap((cidr) => parseCidr(cidr)?.block ?? []);
-  const specific = parseBlocks(routes).filter(
+  const narrowerRoutes = parseBlocks(routes).filter(
     ({ prefixLength }) => prefixLength >= block.prefixLength,
   );
-  return [...parseBlocks(connected), ...specific].some((other) => overlaps(other, block));
+  return [...parseBlocks(connected), ...narrowerRoutes].some((other) => overlaps(other, block));
 }
 
 /** Returns the name of a container's veth on the host. It is unique among the container's networks, and has at most 15 characters. */
@@ -79,11 +79,11 @@ export function hostPortName(
   return `veth${container.slice(0, 8)}${number.toString(36).padStart(3, "0")}`;
 }
 
-/** Returns the desired state of a network's bridge with these ports. */
+/** Returns the desired state of a network's bridge with the given ports. */
 export function planHostBridge(
   network: LocalNetwork,
-  ports: readonly WantedPort[],
-): WantedHostBridge {
+  ports: readonly DesiredPort[],
+): DesiredHostBridge {
   const { gateway, internal, ipv6, isolated, mtu, routed, subnet } = network;
   const hasIpv6 = !network.ipv6OnDemand || ports.some((port) => port.ipv6 !== undefined);
   return {

@@ -48,14 +48,14 @@ export function overlayIpv6Subnet(vni: number): string {
 
 /**
  * Returns the IPv6 subnet of a new network, or an error. `defaultSubnet` is used if none was
- * requested. `others` maps the names of existing networks to their subnets.
+ * requested. `existingSubnets` maps the names of existing networks to their subnets.
  */
 export function planIpv6(
   name: string,
   { gateway, range, subnet: requested }: Ipv6Request,
   ipv4: { readonly block: Cidr; readonly gateway: string },
   defaultSubnet: string,
-  others: ReadonlyMap<string, string>,
+  existingSubnets: ReadonlyMap<string, string>,
 ): Ipv6Subnet | ShoalError {
   const text = requested ?? defaultSubnet;
   const parsed = parseCidr6(text);
@@ -77,12 +77,12 @@ export function planIpv6(
       `${range === undefined ? "it" : "its ip-range"} has fewer addresses than the network's IPv4 subnet, a /${ipv4.block.prefixLength}; use a /64`,
     );
   }
-  for (const [other, taken] of others) {
-    const clash = parseCidr6(taken);
-    if (clash === null || !overlaps6(clash.block, block)) continue;
+  for (const [otherName, otherSubnet] of existingSubnets) {
+    const otherCidr = parseCidr6(otherSubnet);
+    if (otherCidr === null || !overlaps6(otherCidr.block, block)) continue;
     return failure(
       "forbidden",
-      `network ${name}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${taken} of network ${other}; choose another subnet`,
+      `network ${name}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${otherSubnet} of network ${otherName}; choose another subnet`,
     );
   }
   const gatewayAddress =
@@ -105,7 +105,7 @@ export function planIpv6(
  * Returns the IPv6 address for an IPv4 address on this network, or undefined if the network has no
  * IPv6.
  */
-export function ipv6On(
+export function deriveIpv6Address(
   { ipv6, subnet }: { readonly ipv6?: Ipv6Subnet; readonly subnet: string },
   address: string,
 ): { readonly address: string; readonly prefixLength: number } | undefined {
@@ -122,8 +122,8 @@ export function ipv6On(
  */
 export function mapToIpv6(ipv6: Ipv6Subnet, ipv4: Cidr, address: string): string {
   const first = firstAddress(ipv6);
-  const found = formatIpv6(first + offsetInSubnet(ipv4, address));
-  return found === ipv6.gateway ? formatIpv6(first + BigInt(blockSize(ipv4) - 1)) : found;
+  const mapped = formatIpv6(first + offsetInSubnet(ipv4, address));
+  return mapped === ipv6.gateway ? formatIpv6(first + BigInt(blockSize(ipv4) - 1)) : mapped;
 }
 
 /** Maps an IPv6 address back to its IPv4 address. Returns null if it has none. */
@@ -158,6 +158,6 @@ export function ipv6Problem(ipv6: Ipv6Subnet | undefined, address: string): stri
 /** Parses a network's IPv4 subnet, which must already have been validated. */
 export function requireSubnet(subnet: string): Cidr {
   const parsed = parseCidr(subnet);
-  assert(parsed !== null, `${subnet} is a subnet`);
+  assert(parsed !== null, `${subnet} is a valid IPv4 subnet`);
   return parsed.block;
 }

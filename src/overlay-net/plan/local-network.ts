@@ -2,7 +2,7 @@
 import { assert } from "../../lib/assert.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { NativeMacvlan } from "../../wire/native.ts";
-import { type Ipv6Subnet, ipv6On } from "./ipv6.ts";
+import { deriveIpv6Address, type Ipv6Subnet } from "./ipv6.ts";
 
 export interface LocalNetwork {
   readonly id: string;
@@ -74,7 +74,7 @@ export function localAttachment(
   mac: string,
   ipv6Address?: string,
 ): Attachment {
-  const ipv6 = ipv6On(network, address);
+  const ipv6 = deriveIpv6Address(network, address);
   return {
     networkId: network.id,
     address,

@@ -5,7 +5,7 @@
 import type { Network } from "../../model/network.ts";
 import type { ResolverZone } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { ipv6On } from "./ipv6.ts";
+import { deriveIpv6Address } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { UserAttachment } from "./network-user.ts";
 
@@ -41,13 +41,16 @@ export function buildOverlayZone(
 ): ResolverZone {
   const containers = new NameTable();
   const services = new NameTable();
-  const others = new NameTable();
+  const otherNames = new NameTable();
   const servicesWithVip = new Set<string>();
   for (const { key, serviceName, virtualAddresses } of endpoints) {
     for (const { networkId, address, aliases } of virtualAddresses) {
       if (networkId !== network.id) continue;
       servicesWithVip.add(key);
-      for (const virtualIp of listAddresses({ address, ipv6: ipv6On(network, address) })) {
+      for (const virtualIp of listAddresses({
+        address,
+        ipv6: deriveIpv6Address(network, address),
+      })) {
         for (const name of [serviceName, ...aliases])
           services.add(name, virtualIp, serviceTtlSeconds);
       }
@@ -55,21 +58,21 @@ export function buildOverlayZone(
   }
   for (const peer of peers) {
     if (!peer.named || peer.networkId !== network.id) continue;
-    const ipv6 = peer.ipv6Disabled ? undefined : ipv6On(network, peer.address);
+    const ipv6 = peer.ipv6Disabled ? undefined : deriveIpv6Address(network, peer.address);
     for (const address of listAddresses({ address: peer.address, ipv6 })) {
       containers.add(peer.containerName, address, taskTtlSeconds);
       for (const name of [peer.serviceName, ...peer.aliases]) {
         if (name === "") continue;
         if (!servicesWithVip.has(peer.serviceId)) services.add(name, address, taskTtlSeconds);
-        others.add(`tasks.${name}`, address, taskTtlSeconds);
+        otherNames.add(`tasks.${name}`, address, taskTtlSeconds);
       }
-      others.add(shortContainerId(peer.taskId), address, taskTtlSeconds);
-      others.add(peer.hostname, address, taskTtlSeconds);
+      otherNames.add(shortContainerId(peer.taskId), address, taskTtlSeconds);
+      otherNames.add(peer.hostname, address, taskTtlSeconds);
     }
   }
-  // Earlier groups take precedence, so a hostname that equals a service's name does not divert that
-  // service's clients.
-  const records = [containers, services, others].flatMap((names, index, all) =>
+  // Container names take precedence over service names, and both over all other names. A hostname
+  // that equals a service's name therefore does not divert that service's clients.
+  const records = [containers, services, otherNames].flatMap((names, index, all) =>
     names.records().filter(({ name }) => !all.slice(0, index).some((earlier) => earlier.has(name))),
   );
   return {
@@ -182,9 +185,9 @@ class NameTable {
 }
 
 function isDnsName(name: string): boolean {
-  const bytes = (text: string) => new TextEncoder().encode(text).length;
+  const byteLength = (text: string) => new TextEncoder().encode(text).length;
   return (
-    bytes(name) <= nameBytesMax &&
-    name.split(".").every((label) => label !== "" && bytes(label) <= labelBytesMax)
+    byteLength(name) <= nameBytesMax &&
+    name.split(".").every((label) => label !== "" && byteLength(label) <= labelBytesMax)
   );
 }

@@ -6,7 +6,7 @@ import type { InterfaceSettings } from "../../model/endpoint-options.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
-import { ipv6On } from "./ipv6.ts";
+import { deriveIpv6Address } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 
 /**
@@ -48,27 +48,29 @@ export function withInterface(
  */
 export function egressGateways(
   networks: readonly Network[],
-  locals: readonly LocalNetwork[],
+  localNetworks: readonly LocalNetwork[],
 ): ReadonlyMap<string, string> {
   return new Map([
     ...networks
       .filter(({ spec }) => !spec.internal && !spec.ingress)
       .map(({ id, gateway }) => [id, gateway] as const),
-    ...locals.filter(({ internal }) => !internal).map(({ id, gateway }) => [id, gateway] as const),
+    ...localNetworks
+      .filter(({ internal }) => !internal)
+      .map(({ id, gateway }) => [id, gateway] as const),
   ]);
 }
 
 /** Like `egressGateways`, but for IPv6. */
 export function ipv6EgressGateways(
   networks: readonly Network[],
-  locals: readonly LocalNetwork[],
+  localNetworks: readonly LocalNetwork[],
 ): ReadonlyMap<string, string> {
-  const all = [
+  const allNetworks = [
     ...networks.map(({ id, ipv6, spec: { internal } }) => ({ id, internal, ipv6 })),
-    ...locals,
+    ...localNetworks,
   ];
   return new Map(
-    all.flatMap(({ id, internal, ipv6 }) =>
+    allNetworks.flatMap(({ id, internal, ipv6 }) =>
       internal || ipv6 === undefined ? [] : [[id, ipv6.gateway] as const],
     ),
   );
@@ -92,7 +94,7 @@ export function withIpv6(
     ...user,
     attachments: user.attachments.map((attachment) => {
       const network = dualStackNetworks.get(attachment.networkId);
-      const ipv6 = network && ipv6On(network, attachment.address);
+      const ipv6 = network && deriveIpv6Address(network, attachment.address);
       return ipv6 === undefined || attachment.ipv6Disabled ? attachment : { ...attachment, ipv6 };
     }),
   }));

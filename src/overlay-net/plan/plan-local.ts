@@ -64,22 +64,20 @@ export interface SubnetPool {
 /** The number and addresses that a node permanently assigns to a network. */
 export type LocalAllocation = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
 
-/**
- * Allocates the number and subnet of a new network, or returns an error. `others` lists the
- * existing networks.
- */
+/** Allocates the number and subnet of a new network, or returns an error. */
 export function planLocalNetwork(
   spec: LocalNetworkSpec,
-  others: readonly LocalNetwork[],
+  existingNetworks: readonly LocalNetwork[],
   { interfaces, nameServers = [], routes }: HostNetworkInfo,
   pools: readonly SubnetPool[],
 ): LocalAllocation | ShoalError {
   const options = readOptions(spec);
   if (options instanceof ShoalError) return options;
   const { deviceName, macvlan } = options;
-  const problem = macvlan === undefined ? null : parentProblem(macvlan, others, interfaces);
+  const problem =
+    macvlan === undefined ? null : parentProblem(macvlan, existingNetworks, interfaces);
   if (problem !== null) return problem;
-  const sameBridgeNetwork = others.find((other) =>
+  const sameBridgeNetwork = existingNetworks.find((other) =>
     [other.deviceName, other.bridgeName].includes(deviceName),
   );
   if (deviceName !== undefined && sameBridgeNetwork !== undefined) {
@@ -88,37 +86,43 @@ export function planLocalNetwork(
       `cannot create network ${spec.name}: conflicts with network ${sameBridgeNetwork.name}: networks have same bridge name`,
     );
   }
-  if (others.length > localNetworksMax) {
+  if (existingNetworks.length > localNetworksMax) {
     return failure(
       "unavailable",
       `this node has reached the limit of ${localNetworksMax} networks`,
     );
   }
-  const taken = others.flatMap(({ name, subnet }): readonly UsedSubnet[] => {
+  const usedSubnets = existingNetworks.flatMap(({ name, subnet }): readonly UsedSubnet[] => {
     const block = parseCidr(subnet)?.block;
-    return block === undefined ? [] : [{ block, by: `network ${name}` }];
+    return block === undefined ? [] : [{ block, owner: `network ${name}` }];
   });
   const subnet =
     spec.subnet === null
-      ? freeSubnet(taken, [...routes, ...nameServers.map((address) => `${address}/32`)], pools)
-      : checkSubnet(spec.name, spec.subnet, taken, prefixLengthMax);
+      ? findFreeSubnet(
+          usedSubnets,
+          [...routes, ...nameServers.map((address) => `${address}/32`)],
+          pools,
+        )
+      : checkSubnet(spec.name, spec.subnet, usedSubnets, prefixLengthMax);
   if (subnet instanceof ShoalError) return subnet;
   const gateway = planGateway(spec, subnet);
   if (gateway instanceof ShoalError) return gateway;
-  const numbers = new Set(others.map(({ number }) => number));
+  const usedNumbers = new Set(existingNetworks.map(({ number }) => number));
   let number = 1;
-  while (numbers.has(number)) number++;
+  while (usedNumbers.has(number)) number++;
   const planned = { number, subnet: formatCidr(subnet), gateway };
   if (spec.ipv6 === undefined) return planned;
-  const takenIpv6 = new Map(
-    others.flatMap(({ ipv6, name }) => (ipv6 === undefined ? [] : [[name, ipv6.subnet] as const])),
+  const usedIpv6Subnets = new Map(
+    existingNetworks.flatMap(({ ipv6, name }) =>
+      ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
+    ),
   );
   const ipv6 = planIpv6(
     spec.name,
     spec.ipv6,
     { block: subnet, gateway },
     localIpv6Subnet(number),
-    takenIpv6,
+    usedIpv6Subnets,
   );
   return ipv6 instanceof ShoalError ? ipv6 : { ...planned, ipv6 };
 }
@@ -127,7 +131,7 @@ export function planLocalNetwork(
 export function buildLocalNetwork(
   id: string,
   spec: LocalNetworkSpec,
-  numbers: LocalAllocation,
+  allocation: LocalAllocation,
 ): LocalNetwork {
   const options = readOptions(spec);
   if (options instanceof ShoalError) throw options;
@@ -135,7 +139,7 @@ export function buildLocalNetwork(
     id,
     name: spec.name,
     bridgeName: options.deviceName ?? defaultBridgeName(id),
-    ...numbers,
+    ...allocation,
     addressRange: spec.addressRange,
     reservedAddresses: Object.values(spec.reservedAddresses),
     isStatic: spec.subnet !== null,
@@ -154,14 +158,15 @@ export function optionWarnings(spec: LocalNetworkSpec): readonly string[] {
     .map((name) => `the driver option ${name} has no effect on a ${spec.driver} network`);
 }
 
-/** Returns the reason why these driver options are invalid for a bridge network, or null. */
+/** Returns the reason why the driver options are invalid for a bridge network, or null. */
 export function driverOptionsProblem(
   driverOptions: LocalNetworkSpec["driverOptions"],
 ): string | null {
-  const unknown = Object.keys(driverOptions).find(
+  const unknownOption = Object.keys(driverOptions).find(
     (name) => !supportedOptions.bridge.includes(name),
   );
-  if (unknown !== undefined) return `the driver option ${unknown} is not supported; remove it`;
+  if (unknownOption !== undefined)
+    return `the driver option ${unknownOption} is not supported; remove it`;
   const hasIpv6 = parseBoolean(driverOptions[enableIpv6Option] ?? "false");
   if (hasIpv6 && parseBoolean(driverOptions[masqueradeOption] ?? "true") === false) {
     return `${masqueradeOption}=false is not supported together with IPv6`;
@@ -183,13 +188,13 @@ const plainBridge: LocalNetworkSpec = {
   reservedAddresses: {},
 };
 
-function freeSubnet(
-  taken: readonly UsedSubnet[],
+function findFreeSubnet(
+  usedSubnets: readonly UsedSubnet[],
   routes: readonly string[],
   pools: readonly SubnetPool[],
 ): Cidr | ShoalError {
   const used = [
-    ...taken.map(({ block }) => block),
+    ...usedSubnets.map(({ block }) => block),
     ...routes.flatMap((route) => parseCidr(route)?.block ?? []),
   ].filter(({ prefixLength }) => prefixLength > 0);
   for (const { base, size } of pools) {
@@ -207,14 +212,14 @@ type Options = Pick<
 
 function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
   const options = spec.driverOptions;
-  const unknown = Object.keys(options).find(
+  const unknownOption = Object.keys(options).find(
     (name) =>
       name.startsWith("com.docker.network.") && !supportedOptions[spec.driver].includes(name),
   );
-  if (unknown !== undefined) {
+  if (unknownOption !== undefined) {
     return failure(
       "not-implemented",
-      `network create: the driver option ${unknown} is not supported; remove it`,
+      `network create: the driver option ${unknownOption} is not supported; remove it`,
     );
   }
   // For macvlan, the MTU is capped at that of the parent interface, so the default is the maximum.
@@ -248,9 +253,14 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
       "an interface name of 1 to 15 letters, digits, dots and dashes that does not start with shoal",
     );
   }
-  const mode = gatewayModeOptions.find((name) => (options[name] ?? "nat") !== "nat");
-  if (mode !== undefined) {
-    return failure("not-implemented", `network create: ${mode}=${options[mode]} is not supported`);
+  const unsupportedModeOption = gatewayModeOptions.find(
+    (name) => (options[name] ?? "nat") !== "nat",
+  );
+  if (unsupportedModeOption !== undefined) {
+    return failure(
+      "not-implemented",
+      `network create: ${unsupportedModeOption}=${options[unsupportedModeOption]} is not supported`,
+    );
   }
   const address = options[portAddressOption] ?? "0.0.0.0";
   if (parseIpv4(address) === null)

@@ -36,21 +36,21 @@ export function readMacvlan({
  */
 export function parentProblem(
   { mode, parent }: NativeMacvlan,
-  others: readonly LocalNetwork[],
+  existingNetworks: readonly LocalNetwork[],
   interfaces: readonly string[],
 ): ShoalError | null {
   if (parent === null) return null;
-  const other = others.find(({ macvlan }) => macvlan?.parent === parent);
-  if (other !== undefined && mode === "passthru") {
+  const sameParentNetwork = existingNetworks.find(({ macvlan }) => macvlan?.parent === parent);
+  if (sameParentNetwork !== undefined && mode === "passthru") {
     return failure(
       "forbidden",
-      `cannot use mode passthru, macvlan network ${other.name} is already using parent interface ${parent}`,
+      `cannot use mode passthru, macvlan network ${sameParentNetwork.name} is already using parent interface ${parent}`,
     );
   }
-  if (other?.macvlan?.mode === "passthru") {
+  if (sameParentNetwork?.macvlan?.mode === "passthru") {
     return failure(
       "forbidden",
-      `macvlan network ${other.name} is already using parent interface ${parent} in mode passthru`,
+      `macvlan network ${sameParentNetwork.name} is already using parent interface ${parent} in mode passthru`,
     );
   }
   return interfaces.includes(parent) ? null : vlanProblem(parent, interfaces);

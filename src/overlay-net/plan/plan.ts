@@ -10,11 +10,12 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { backendsByService } from "./backends.ts";
-import { encryptedPort, planEncryption, type WantedEncryption } from "./encryption.ts";
-import { ingressAddressOn, isDisjoint } from "./gateway-network.ts";
+import type { DesiredPort } from "./desired-port.ts";
+import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
+import { getIngressAddress, isDisjoint } from "./gateway-network.ts";
 import { groupBy } from "./group-by.ts";
-import { planHostBridge, prefixLengthText, type WantedHostBridge } from "./host-bridges.ts";
-import { ipv6On } from "./ipv6.ts";
+import { type DesiredHostBridge, planHostBridge, prefixLengthText } from "./host-bridges.ts";
+import { deriveIpv6Address } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import {
   type Egress,
@@ -26,8 +27,7 @@ import {
   type NetworkUser,
   withIpv6,
 } from "./network-user.ts";
-import { publishHost, publishIngress, type WantedPublication } from "./published-ports.ts";
-import type { WantedPort } from "./wanted-port.ts";
+import { type DesiredPublication, publishHost, publishIngress } from "./published-ports.ts";
 
 export interface PlanInput {
   readonly nodeId: string;
@@ -58,7 +58,7 @@ export interface ExistingLinks {
   readonly bridges: readonly Pick<NativeHostBridge, "device" | "ports">[];
 }
 /** The desired state of one network's sandbox on this node. */
-export interface WantedSandbox {
+export interface DesiredSandbox {
   readonly sandbox: string;
   readonly networkId: string;
   /** The sandbox's bridge. Null for a macvlan network. */
@@ -88,7 +88,7 @@ export interface WantedSandbox {
     readonly routed?: true;
     readonly bridge?: string;
   } | null;
-  readonly ports: readonly WantedPort[];
+  readonly ports: readonly DesiredPort[];
   /** Maps the MAC address of each remote endpoint to the VTEP of its node. */
   readonly fdb: ReadonlyMap<string, string>;
   /** Maps the IP address of each remote endpoint to its MAC address. */
@@ -100,13 +100,13 @@ export interface WantedSandbox {
 }
 export interface NetworkState {
   /** The sandboxes, keyed by name. */
-  readonly sandboxes: ReadonlyMap<string, WantedSandbox>;
+  readonly sandboxes: ReadonlyMap<string, DesiredSandbox>;
   /** The host bridges, keyed by device name. */
-  readonly bridges: ReadonlyMap<string, WantedHostBridge>;
+  readonly bridges: ReadonlyMap<string, DesiredHostBridge>;
   /** The encryption state, or null if no network is encrypted. */
-  readonly encryption: WantedEncryption | null;
+  readonly encryption: DesiredEncryption | null;
   /** The published ports, keyed by `portKey`. */
-  readonly published: ReadonlyMap<string, WantedPublication>;
+  readonly published: ReadonlyMap<string, DesiredPublication>;
   /**
    * The requested ports that are already in use, keyed by the ID of the requesting task or
    * container.
@@ -161,7 +161,7 @@ export function portName(containerId: string): string {
  * network that is not known yet is omitted, and its users wait for it.
  */
 export function planNetworks(input: PlanInput): NetworkState {
-  const sandboxes = new Map<string, WantedSandbox>();
+  const sandboxes = new Map<string, DesiredSandbox>();
   const peersByNetwork = groupBy(input.peers, (peer) => peer.networkId);
   const links = new LinkAddresses();
   const gateways = egressGateways(input.networks, input.locals);
@@ -179,9 +179,9 @@ export function planNetworks(input: PlanInput): NetworkState {
    * Removes egress through macvlan networks, because the host cannot forward published ports to
    * those containers.
    */
-  const withoutMacvlanEgress = (all: ReadonlyMap<NetworkUser, Egress | null>) =>
+  const withoutMacvlanEgress = (egresses: ReadonlyMap<NetworkUser, Egress | null>) =>
     new Map(
-      [...all].map(
+      [...egresses].map(
         ([user, egress]) => [user, usesAnyNetwork(egress, macvlans) ? null : egress] as const,
       ),
     );
@@ -190,8 +190,8 @@ export function planNetworks(input: PlanInput): NetworkState {
       planPort(user, id, mtu, egress, ipv6EgressByUser.get(user) ?? null),
     );
 
-  const { bridges, gateway } = planLocals(input, { sandboxes, links, portsOn, isUsed });
-  const needingUplinks = new Set(
+  const { bridges, gateway } = planLocalNetworks(input, { sandboxes, links, portsOn, isUsed });
+  const networksNeedingUplinks = new Set(
     [...egressByUser, ...ipv6EgressByUser].flatMap(([{ containerId, hostPorts }, egress]) =>
       egress === null || (containerId === null && hostPorts.length === 0)
         ? []
@@ -204,8 +204,8 @@ export function planNetworks(input: PlanInput): NetworkState {
     const bridge = planOverlayBridge(network, peers, input.nodeId);
     if (bridge === null) continue;
     if (!spec.ingress && !isUsed(id)) continue;
-    const linkAddress = spec.internal ? null : links.take(vni);
-    const remote = peers.filter((peer) => peer.nodeId !== input.nodeId);
+    const linkAddress = spec.internal ? null : links.allocate(vni);
+    const remotePeers = peers.filter((peer) => peer.nodeId !== input.nodeId);
     sandboxes.set(sandboxName(vni), {
       sandbox: sandboxName(vni),
       networkId: id,
@@ -219,17 +219,17 @@ export function planNetworks(input: PlanInput): NetworkState {
           : { port: input.dataPathPort }),
       },
       uplink:
-        linkAddress !== null && (spec.ingress || needingUplinks.has(id))
+        linkAddress !== null && (spec.ingress || networksNeedingUplinks.has(id))
           ? overlayUplink(network, linkAddress, gateway, input.existing)
           : null,
       ports: portsOn(id, mtu),
-      fdb: new Map(remote.map((peer) => [peer.mac, peer.nodeAddress])),
+      fdb: new Map(remotePeers.map((peer) => [peer.mac, peer.nodeAddress])),
       neighbours: new Map(
-        remote.flatMap(({ address, mac }) =>
+        remotePeers.flatMap(({ address, mac }) =>
           dualStackAddresses(network, address).map((item) => [item, mac] as const),
         ),
       ),
-      services: servicesOn(network, peers, input.endpoints),
+      services: planServices(network, peers, input.endpoints),
       ...(network.ipv6 !== undefined && {
         ipv6: `${network.ipv6.gateway}/${prefixLengthText(network.ipv6.subnet)}`,
       }),
@@ -239,19 +239,19 @@ export function planNetworks(input: PlanInput): NetworkState {
     ({ spec, vni }) => spec.ingress && sandboxes.has(sandboxName(vni)),
   );
   const overlappingSandboxes = findOverlappingSandboxes(input.locals, sandboxes);
-  const published = new Map<string, WantedPublication>();
+  const published = new Map<string, DesiredPublication>();
   if (ingress !== undefined) {
     const sandbox = overlappingSandboxes.get(ingress.id);
     const peers = peersByNetwork.get(ingress.id) ?? [];
     publishIngress(published, input.nodeId, peers, input.endpoints, sandbox);
   }
-  const onHost = new Set([...bridges.values()].map(({ networkId }) => networkId));
+  const hostBridgeNetworkIds = new Set([...bridges.values()].map(({ networkId }) => networkId));
   const refused = publishHost(
     published,
     withoutMacvlanEgress(egressByUser),
     withoutMacvlanEgress(ipv6EgressByUser),
     overlappingSandboxes,
-    onHost,
+    hostBridgeNetworkIds,
   );
   const activeNetworks = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
   return {
@@ -263,11 +263,11 @@ export function planNetworks(input: PlanInput): NetworkState {
   };
 }
 
-interface LocalsContext {
+interface LocalNetworksContext {
   /** The map to which networks that need a sandbox are added. */
-  readonly sandboxes: Map<string, WantedSandbox>;
+  readonly sandboxes: Map<string, DesiredSandbox>;
   readonly links: LinkAddresses;
-  readonly portsOn: (networkId: string, mtu: number) => readonly WantedPort[];
+  readonly portsOn: (networkId: string, mtu: number) => readonly DesiredPort[];
   readonly isUsed: (networkId: string) => boolean;
 }
 
@@ -275,19 +275,22 @@ interface LocalsContext {
  * Plans the node-local networks. Returns the bridges on the host, and `docker_gwbridge` if it is
  * one of them.
  */
-function planLocals(
+function planLocalNetworks(
   { existing, locals }: PlanInput,
-  { isUsed, links, portsOn, sandboxes }: LocalsContext,
+  { isUsed, links, portsOn, sandboxes }: LocalNetworksContext,
 ): { readonly bridges: NetworkState["bridges"]; readonly gateway: LocalNetwork | null } {
-  const bridges = new Map<string, WantedHostBridge>();
+  const bridges = new Map<string, DesiredHostBridge>();
   let gateway: LocalNetwork | null = null;
-  const hasAny = (existingPorts: readonly string[] = [], ports: readonly WantedPort[]) => {
+  const hasExistingPort = (
+    existingPorts: readonly string[] = [],
+    ports: readonly DesiredPort[],
+  ) => {
     const names = new Set(existingPorts);
     return ports.some(({ port }) => names.has(port));
   };
   for (const network of locals) {
     const { isolated, macvlan } = network;
-    const address = links.take(network.number);
+    const address = links.allocate(network.number);
     const sandbox = localSandboxName(network);
     const ports = portsOn(network.id, network.mtu).map((port) => ({
       ...port,
@@ -295,12 +298,12 @@ function planLocals(
       ...(macvlan !== undefined && { macvlan }),
     }));
     const bridge = planHostBridge(network, ports);
-    const inSandbox = existing?.sandboxes.find((item) => item.sandbox === sandbox)?.ports;
-    const onHost = existing?.bridges.find(({ device }) => device === bridge.device)?.ports;
+    const sandboxPorts = existing?.sandboxes.find((item) => item.sandbox === sandbox)?.ports;
+    const hostBridgePorts = existing?.bridges.find(({ device }) => device === bridge.device)?.ports;
     const needsSandbox =
       macvlan !== undefined ||
-      hasAny(inSandbox, ports) ||
-      (network.overlapsHost && !hasAny(onHost, bridge.ports));
+      hasExistingPort(sandboxPorts, ports) ||
+      (network.overlapsHost && !hasExistingPort(hostBridgePorts, bridge.ports));
     if (!needsSandbox) {
       bridges.set(bridge.device, bridge);
       if (network.isGateway) gateway = network;
@@ -320,13 +323,13 @@ function overlayUplink(
   linkAddress: string,
   gateway: LocalNetwork | null,
   existing: ExistingLinks | undefined,
-): WantedSandbox["uplink"] {
+): DesiredSandbox["uplink"] {
   const { spec, subnet, vni } = network;
   const link = { device: `${uplinkPrefix}${hexVni(vni)}`, subnet, masquerade: spec.ingress };
   const current = existing?.sandboxes.find(({ sandbox }) => sandbox === sandboxName(vni))?.uplink;
   const isPointToPoint = current != null && current.bridge === undefined;
   return spec.ingress && gateway !== null && !isPointToPoint && isDisjoint(gateway, network)
-    ? { ...link, address: ingressAddressOn(gateway), bridge: gateway.bridgeName }
+    ? { ...link, address: getIngressAddress(gateway), bridge: gateway.bridgeName }
     : { ...link, address: linkAddress };
 }
 
@@ -342,7 +345,7 @@ function planIngressEgress(
   { endpoints, networks, nodeId, users }: PlanInput,
   peersByNetwork: ReadonlyMap<string, readonly NetworkPeer[]>,
 ): ReadonlyMap<string, Egress> {
-  const found = new Map<string, Egress>();
+  const egressByTask = new Map<string, Egress>();
   const preservingServices = new Set(
     endpoints
       .filter(({ ingressPorts }) => ingressPorts.some((port) => port.clientAddress !== undefined))
@@ -352,7 +355,7 @@ function planIngressEgress(
   const peers = peersByNetwork.get(ingress?.id ?? "") ?? [];
   const nodePeer = findNodePeer(peers, nodeId);
   if (ingress === undefined || nodePeer === undefined || preservingServices.size === 0)
-    return found;
+    return egressByTask;
   const tasks = new Set(
     peers.filter(({ serviceId }) => preservingServices.has(serviceId)).map(({ taskId }) => taskId),
   );
@@ -360,9 +363,9 @@ function planIngressEgress(
     const egress = tasks.has(user.id)
       ? findIngressEgress(user, ingress.id, nodePeer.address)
       : null;
-    if (egress !== null) found.set(user.id, egress);
+    if (egress !== null) egressByTask.set(user.id, egress);
   }
-  return found;
+  return egressByTask;
 }
 
 /**
@@ -371,21 +374,21 @@ function planIngressEgress(
  */
 function findOverlappingSandboxes(
   locals: readonly LocalNetwork[],
-  sandboxes: ReadonlyMap<string, WantedSandbox>,
+  sandboxes: ReadonlyMap<string, DesiredSandbox>,
 ): ReadonlyMap<string, string> {
   const localIds = new Set(locals.map(({ id }) => id));
   const blocks = [...sandboxes.values()].flatMap(({ networkId, sandbox, uplink }) => {
     const block = uplink === null ? undefined : parseCidr(uplink.subnet)?.block;
     return block === undefined ? [] : [{ networkId, sandbox, block }];
   });
-  const found = new Map<string, string>();
+  const overlapping = new Map<string, string>();
   for (const item of blocks.filter(({ networkId }) => localIds.has(networkId))) {
     for (const other of blocks) {
       if (other === item || !overlaps(item.block, other.block)) continue;
-      found.set(item.networkId, item.sandbox).set(other.networkId, other.sandbox);
+      overlapping.set(item.networkId, item.sandbox).set(other.networkId, other.sandbox);
     }
   }
-  return found;
+  return overlapping;
 }
 
 /**
@@ -395,8 +398,8 @@ function findOverlappingSandboxes(
 function localSandbox(
   network: LocalNetwork,
   address: string,
-  ports: readonly WantedPort[],
-): WantedSandbox {
+  ports: readonly DesiredPort[],
+): DesiredSandbox {
   const { gateway, ipv6, mtu, routed, subnet } = network;
   const common = {
     sandbox: localSandboxName(network),
@@ -426,7 +429,7 @@ function planOverlayBridge(
   { spec, gateway, subnet, mtu }: Network,
   peers: readonly NetworkPeer[],
   nodeId: string,
-): WantedSandbox["bridge"] | null {
+): DesiredSandbox["bridge"] | null {
   const prefix = prefixLengthText(subnet);
   if (!spec.ingress) return { address: `${gateway}/${prefix}`, mac: null, mtu };
   const nodePeer = findNodePeer(peers, nodeId);
@@ -444,21 +447,21 @@ function findNodePeer(peers: readonly NetworkPeer[], nodeId: string): NetworkPee
 
 /** Returns an IPv4 address, followed by the matching IPv6 address if the network has IPv6. */
 function dualStackAddresses(network: Network, address: string): readonly string[] {
-  const ipv6 = ipv6On(network, address);
+  const ipv6 = deriveIpv6Address(network, address);
   return ipv6 === undefined ? [address] : [address, ipv6.address];
 }
 
-function servicesOn(
+function planServices(
   network: Network,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
-): WantedSandbox["services"] {
+): DesiredSandbox["services"] {
   const services = new Map<string, readonly string[]>();
-  const serving = backendsByService(peers);
+  const backendsById = backendsByService(peers);
   for (const { key, virtualAddresses } of endpoints) {
     for (const item of virtualAddresses) {
       if (item.networkId !== network.id) continue;
-      const backends = (serving.get(key) ?? []).map((peer) =>
+      const backends = (backendsById.get(key) ?? []).map((peer) =>
         peer.ipv6Disabled ? [peer.address] : dualStackAddresses(network, peer.address),
       );
       for (const [index, address] of dualStackAddresses(network, item.address).entries()) {
@@ -478,7 +481,7 @@ function planPort(
   mtu: number,
   egress: Egress | null,
   ipv6Egress: Egress | null,
-): readonly WantedPort[] {
+): readonly DesiredPort[] {
   const index = user.attachments.findIndex((item) => item.networkId === networkId);
   const attachment = user.attachments[index];
   if (user.containerId === null || attachment === undefined) return [];
@@ -504,13 +507,13 @@ function planPort(
 }
 
 /**
- * Allocates link-local addresses, derived from a VNI or from a local network's number, which is
- * lower than any VNI. A collision moves on to the next free address.
+ * Allocates link-local addresses. Each is derived from a VNI, or from a local network's number,
+ * which is lower than any VNI. If that address is taken, the next free one is used.
  */
 class LinkAddresses {
   readonly #taken = new Set<number>();
 
-  take(number: number): string {
+  allocate(number: number): string {
     let offset = number % linkAddressCount;
     while (this.#taken.has(offset)) offset = (offset + 1) % linkAddressCount;
     this.#taken.add(offset);

@@ -5,7 +5,7 @@ import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { backendsByService } from "./backends.ts";
 import type { Egress, NetworkUser } from "./network-user.ts";
 
-export interface WantedPublication extends NativePort {
+export interface DesiredPublication extends NativePort {
   /**
    * The task or container that owns the port. Null for an ingress port, which is open on every
    * node.
@@ -22,19 +22,19 @@ export interface WantedPublication extends NativePort {
  * to those on this node if the port is configured that way.
  */
 export function publishIngress(
-  published: Map<string, WantedPublication>,
+  published: Map<string, DesiredPublication>,
   nodeId: string,
   peers: readonly NetworkPeer[],
   endpoints: readonly ServiceEndpoint[],
   sandbox: string | undefined,
 ): void {
-  const serving = backendsByService(peers);
+  const backends = backendsByService(peers);
   for (const { key, ingressPorts } of endpoints) {
     for (const port of ingressPorts) {
       if (port.published === 0 || published.has(portKey(port))) continue;
       const isTarget = (peer: NetworkPeer): boolean =>
         port.clientAddress !== "local" || peer.nodeId === nodeId;
-      const addresses = (serving.get(key) ?? []).filter(isTarget).map((peer) => peer.address);
+      const addresses = (backends.get(key) ?? []).filter(isTarget).map((peer) => peer.address);
       const targets = addresses.sort().map((address) => ({ address, port: port.target }));
       const keepsClient = port.clientAddress !== undefined;
       published.set(
@@ -48,25 +48,25 @@ export function publishIngress(
 /**
  * Adds the users' host ports, and returns those that are already in use, keyed by user ID.
  *
- * `sandboxes` maps network IDs to the sandboxes that must be named explicitly. `onHost` lists the
- * networks whose bridge is on the host. For a user with IPv6 egress, a port that is open on all
- * addresses is also opened on all IPv6 addresses.
+ * `sandboxes` maps network IDs to the sandboxes that must be named explicitly.
+ * `hostBridgeNetworkIds` lists the networks whose bridge is on the host. For a user with IPv6
+ * egress, a port that is open on all addresses is also opened on all IPv6 addresses.
  */
 export function publishHost(
-  published: Map<string, WantedPublication>,
+  published: Map<string, DesiredPublication>,
   egressByUser: ReadonlyMap<NetworkUser, Egress | null>,
   ipv6EgressByUser: ReadonlyMap<NetworkUser, Egress | null>,
   sandboxes: ReadonlyMap<string, string>,
-  onHost: ReadonlySet<string>,
+  hostBridgeNetworkIds: ReadonlySet<string>,
 ): ReadonlyMap<string, PublishedPort> {
-  const refused = new Map<string, PublishedPort>();
-  const open = new OpenPorts([...published.values()].map(publishedPort));
+  const conflictingPorts = new Map<string, PublishedPort>();
+  const openPorts = new OpenPorts([...published.values()].map(publishedPort));
   for (const [user, egress] of egressByUser) {
     const { id, hostPorts } = user;
     const ipv6 = ipv6EgressByUser.get(user)?.attachment.ipv6;
     for (const port of hostPorts) {
-      if (open.conflictsWith(port)) {
-        refused.set(id, port);
+      if (openPorts.conflictsWith(port)) {
+        conflictingPorts.set(id, port);
         continue;
       }
       const isIpv6Port = isIpv6(port.hostAddress ?? "");
@@ -74,7 +74,9 @@ export function publishHost(
         const target = { address: egress.attachment.address, port: port.target };
         const sandbox = sandboxes.get(egress.attachment.networkId);
         const options = { userId: id, sandbox, keepsClient: egress.isIngress === true };
-        const direct = onHost.has(egress.attachment.networkId) && { direct: true as const };
+        const direct = hostBridgeNetworkIds.has(egress.attachment.networkId) && {
+          direct: true as const,
+        };
         published.set(portKey(port), { ...publication(port, [target], options), ...direct });
       }
       // Add the IPv6 port after the IPv4 port, whose socket reserves the port for both families.
@@ -84,10 +86,10 @@ export function publishHost(
         const options = { userId: id, sandbox: undefined, keepsClient: false };
         published.set(portKey(ipv6Port), publication(ipv6Port, [target], options));
       }
-      if (egress !== null || ipv6 !== undefined) open.add(port);
+      if (egress !== null || ipv6 !== undefined) openPorts.add(port);
     }
   }
-  return refused;
+  return conflictingPorts;
 }
 
 /** The IPv6 wildcard address. */
@@ -142,7 +144,7 @@ function publication(
     readonly sandbox: string | undefined;
     readonly keepsClient: boolean;
   },
-): WantedPublication {
+): DesiredPublication {
   return {
     protocol,
     port: published,

@@ -16,10 +16,10 @@ import { defaultGateway, isHostAddress } from "./addresses.ts";
 
 export const prefixLengthMin = 8;
 
-/** A subnet that is in use. `by` describes its owner for error messages. */
+/** A subnet that is in use, with a description of its owner for error messages. */
 export interface UsedSubnet {
   readonly block: Cidr;
-  readonly by: string;
+  readonly owner: string;
 }
 type AddressSettings = Pick<NetworkSpec, "name" | "gateway" | "addressRange" | "reservedAddresses">;
 
@@ -50,11 +50,11 @@ export function checkSubnet(
       `network ${network}: invalid subnet ${text}: it should be ${formatCidr(block)}`,
     );
   }
-  const clash = taken.find((other) => overlaps(other.block, block));
-  if (clash === undefined) return block;
+  const conflict = taken.find((other) => overlaps(other.block, block));
+  if (conflict === undefined) return block;
   return failure(
     "forbidden",
-    `network ${network}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${formatCidr(clash.block)} of ${clash.by}; choose another subnet`,
+    `network ${network}: invalid pool request: Pool overlaps with other one on this address space: ${text} overlaps ${formatCidr(conflict.block)} of ${conflict.owner}; choose another subnet`,
   );
 }
 

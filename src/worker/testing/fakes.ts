@@ -14,7 +14,7 @@ import {
   type NetworkAssignment,
   type Networking,
   type Networks,
-  unconnected,
+  noNetworking,
 } from "../../overlay-net/node/networks.ts";
 import type { AttachmentClient } from "../../overlay-net/node/overlay-attachments.ts";
 import type {
@@ -154,7 +154,7 @@ export class FakeExecutor implements Executor {
         taskId,
         containerId: taskContainerId(taskId),
         state,
-        networking: unconnected,
+        networking: noNetworking,
       })),
     );
   }
@@ -178,7 +178,7 @@ export class FakeNetworks implements Networks {
   readonly calls: string[] = [];
   assignment: NetworkAssignment | null = null;
   /** The network configuration that `connect` returns for every task. */
-  networking: Networking = unconnected;
+  networking: Networking = noNetworking;
   /** If true, an assignment is applied only when the test calls `finish`. */
   isSlow = false;
   #listener: (revision: number) => void = () => {};

@@ -1,7 +1,7 @@
 /** The desired state of a container's interface on a bridge. */
 import type { NativeMacvlan } from "../../wire/native.ts";
 
-export interface WantedPort {
+export interface DesiredPort {
   /** The name of the veth in the sandbox. */
   readonly port: string;
   readonly containerId: string;
